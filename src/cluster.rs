@@ -40,7 +40,8 @@ pub(crate) struct ClusterArgs {
     #[arg(long, value_name = "NAME")]
     cluster: Option<String>,
 
-    /// Directory for the state of clusters on this machine [env: KIT_STATE_DIR] [default: .kit/clusters]
+    /// Directory for the state of clusters on this machine [env: KIT_STATE_DIR] [default:
+    /// .kit/clusters]
     #[arg(long, value_name = "DIR")]
     state_dir: Option<PathBuf>,
 
@@ -80,7 +81,8 @@ pub(crate) struct AnyCluster {
 }
 
 impl ClusterArgs {
-    /// Returns the operator for the cluster of `graph`. Creates the cluster's state on this machine if it is missing.
+    /// Returns the operator for the cluster of `graph`. Creates the cluster's state on this machine
+    /// if it is missing.
     pub(crate) async fn create_operator(&self, graph: &Graph) -> Result<Operator, Failure> {
         self.same(&graph.cluster.name)?;
         if let Some(operator) = self.through_manager(&graph.cluster).await? {
@@ -95,21 +97,31 @@ impl ClusterArgs {
     /// Returns the operator of `connection`, through a manager if it needs one.
     async fn operator_of(&self, connection: Connection) -> Operator {
         let operator = Operator::new(connection);
-        if self.is_provider_only { operator } else { self.manager.find(operator).await }
+        if self.is_provider_only {
+            operator
+        } else {
+            self.manager.find(operator).await
+        }
     }
 
     async fn if_exists(&self, connection: Option<Connection>) -> Result<Option<Operator>, Failure> {
-        let Some(connection) = connection else { return Ok(None) };
+        let Some(connection) = connection else {
+            return Ok(None);
+        };
         Ok(Some(self.operator_of(connection).await))
     }
 
-    /// Returns the operator that works through a manager of the cluster, whether that is chosen or found.
+    /// Returns the operator that works through a manager of the cluster, whether that is chosen or
+    /// found.
     async fn manager_operator(&self, cluster: &Cluster) -> Result<Option<Operator>, Failure> {
-        Ok(self.at(cluster).await?.filter(|operator| operator.connection.manager().is_some()))
+        Ok(self
+            .at(cluster)
+            .await?
+            .filter(|operator| operator.connection.manager().is_some()))
     }
 
-    /// Adds the fingerprints of the secrets to the graph, so that a changed secret creates a new revision. A secret that is not given
-    /// keeps its committed fingerprint.
+    /// Adds the fingerprints of the secrets to the graph, so that a changed secret creates a new
+    /// revision. A secret that is not given keeps its committed fingerprint.
     pub(crate) async fn with_fingerprints(
         &self,
         graph: Graph,
@@ -120,7 +132,9 @@ impl ClusterArgs {
         if names.is_empty() {
             return Ok(graph);
         }
-        let before = committed.map(|committed| committed.graph.fingerprints.clone()).unwrap_or_default();
+        let before = committed
+            .map(|committed| committed.graph.fingerprints.clone())
+            .unwrap_or_default();
         // A snapshot of data sources contains no secrets.
         let is_parameter = |name: &&&str| !name.starts_with("meta.");
         let unknown = names
@@ -143,15 +157,19 @@ impl ClusterArgs {
         let key = match stored {
             Some(key) => key,
             None => {
-                // The Swarm lacks the key of this machine if no manager was reachable when the cluster was created.
+                // The Swarm lacks the key of this machine if no manager was reachable when the
+                // cluster was created.
                 let own = kit_operator::key_of(&graph.cluster.name, self.state_directory())?;
                 let new = own.map_or_else(kit_operator::new_key, Ok)?;
                 self.new_key.get_or_init(|| new).clone()
             }
         };
         let graph = graph.with_fingerprints(&key, secrets, &before);
-        let of = |(name, secret): (&String, &SecretText)| Some((graph.fingerprints.get(name)?.clone(), secret.clone()));
-        self.secrets.get_or_init(|| secrets.iter().filter_map(of).collect());
+        let of = |(name, secret): (&String, &SecretText)| {
+            Some((graph.fingerprints.get(name)?.clone(), secret.clone()))
+        };
+        self.secrets
+            .get_or_init(|| secrets.iter().filter_map(of).collect());
         Ok(graph)
     }
 
@@ -171,11 +189,13 @@ impl ClusterArgs {
         }
     }
 
-    /// Copies the cluster key from this machine to the initialized Swarm, so that a secret has the same fingerprint on managers.
+    /// Copies the cluster key from this machine to the initialized Swarm, so that a secret has the
+    /// same fingerprint on managers.
     pub(crate) async fn share_key(&self, operator: &Operator) -> Result<(), OperatorError> {
         match kit_operator::key_of(operator.connection.cluster(), self.state_directory())? {
             Some(key)
-                if operator.connection.manager().is_none() || operator.connection.swarm_key().await?.is_none() =>
+                if operator.connection.manager().is_none()
+                    || operator.connection.swarm_key().await?.is_none() =>
             {
                 operator.connection.store_swarm_key(&key).await
             }
@@ -183,12 +203,23 @@ impl ClusterArgs {
         }
     }
 
-    /// Stores the new key, if the fingerprints of `graph` needed one. Call it before the graph is committed.
+    /// Stores the new key, if the fingerprints of `graph` needed one. Call it before the graph is
+    /// committed.
     pub(crate) async fn store_key(&self, graph: &Graph) -> Result<(), Failure> {
-        let Some(key) = self.new_key.get() else { return Ok(()) };
+        let Some(key) = self.new_key.get() else {
+            return Ok(());
+        };
         match self.manager_operator(&graph.cluster).await? {
-            Some(operator) => operator.connection.store_swarm_key(key).await.map_err(Failure::from),
-            None => Ok(kit_operator::store_key(&graph.cluster.name, self.state_directory(), key)?),
+            Some(operator) => operator
+                .connection
+                .store_swarm_key(key)
+                .await
+                .map_err(Failure::from),
+            None => Ok(kit_operator::store_key(
+                &graph.cluster.name,
+                self.state_directory(),
+                key,
+            )?),
         }
     }
 
@@ -210,35 +241,63 @@ impl ClusterArgs {
 
     /// Returns the operator for the cluster of `graph`. Fails if the cluster does not exist yet.
     pub(crate) async fn existing(&self, graph: &Graph) -> Result<Operator, Failure> {
-        self.find_operator(graph).await?.ok_or_else(|| never_applied(&graph.cluster.name))
+        self.find_operator(graph)
+            .await?
+            .ok_or_else(|| never_applied(&graph.cluster.name))
     }
 
-    /// Returns the operator of the cluster in a file. None if the cluster does not exist yet, or its name is not known.
+    /// Returns the operator of the cluster in a file. None if the cluster does not exist yet, or
+    /// its name is not known.
     async fn of_file(&self, file: &FileCluster) -> Result<Option<Operator>, Failure> {
-        let Some(name) = self.cluster.as_ref().or(file.name.as_ref()) else { return Ok(None) };
+        let Some(name) = self.cluster.as_ref().or(file.name.as_ref()) else {
+            return Ok(None);
+        };
         if let Some(provider) = &file.provider {
-            let known = self.at(&Cluster { name: name.clone(), provider: provider.clone(), leader: None }).await?;
-            // The hosts that were applied last come first: the file's may depend on committed parameters.
-            let Some(graph) = file.graph.as_ref().filter(|graph| graph.cluster.name == *name) else { return Ok(known) };
+            let known = self
+                .at(&Cluster {
+                    name: name.clone(),
+                    provider: provider.clone(),
+                    leader: None,
+                })
+                .await?;
+            // The hosts that were applied last come first: the file's may depend on committed
+            // parameters.
+            let Some(graph) = file
+                .graph
+                .as_ref()
+                .filter(|graph| graph.cluster.name == *name)
+            else {
+                return Ok(known);
+            };
             if let Some(operator) = known.filter(|_| !self.clusters().has_other_hosts(graph))
-                && operator.cluster_claim().await.is_ok_and(|claim| claim.is_some())
+                && operator
+                    .cluster_claim()
+                    .await
+                    .is_ok_and(|claim| claim.is_some())
             {
                 return Ok(Some(operator));
             }
             return self.find_operator(graph).await;
         }
-        Ok(self.named(Some(name)).await?.ok().filter(|operator| operator.connection.cluster() == name))
+        Ok(self
+            .named(Some(name))
+            .await?
+            .ok()
+            .filter(|operator| operator.connection.cluster() == name))
     }
 
-    /// Returns the committed revision of the cluster in a file. None if nothing was committed, or the revision cannot be read now. A
-    /// change of the cluster then reports the error.
+    /// Returns the committed revision of the cluster in a file. None if nothing was committed, or
+    /// the revision cannot be read now. A change of the cluster then reports the error.
     pub(crate) async fn committed(&self, file: &FileCluster) -> Result<Option<Committed>, Failure> {
-        let Some(operator) = self.of_file(file).await? else { return Ok(None) };
+        let Some(operator) = self.of_file(file).await? else {
+            return Ok(None);
+        };
         let known = operator.last_known_graph().await;
         Ok(known.map(|(revision, graph)| Committed { revision, graph }))
     }
 
-    /// Returns the cluster's name: from `--cluster`, from the file, or of the only cluster on this machine.
+    /// Returns the cluster's name: from `--cluster`, from the file, or of the only cluster on this
+    /// machine.
     pub(crate) async fn name(&self, of_file: Option<String>) -> Result<String, Failure> {
         match (&self.cluster, of_file) {
             (Some(named), Some(of_file)) if *named != of_file => Err(Failure::wrong_usage(
@@ -262,12 +321,17 @@ impl ClusterArgs {
     }
 
     fn state_directory(&self) -> &Path {
-        self.state_dir.as_deref().unwrap_or_else(|| default_state_directory())
+        self.state_dir
+            .as_deref()
+            .unwrap_or_else(|| default_state_directory())
     }
 
     /// Returns the clusters of this machine.
     pub(crate) fn clusters(&self) -> Clusters<'_> {
-        Clusters { directory: self.state_directory(), providers: &PROVIDERS }
+        Clusters {
+            directory: self.state_directory(),
+            providers: &PROVIDERS,
+        }
     }
 
     fn same(&self, of_file: &str) -> Result<(), Failure> {
@@ -285,7 +349,8 @@ impl ClusterArgs {
         Ok(self.named(self.cluster.as_deref()).await??)
     }
 
-    /// Returns the operator for the cluster `name`, or for the only one. The inner error explains why there is none.
+    /// Returns the operator for the cluster `name`, or for the only one. The inner error explains
+    /// why there is none.
     async fn named(&self, name: Option<&str>) -> Result<Result<Operator, OperatorError>, Failure> {
         if self.via.is_some()
             && let Some(operator) = self.manager().await?
@@ -294,7 +359,9 @@ impl ClusterArgs {
         }
         match self.clusters().find(name) {
             Ok(connection) => Ok(Ok(self.operator_of(connection).await)),
-            Err(error) if error.code == kit_system::codes::NO_CLUSTER => Ok(self.manager().await?.ok_or(error)),
+            Err(error) if error.code == kit_system::codes::NO_CLUSTER => {
+                Ok(self.manager().await?.ok_or(error))
+            }
             Err(error) => Err(error.into()),
         }
     }
@@ -310,14 +377,23 @@ impl ClusterArgs {
         }
     }
 
-    /// Returns the operator that connects through a manager: the one in `--via`, or this machine if it is a manager.
+    /// Returns the operator that connects through a manager: the one in `--via`, or this machine if
+    /// it is a manager.
     pub(crate) async fn manager(&self) -> Result<Option<Operator>, Failure> {
-        self.manager.chosen(self.via.as_deref(), self.cluster.as_deref(), self.state_directory()).await
+        self.manager
+            .chosen(
+                self.via.as_deref(),
+                self.cluster.as_deref(),
+                self.state_directory(),
+            )
+            .await
     }
 
     fn check_no_via(&self) -> Result<(), Failure> {
         self.via.as_ref().map_or(Ok(()), |via| {
-            let why = format!("the file defines a simulated cluster, but --via names a real machine: {via}");
+            let why = format!(
+                "the file defines a simulated cluster, but --via names a real machine: {via}"
+            );
             Err(Failure::wrong_usage(codes::WRONG_CLUSTER, why))
         })
     }
@@ -327,7 +403,9 @@ impl ClusterArgs {
         if kit_operator::is_simulated(provider) {
             return self.check_no_via().map(|()| None);
         }
-        let Some(operator) = self.manager().await? else { return Ok(None) };
+        let Some(operator) = self.manager().await? else {
+            return Ok(None);
+        };
         let (of_manager, name) = (operator.connection.cluster(), &cluster.name);
         // This machine may run the machines of one cluster and be a manager of another one.
         let is_unrelated_manager = self.via.is_none()
@@ -339,13 +417,16 @@ impl ClusterArgs {
         if of_manager != name {
             return Err(Failure::wrong_usage(
                 codes::WRONG_CLUSTER,
-                format!("the file defines cluster {name}, but the manager belongs to cluster {of_manager}"),
+                format!(
+                    "the file defines cluster {name}, but the manager belongs to cluster {of_manager}"
+                ),
             ));
         }
         Ok(Some(operator))
     }
 
-    /// Remembers the file that `cluster` was changed with, for suggested commands. Nothing else depends on it, so errors are ignored.
+    /// Remembers the file that `cluster` was changed with, for suggested commands. Nothing else
+    /// depends on it, so errors are ignored.
     pub(crate) fn remember_file(&self, cluster: &str, file: &Path) {
         if let Ok(file) = file.canonicalize() {
             let path = self.clusters().directory_of(cluster).join(CLUSTER_FILE);
@@ -358,11 +439,15 @@ impl ClusterArgs {
         let path = self.clusters().directory_of(cluster).join(CLUSTER_FILE);
         let file = PathBuf::from(std::fs::read_to_string(path).ok()?);
         let here = std::env::current_dir().ok()?;
-        file.exists().then(|| file.strip_prefix(here).map(Path::to_path_buf).unwrap_or(file))
+        file.exists().then(|| {
+            file.strip_prefix(here)
+                .map(Path::to_path_buf)
+                .unwrap_or(file)
+        })
     }
 
-    /// Completes a suggested command, so that it works when pasted: replaces `FILE` by the cluster's file, and adds the options that
-    /// select the cluster.
+    /// Completes a suggested command, so that it works when pasted: replaces `FILE` by the
+    /// cluster's file, and adds the options that select the cluster.
     pub(crate) fn complete(&self, command: &str, cluster: &str, file: Option<&Path>) -> String {
         if !command.starts_with("kitc ") {
             return command.to_owned();
@@ -373,7 +458,9 @@ impl ClusterArgs {
             shlex::try_quote(&path).map_or_else(|_| path.clone(), |quoted| quoted.into_owned())
         };
         let file = file.filter(|file| *file != Path::new(files::STANDARD_INPUT));
-        let file = file.map(Path::to_path_buf).or_else(|| self.remembered_file(cluster));
+        let file = file
+            .map(Path::to_path_buf)
+            .or_else(|| self.remembered_file(cluster));
         let mut command = match file.filter(|_| has_name) {
             Some(file) => command.replace("FILE", &quoted(&file)),
             None => command.to_owned(),
@@ -384,7 +471,11 @@ impl ClusterArgs {
         if let Some(directory) = &self.state_dir {
             command.push_str(&format!(" --state-dir {}", quoted(directory)));
         }
-        let several = || self.clusters().find(None).is_err_and(|why| why.code == kit_system::codes::MANY_CLUSTERS);
+        let several = || {
+            self.clusters()
+                .find(None)
+                .is_err_and(|why| why.code == kit_system::codes::MANY_CLUSTERS)
+        };
         if !has_name && (self.cluster.is_some() || self.via.is_none() && several()) {
             command.push_str(&format!(" --cluster {cluster}"));
         }
@@ -398,7 +489,11 @@ impl ClusterArgs {
 
     /// Fails if the simulated cloud already exists and has another pace.
     pub(crate) fn check_pace(&self, graph: &Graph, pace: u32) -> Result<(), Failure> {
-        Ok(kit_operator::check_pace(graph, self.state_directory(), pace)?)
+        Ok(kit_operator::check_pace(
+            graph,
+            self.state_directory(),
+            pace,
+        )?)
     }
 
     /// Sets the pace of a simulated cloud that does not exist yet.
@@ -408,16 +503,24 @@ impl ClusterArgs {
 }
 
 impl AnyCluster {
-    /// Opens the SSH tunnel of `--via` for a recovery, and clears the option: the cluster is then observed through its provider.
+    /// Opens the SSH tunnel of `--via` for a recovery, and clears the option: the cluster is then
+    /// observed through its provider.
     pub(crate) fn open_tunnel(&mut self) -> Result<Option<SshTunnel>, Failure> {
         self.cluster_args.is_provider_only = true;
-        Ok(self.cluster_args.via.take().map(|to| SshTunnel::open(&to)).transpose()?)
+        Ok(self
+            .cluster_args
+            .via
+            .take()
+            .map(|to| SshTunnel::open(&to))
+            .transpose()?)
     }
 
-    /// Returns the operator for the cluster. The file only identifies the cluster: other errors in it do not matter, and only the
-    /// parameters that the name depends on are needed.
+    /// Returns the operator for the cluster. The file only identifies the cluster: other errors in
+    /// it do not matter, and only the parameters that the name depends on are needed.
     pub(crate) async fn operator(&self, console: &mut Console) -> Result<Operator, Failure> {
-        let Some(file) = self.input() else { return self.cluster_args.operator().await };
+        let Some(file) = self.input() else {
+            return self.cluster_args.operator().await;
+        };
         let cluster = file.cluster(&self.cluster_args, console)?;
         if let Some(name) = &cluster.name {
             self.cluster_args.same(name)?;
@@ -425,21 +528,29 @@ impl AnyCluster {
         if let Some(operator) = self.cluster_args.of_file(&cluster).await? {
             return Ok(operator);
         }
-        Err(match self.cluster_args.cluster.as_ref().or(cluster.name.as_ref()) {
-            Some(name) if cluster.provider.is_none() => {
-                let why =
-                    format!("cannot read the provider's settings of cluster {name}: a data source does not answer");
-                Failure::new(Code(kit_system::codes::NO_CLUSTER), why).with_help("`kitc plan FILE` shows the reason")
-            }
-            Some(name) => never_applied(name),
-            None => {
-                let file = self.file.as_deref().map(files::display_path).unwrap_or_default();
-                let why = format!("the cluster name in `{file}` cannot be determined");
-                Failure::new(Code(kit_system::codes::NO_CLUSTER), why).with_help(
+        Err(
+            match self.cluster_args.cluster.as_ref().or(cluster.name.as_ref()) {
+                Some(name) if cluster.provider.is_none() => {
+                    let why = format!(
+                        "cannot read the provider's settings of cluster {name}: a data source does not answer"
+                    );
+                    Failure::new(Code(kit_system::codes::NO_CLUSTER), why)
+                        .with_help("`kitc plan FILE` shows the reason")
+                }
+                Some(name) => never_applied(name),
+                None => {
+                    let file = self
+                        .file
+                        .as_deref()
+                        .map(files::display_path)
+                        .unwrap_or_default();
+                    let why = format!("the cluster name in `{file}` cannot be determined");
+                    Failure::new(Code(kit_system::codes::NO_CLUSTER), why).with_help(
                     "add --cluster NAME, or give the parameters that the name depends on; `kitc check FILE` shows errors",
                 )
-            }
-        })
+                }
+            },
+        )
     }
 
     /// Returns the options that select the cluster.
@@ -447,14 +558,23 @@ impl AnyCluster {
         &self.cluster_args
     }
 
-    /// Completes a suggested command with the options that select the cluster, so that it works when pasted.
+    /// Completes a suggested command with the options that select the cluster, so that it works
+    /// when pasted.
     pub(crate) fn complete(&self, command: &str, cluster: &str) -> String {
-        self.cluster_args.complete(command, cluster, self.file.as_deref())
+        self.cluster_args
+            .complete(command, cluster, self.file.as_deref())
     }
 
     /// Returns the revision of the file, or none if it does not compile. Prints no errors.
     pub(crate) async fn of_file(&self) -> Option<Revision> {
-        Revision::of(&self.input()?.for_cluster_quietly(&self.cluster_args).await?.graph).ok()
+        Revision::of(
+            &self
+                .input()?
+                .for_cluster_quietly(&self.cluster_args)
+                .await?
+                .graph,
+        )
+        .ok()
     }
 
     /// Returns the file with its inputs. None if no file was given.
@@ -469,20 +589,37 @@ impl AnyCluster {
         console: &mut Console,
     ) -> Result<DesiredRevision, Failure> {
         if let Some((_, graph)) = operator.last_known_graph().await {
-            return Ok(DesiredRevision { revision: Revision::of(&graph)?, graph, is_committed: true });
+            return Ok(DesiredRevision {
+                revision: Revision::of(&graph)?,
+                graph,
+                is_committed: true,
+            });
         }
         let Some(file) = self.input() else {
-            let why = format!("this machine does not know the committed revision of {}", operator.connection.cluster());
+            let why = format!(
+                "this machine does not know the committed revision of {}",
+                operator.connection.cluster()
+            );
             return Err(Failure::new(Code(kit_system::codes::NO_CLUSTER), why)
                 .with_help("add the cluster's file to the command"));
         };
-        let graph = file.for_cluster(&self.cluster_args, &RefreshArgs::default(), console).await?.graph;
-        Ok(DesiredRevision { revision: Revision::of(&graph)?, graph, is_committed: false })
+        let graph = file
+            .for_cluster(&self.cluster_args, &RefreshArgs::default(), console)
+            .await?
+            .graph;
+        Ok(DesiredRevision {
+            revision: Revision::of(&graph)?,
+            graph,
+            is_committed: false,
+        })
     }
 
     /// Registers the cluster on this machine, as `kitc apply` does.
     pub(crate) async fn remember(&self, desired_revision: &DesiredRevision) -> Result<(), Failure> {
-        self.cluster_args.create_operator(&desired_revision.graph).await.map(drop)
+        self.cluster_args
+            .create_operator(&desired_revision.graph)
+            .await
+            .map(drop)
     }
 }
 
@@ -495,8 +632,11 @@ pub(crate) struct DesiredRevision {
 }
 
 fn never_applied(name: &str) -> Failure {
-    Failure::new(Code(kit_system::codes::NO_CLUSTER), format!("cluster {name} does not exist on this machine"))
-        .with_help("`kitc apply FILE` creates it; --state-dir DIR selects another state directory")
+    Failure::new(
+        Code(kit_system::codes::NO_CLUSTER),
+        format!("cluster {name} does not exist on this machine"),
+    )
+    .with_help("`kitc apply FILE` creates it; --state-dir DIR selects another state directory")
 }
 
 /// Adds a hint if `argument` is a cluster file: some subcommands take none.

@@ -1,4 +1,5 @@
-//! Codes of the command line (`KIT00xx` and `KIT806x`), and the list of all codes for `kitc explain`.
+//! Codes of the command line (`KIT00xx` and `KIT806x`), and the list of all codes for
+//! `kitc explain`.
 
 use kit_lang::{Code, CodeInfo};
 
@@ -69,11 +70,30 @@ pub(crate) struct Page {
 
 /// Returns all codes, in order.
 pub(crate) fn all() -> impl Iterator<Item = Page> {
-    let language = [CODES, kit_lang::CODES, kit_loader::CODES, kit_compiler::CODES].into_iter().flatten();
-    let language = language.map(|info| Page { code: info.code.as_str(), title: info.title, page: info.page });
-    let reasons = kit_model::REASONS.iter().map(|info| Page { code: info.code, title: info.title, page: info.page });
+    let language = [
+        CODES,
+        kit_lang::CODES,
+        kit_loader::CODES,
+        kit_compiler::CODES,
+    ]
+    .into_iter()
+    .flatten();
+    let language = language.map(|info| Page {
+        code: info.code.as_str(),
+        title: info.title,
+        page: info.page,
+    });
+    let reasons = kit_model::REASONS.iter().map(|info| Page {
+        code: info.code,
+        title: info.title,
+        page: info.page,
+    });
     let runtime = kit_system::codes::CODES.iter();
-    let runtime = runtime.map(|info| Page { code: info.code, title: info.title, page: info.page });
+    let runtime = runtime.map(|info| Page {
+        code: info.code,
+        title: info.title,
+        page: info.page,
+    });
     let mut all: Vec<Page> = language.chain(reasons).chain(runtime).collect();
     // The numbers of the crates are interleaved.
     all.sort_by_key(|info| info.code);
@@ -88,12 +108,18 @@ mod tests {
     fn codes_are_unique_and_sorted() {
         let codes: Vec<&str> = all().map(|info| info.code).collect();
         assert!(codes.windows(2).all(|pair| pair[0] < pair[1]), "{codes:?}");
-        assert!(codes.len() > 100, "only {} codes: a table is missing", codes.len());
+        assert!(
+            codes.len() > 100,
+            "only {} codes: a table is missing",
+            codes.len()
+        );
     }
 
     /// Returns all codes that were ever assigned, with true for retired ones.
     fn registered() -> Vec<(&'static str, bool)> {
-        let lines = include_str!("codes/registry.txt").lines().filter(|line| !line.starts_with('#'));
+        let lines = include_str!("codes/registry.txt")
+            .lines()
+            .filter(|line| !line.starts_with('#'));
         lines
             .map(|line| match line.split_once(' ') {
                 Some((code, word)) => {
@@ -108,14 +134,25 @@ mod tests {
     #[test]
     fn no_code_is_dropped_in_silence_or_given_again() {
         let registered = registered();
-        assert!(registered.windows(2).all(|pair| pair[0].0 < pair[1].0), "the registry is not in order");
-        assert!(registered.len() > 120, "only {} codes are registered", registered.len());
+        assert!(
+            registered.windows(2).all(|pair| pair[0].0 < pair[1].0),
+            "the registry is not in order"
+        );
+        assert!(
+            registered.len() > 120,
+            "only {} codes are registered",
+            registered.len()
+        );
         for (code, retired) in registered {
             let given = all().any(|info| info.code == code);
             assert!(
                 given != retired,
                 "{code} is {}",
-                if retired { "retired, but in use" } else { "missing: mark it as retired" }
+                if retired {
+                    "retired, but in use"
+                } else {
+                    "missing: mark it as retired"
+                }
             );
         }
     }
@@ -125,11 +162,18 @@ mod tests {
         let registered = registered();
         for info in all() {
             let known = registered.iter().any(|(code, _)| *code == info.code);
-            assert!(known, "{} is not registered: its number could be given again", info.code);
+            assert!(
+                known,
+                "{} is not registered: its number could be given again",
+                info.code
+            );
         }
         for (code, _) in registered {
             let digits = code.strip_prefix("KIT").unwrap_or_default();
-            assert!(digits.len() == 4 && digits.bytes().all(|byte| byte.is_ascii_digit()), "{code} is no code");
+            assert!(
+                digits.len() == 4 && digits.bytes().all(|byte| byte.is_ascii_digit()),
+                "{code} is no code"
+            );
         }
     }
 
@@ -137,9 +181,22 @@ mod tests {
     fn each_page_has_its_code_and_text() {
         for info in all() {
             let heading = info.page.lines().next().unwrap_or_default();
-            assert!(heading == format!("# {}: {}", info.code, info.title), "{}: {heading}", info.code);
-            assert!(info.page.len() > heading.len() + 120, "the page of {} is empty", info.code);
-            assert!(!info.title.is_empty() && !info.title.ends_with('.'), "{}: {}", info.code, info.title);
+            assert!(
+                heading == format!("# {}: {}", info.code, info.title),
+                "{}: {heading}",
+                info.code
+            );
+            assert!(
+                info.page.len() > heading.len() + 120,
+                "the page of {} is empty",
+                info.code
+            );
+            assert!(
+                !info.title.is_empty() && !info.title.ends_with('.'),
+                "{}: {}",
+                info.code,
+                info.title
+            );
         }
     }
 }

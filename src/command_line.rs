@@ -178,15 +178,24 @@ pub(crate) enum Command {
 
 /// Subcommands by topic, in the order of the help. A test checks that none is missing.
 const GROUPS: &[(&str, &[&str])] = &[
-    ("Files", &["init", "check", "fmt", "test", "lock", "import", "compile", "metadata", "doc", "explain"]),
+    (
+        "Files",
+        &[
+            "init", "check", "fmt", "test", "lock", "import", "compile", "metadata", "doc",
+            "explain",
+        ],
+    ),
     (
         "Clusters",
         &[
-            "plan", "apply", "commit", "scale", "rollback", "pause", "resume", "recover", "upgrade", "destroy",
-            "release",
+            "plan", "apply", "commit", "scale", "rollback", "pause", "resume", "recover",
+            "upgrade", "destroy", "release",
         ],
     ),
-    ("Machines", &["drain", "rebalance", "replace", "restore", "ssh", "logs"]),
+    (
+        "Machines",
+        &["drain", "rebalance", "replace", "restore", "ssh", "logs"],
+    ),
     ("Status", &["status", "history", "events"]),
     ("Providers", &["simulate", "aws"]),
 ];
@@ -217,8 +226,13 @@ fn grouped(command: &clap::Command) -> String {
     for (title, verbs) in GROUPS {
         let mut lines = String::new();
         for verb in *verbs {
-            let Some(found) = command.find_subcommand(verb) else { continue };
-            let about = found.get_about().map(ToString::to_string).unwrap_or_default();
+            let Some(found) = command.find_subcommand(verb) else {
+                continue;
+            };
+            let about = found
+                .get_about()
+                .map(ToString::to_string)
+                .unwrap_or_default();
             lines.push_str(&format!("  {verb:<12} {about}\n"));
         }
         if !lines.is_empty() {
@@ -228,10 +242,12 @@ fn grouped(command: &clap::Command) -> String {
     text
 }
 
-/// Parses the command line. `Err` is the exit code after `--help`, `--version` or wrong usage, whose text is printed here.
+/// Parses the command line. `Err` is the exit code after `--help`, `--version` or wrong usage,
+/// whose text is printed here.
 pub(crate) fn parse(arguments: impl IntoIterator<Item = OsString>) -> Result<CommandLine, Exit> {
-    let parsed =
-        definition().try_get_matches_from(arguments).and_then(|matches| CommandLine::from_arg_matches(&matches));
+    let parsed = definition()
+        .try_get_matches_from(arguments)
+        .and_then(|matches| CommandLine::from_arg_matches(&matches));
     parsed.map_err(|error| {
         // A closed pipe is not an error.
         let _ = error.print();
@@ -255,9 +271,22 @@ mod tests {
     fn help_shows_each_command_once() {
         let command = CommandLine::command();
         for verb in command.get_subcommands() {
-            let count = GROUPS.iter().flat_map(|(_, verbs)| *verbs).filter(|name| **name == verb.get_name()).count();
-            assert_eq!(count, usize::from(!verb.is_hide_set()), "`{}` occurs {count} times in GROUPS", verb.get_name());
-            assert!(verb.get_about().is_some(), "`{}` has no help text", verb.get_name());
+            let count = GROUPS
+                .iter()
+                .flat_map(|(_, verbs)| *verbs)
+                .filter(|name| **name == verb.get_name())
+                .count();
+            assert_eq!(
+                count,
+                usize::from(!verb.is_hide_set()),
+                "`{}` occurs {count} times in GROUPS",
+                verb.get_name()
+            );
+            assert!(
+                verb.get_about().is_some(),
+                "`{}` has no help text",
+                verb.get_name()
+            );
         }
         assert!(
             GROUPS.iter().map(|(_, verbs)| verbs.len()).sum::<usize>() <= 32,

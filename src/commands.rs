@@ -48,7 +48,8 @@ use crate::failure::Failure;
 use crate::output::console::Console;
 use crate::output::log;
 
-/// Runs a command. Those that reach a cluster share one event loop, on this thread; those for files need none.
+/// Runs a command. Those that reach a cluster share one event loop, on this thread; those for files
+/// need none.
 pub(crate) fn run(command: Command, console: &mut Console) -> Result<Exit, Failure> {
     // These two start their log, which includes the trace.
     if !matches!(command, Command::Apply(_) | Command::Boot(_)) {
@@ -97,9 +98,15 @@ pub(crate) fn run(command: Command, console: &mut Console) -> Result<Exit, Failu
         Command::Boot(command) => Box::pin(command.0.run(console)),
         Command::Host(command) => Box::pin(command.0.run()),
     };
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(|error| {
-        Failure::new(Code(kit_system::codes::STATE_UNREADABLE), format!("cannot start the event loop: {error}"))
-    })?;
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()
+        .map_err(|error| {
+            Failure::new(
+                Code(kit_system::codes::STATE_UNREADABLE),
+                format!("cannot start the event loop: {error}"),
+            )
+        })?;
     let result = runtime.block_on(work);
     // Do not wait for calls that hang.
     runtime.shutdown_background();

@@ -27,10 +27,12 @@ use kit_model::{MetadataAnswer, MetadataError, MetadataQuery, MetadataSource};
 pub(crate) use resolver::*;
 pub(crate) use terraform::TerraformSource;
 
-/// Timeout of one query. A healthy server or Docker Engine answers within a second, a registry within five.
+/// Timeout of one query. A healthy server or Docker Engine answers within a second, a registry
+/// within five.
 pub(crate) const QUERY_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// Maximum size of one value. The resource graph contains the values and is stored on every manager.
+/// Maximum size of one value. The resource graph contains the values and is stored on every
+/// manager.
 const MAX_ANSWER_BYTES: usize = 1 << 20;
 
 /// Maximum number of concurrent queries, low enough for the rate limits of one server.
@@ -39,21 +41,30 @@ const MAX_CONCURRENT: usize = 8;
 /// Result of one query.
 type Answer = Result<MetadataAnswer, MetadataError>;
 
-/// Sends each question to its source and returns the results in the same order. A query without an answer within `time` fails;
-/// its thread is abandoned.
-pub(crate) fn query(questions: Vec<(Arc<dyn MetadataSource>, MetadataQuery)>, time: Duration) -> Vec<Answer> {
+/// Sends each question to its source and returns the results in the same order. A query without an
+/// answer within `time` fails; its thread is abandoned.
+pub(crate) fn query(
+    questions: Vec<(Arc<dyn MetadataSource>, MetadataQuery)>,
+    time: Duration,
+) -> Vec<Answer> {
     let mut answers = Vec::with_capacity(questions.len());
     for batch in questions.chunks(MAX_CONCURRENT) {
         let deadline = Instant::now() + time;
         let receivers: Vec<Receiver<Answer>> = batch.iter().cloned().map(start).collect();
         for ((source, _), receiver) in batch.iter().zip(receivers) {
-            let received = receiver.recv_timeout(deadline.saturating_duration_since(Instant::now()));
+            let received =
+                receiver.recv_timeout(deadline.saturating_duration_since(Instant::now()));
             answers.push(received.unwrap_or_else(|error| {
                 Err(MetadataError::new(match error {
-                    RecvTimeoutError::Timeout => format!("no answer within {} s", time.as_secs_f32()),
+                    RecvTimeoutError::Timeout => {
+                        format!("no answer within {} s", time.as_secs_f32())
+                    }
                     // The panic hook has reported the bug.
                     RecvTimeoutError::Disconnected => {
-                        format!("internal error: data source `{}` panicked. This is a bug in Kit", source.name())
+                        format!(
+                            "internal error: data source `{}` panicked. This is a bug in Kit",
+                            source.name()
+                        )
                     }
                 }))
             }));

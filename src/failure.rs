@@ -35,13 +35,22 @@ pub(crate) struct CodedFailure {
 impl CodedFailure {
     /// Creates an error with exit code 1.
     pub(crate) fn new(code: Code, message: impl Into<String>) -> CodedFailure {
-        CodedFailure { code, message: message.into(), causes: Vec::new(), help: None, exit: Exit::Problem }
+        CodedFailure {
+            code,
+            message: message.into(),
+            causes: Vec::new(),
+            help: None,
+            exit: Exit::Problem,
+        }
     }
 
     /// Adds a suggested fix.
     #[must_use]
     pub(crate) fn with_help(self, text: impl Into<String>) -> CodedFailure {
-        CodedFailure { help: Some(text.into()), ..self }
+        CodedFailure {
+            help: Some(text.into()),
+            ..self
+        }
     }
 }
 
@@ -53,7 +62,10 @@ impl Failure {
 
     /// Creates an error with exit code 2, for arguments that contradict each other.
     pub(crate) fn wrong_usage(code: Code, message: impl Into<String>) -> Failure {
-        Failure::Coded(CodedFailure { exit: Exit::WrongUsage, ..CodedFailure::new(code, message) })
+        Failure::Coded(CodedFailure {
+            exit: Exit::WrongUsage,
+            ..CodedFailure::new(code, message)
+        })
     }
 
     /// Adds a suggested fix.
@@ -81,7 +93,10 @@ impl From<std::io::Error> for Failure {
         if error.kind() == std::io::ErrorKind::BrokenPipe {
             return Failure::OutputClosed;
         }
-        Failure::new(codes::OUTPUT_FAILED, format!("standard output cannot be written: {error}"))
+        Failure::new(
+            codes::OUTPUT_FAILED,
+            format!("standard output cannot be written: {error}"),
+        )
     }
 }
 

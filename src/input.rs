@@ -66,31 +66,42 @@ impl Input {
         Ok(self.built(&mut resolver, console)?.graph)
     }
 
-    /// Compiles the file without a network. Also returns the source of each data source's answer; those that need a network get
-    /// placeholders.
+    /// Compiles the file without a network. Also returns the source of each data source's answer;
+    /// those that need a network get placeholders.
     pub(crate) fn offline_graph(
         &self,
         console: &mut Console,
     ) -> Result<(Graph, BTreeMap<String, AnswerOrigin>), Failure> {
-        self.build_offline(console).map(|(built, origins)| (built.graph, origins))
+        self.build_offline(console)
+            .map(|(built, origins)| (built.graph, origins))
     }
 
-    /// Compiles the file like [`Self::offline_graph`]. Also returns a shell command that runs `subcommand` with the same file and inputs.
+    /// Compiles the file like [`Self::offline_graph`]. Also returns a shell command that runs
+    /// `subcommand` with the same file and inputs.
     pub(crate) fn offline_graph_with_command(
         &self,
         subcommand: &str,
         console: &mut Console,
     ) -> Result<(Graph, String), Failure> {
         let (built, _) = self.build_offline(console)?;
-        Ok((built.graph, self.input_args.command(subcommand, &self.file, &built.parameters)))
+        Ok((
+            built.graph,
+            self.input_args
+                .command(subcommand, &self.file, &built.parameters),
+        ))
     }
 
-    fn build_offline(&self, console: &mut Console) -> Result<(Built, BTreeMap<String, AnswerOrigin>), Failure> {
+    fn build_offline(
+        &self,
+        console: &mut Console,
+    ) -> Result<(Built, BTreeMap<String, AnswerOrigin>), Failure> {
         let mut resolver = DataSourceResolver::new(&self.file, default_state_directory()).offline();
         let built = self.built(&mut resolver, console)?;
         let origins = resolver.into_origins();
-        let open =
-            origins.iter().filter(|(_, origins)| origins.by == PLACEHOLDER).map(|(key, _)| format!("meta.{key}"));
+        let open = origins
+            .iter()
+            .filter(|(_, origins)| origins.by == PLACEHOLDER)
+            .map(|(key, _)| format!("meta.{key}"));
         let open: Vec<String> = open.collect();
         if !open.is_empty() {
             let keys = printable(&open.join(", ")).into_owned();
@@ -144,7 +155,11 @@ impl Input {
     }
 
     /// Compiles the file. Prints all diagnostics.
-    pub(crate) fn built(&self, resolver: &mut DataSourceResolver, console: &mut Console) -> Result<Built, Failure> {
+    pub(crate) fn built(
+        &self,
+        resolver: &mut DataSourceResolver,
+        console: &mut Console,
+    ) -> Result<Built, Failure> {
         let mut findings = Findings::default();
         let built = self.compile(&mut findings, resolver);
         if !findings.diagnostics.is_empty() {
@@ -153,7 +168,11 @@ impl Input {
         built.ok_or(Failure::Reported)
     }
 
-    pub(crate) fn compile(&self, findings: &mut Findings, resolver: &mut DataSourceResolver) -> Option<Built> {
+    pub(crate) fn compile(
+        &self,
+        findings: &mut Findings,
+        resolver: &mut DataSourceResolver,
+    ) -> Option<Built> {
         let (root, inputs) = self.read(findings)?;
         self.compile_with_lookups(root, inputs, findings, resolver)
     }
@@ -188,10 +207,26 @@ impl Input {
                     findings.diagnostics.extend(compiled.warnings);
                     if let Some(path) = self.input_args.snapshot() {
                         let at = inputs.snapshot_asked_at().map(str::to_owned);
-                        resolver.answered_by(compiled.graph.lookups.keys(), &display_path(path), at);
+                        resolver.answered_by(
+                            compiled.graph.lookups.keys(),
+                            &display_path(path),
+                            at,
+                        );
                     }
-                    let Compiled { graph, bytes, secrets, parameters, .. } = *compiled;
-                    return Some(Built { graph, bytes, secrets, parameters, root });
+                    let Compiled {
+                        graph,
+                        bytes,
+                        secrets,
+                        parameters,
+                        ..
+                    } = *compiled;
+                    return Some(Built {
+                        graph,
+                        bytes,
+                        secrets,
+                        parameters,
+                        root,
+                    });
                 }
                 Step::Failed(found) => {
                     findings.diagnostics.extend(found.diagnostics);

@@ -7,8 +7,10 @@ use crate::failure::Failure;
 
 /// Waits for SIGINT or SIGTERM.
 pub(crate) async fn received() {
-    let (Ok(mut interrupt), Ok(mut terminate)) = (signal(SignalKind::interrupt()), signal(SignalKind::terminate()))
-    else {
+    let (Ok(mut interrupt), Ok(mut terminate)) = (
+        signal(SignalKind::interrupt()),
+        signal(SignalKind::terminate()),
+    ) else {
         // Without a handler the signal ends the process immediately, which is safe too.
         return std::future::pending().await;
     };
@@ -28,6 +30,9 @@ pub(crate) async fn or_fail<T>(work: impl Future<Output = T>) -> Result<T, Failu
 
 /// Returns the error of an interrupted command.
 pub(crate) fn failure() -> Failure {
-    Failure::new(Code(kit_system::codes::NOT_CONVERGED), "interrupted; operations that have started are recorded")
-        .with_help("run the same command again to continue")
+    Failure::new(
+        Code(kit_system::codes::NOT_CONVERGED),
+        "interrupted; operations that have started are recorded",
+    )
+    .with_help("run the same command again to continue")
 }

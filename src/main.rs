@@ -1,4 +1,5 @@
-//! The `kitc` command-line tool. `commands` has one module for each command; the others are what commands share.
+//! The `kitc` command-line tool. `commands` has one module for each command; the others are what
+//! commands share.
 
 use std::process::ExitCode;
 
@@ -29,7 +30,9 @@ fn main() -> ExitCode {
             Err(exit) => return exit,
         };
         let mut console = Console::new(arguments.color);
-        match commands::run(arguments.command, &mut console).and_then(|exit| console.flush().map(|()| exit)) {
+        match commands::run(arguments.command, &mut console)
+            .and_then(|exit| console.flush().map(|()| exit))
+        {
             Ok(exit) => exit,
             // Broken pipe: exit successfully.
             Err(Failure::OutputClosed) => Exit::Success,

@@ -18,7 +18,11 @@ pub(crate) fn guard(work: impl FnOnce() -> Exit) -> Exit {
         }
     }));
     panic::catch_unwind(AssertUnwindSafe(work)).unwrap_or_else(|_| {
-        let cause = CAUSE.lock().ok().and_then(|mut cause| cause.take()).unwrap_or_default();
+        let cause = CAUSE
+            .lock()
+            .ok()
+            .and_then(|mut cause| cause.take())
+            .unwrap_or_default();
         let version = env!("CARGO_PKG_VERSION");
         let message = format!(
             "error: this is a bug in kitc {version}, not in your file: {cause}\n  \

@@ -2,7 +2,8 @@
 //!
 //! - Read-only: GET and HEAD. No request reaches the controller.
 //! - States and texts come from the same functions as those of `kitc status` and `kitc events`.
-//! - The cluster is observed only while clients ask, at most once per second. Answers contain the age of their data.
+//! - The cluster is observed only while clients ask, at most once per second. Answers contain the
+//!   age of their data.
 //! - The server has its own threads and limits, so that clients can slow down only each other.
 //! - The page loads nothing from other hosts, and shows all data as text.
 
@@ -40,7 +41,8 @@ pub(crate) struct Listen {
 }
 
 fn address(text: &str) -> Result<SocketAddr, String> {
-    text.parse().map_err(|_| "expected IP:PORT, such as 127.0.0.1:24864 or [::1]:24864".to_owned())
+    text.parse()
+        .map_err(|_| "expected IP:PORT, such as 127.0.0.1:24864 or [::1]:24864".to_owned())
 }
 
 impl Listen {
@@ -51,7 +53,9 @@ impl Listen {
 
     /// Binds the address. Call it first, so that a busy address has no side effects.
     pub(crate) fn bind(&self) -> Result<Option<Listener>, Failure> {
-        self.listen.map(|address| Listener::bind(address, self.allow_remote)).transpose()
+        self.listen
+            .map(|address| Listener::bind(address, self.allow_remote))
+            .transpose()
     }
 }
 
@@ -62,7 +66,9 @@ pub(crate) fn serve(
     spec: &Arc<Spec>,
     members: &[Address],
 ) -> Result<Option<Server>, Failure> {
-    let Some(listener) = listener else { return Ok(None) };
+    let Some(listener) = listener else {
+        return Ok(None);
+    };
     let address = listener.address();
     if listener.is_remote() {
         print_notice(&format!(
@@ -70,7 +76,12 @@ pub(crate) fn serve(
             operator.connection.cluster()
         ));
     }
-    let server = Server::start(listener, operator.clone(), Arc::clone(spec), members.to_vec())?;
+    let server = Server::start(
+        listener,
+        operator.clone(),
+        Arc::clone(spec),
+        members.to_vec(),
+    )?;
     print_notice(&format!("listening on http://{address}/"));
     Ok(Some(server))
 }

@@ -1,4 +1,5 @@
-//! Runs the compiler without the command line, for benchmarks: `cargo run -p kit-compiler --example compile -- check|compile FILE [name=value]…`
+//! Runs the compiler without the command line, for benchmarks: `cargo run -p kit-compiler --example
+//! compile -- check|compile FILE [name=value]…`
 #![allow(clippy::print_stdout, clippy::disallowed_methods, clippy::expect_used)]
 
 use kit_compiler::{Findings, Inputs, Sources, Step, check, compile};
@@ -11,7 +12,12 @@ fn show(sources: &Sources, findings: &Findings) {
                 format!("{}:{}:{}", source.name, at.line, at.column)
             })
         };
-        println!("{} {}: {}", place(diagnostic.span), diagnostic.code, diagnostic.message);
+        println!(
+            "{} {}: {}",
+            place(diagnostic.span),
+            diagnostic.code,
+            diagnostic.message
+        );
         for label in &diagnostic.labels {
             println!("    {} {}", place(label.span), label.message);
         }
@@ -40,12 +46,20 @@ fn main() {
         if let Some((key, answer)) = assignment.split_once("=>") {
             inputs.answer([(key.to_owned(), kit_graph::Value::String(answer.to_owned()))]);
         } else if let Err(error) = inputs.set(&mut sources, &assignment) {
-            show(&sources, &Findings { diagnostics: vec![*error], omitted: 0 });
+            show(
+                &sources,
+                &Findings {
+                    diagnostics: vec![*error],
+                    omitted: 0,
+                },
+            );
             return;
         }
     }
     match compile(&mut sources, root, &inputs) {
-        Step::Done(compiled) if verb == "bytes" => println!("{}", compiled.graph.to_canonical_bytes().len()),
+        Step::Done(compiled) if verb == "bytes" => {
+            println!("{}", compiled.graph.to_canonical_bytes().len())
+        }
         Step::Done(compiled) => println!("{}", compiled.graph.to_pretty_string()),
         Step::Need(lookups) => println!("{lookups:#?}"),
         Step::Failed(findings) => show(&sources, &findings),

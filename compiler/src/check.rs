@@ -37,14 +37,15 @@ pub(crate) use self::recorded_types::RecordedTypes;
 use crate::cycles::{self, Step};
 use crate::diagnostics;
 use crate::hir::{
-    BinaryOp, BuiltIn, DefKind, DefRef, Expr, ExprId, Item, MemberDecl, MemberId, NameUse, Program, Target, TextSpan,
-    UnaryOp,
+    BinaryOp, BuiltIn, DefKind, DefRef, Expr, ExprId, Item, MemberDecl, MemberId, NameUse, Program,
+    Target, TextSpan, UnaryOp,
 };
 use crate::names::{Name, own};
 use crate::report::Report;
 use crate::types::{FieldTy, Ty, widen};
 
-/// The maximum length of a chain of definitions and their expressions. The checker and the evaluator are recursive.
+/// The maximum length of a chain of definitions and their expressions. The checker and the
+/// evaluator are recursive.
 pub(crate) const MAX_DEPENDENCY_DEPTH: u32 = 250;
 
 /// Results of the checker that the evaluator needs.
@@ -52,7 +53,8 @@ pub(crate) const MAX_DEPENDENCY_DEPTH: u32 = 250;
 pub(crate) struct Checked {
     /// Expressions with a reported error, by module and expression. Their values are errors.
     errors: Vec<Vec<bool>>,
-    /// Expressions whose value must be converted to a type: `{ port = 80 }` for a record with defaults, or for a map.
+    /// Expressions whose value must be converted to a type: `{ port = 80 }` for a record with
+    /// defaults, or for a map.
     completed: IndexMap<(u16, ExprId), Ty, BuildHasherDefault<FxHasher>>,
     /// Records that a `for` uses as maps.
     iterated: IndexMap<(u16, ExprId), Ty, BuildHasherDefault<FxHasher>>,
@@ -73,13 +75,21 @@ impl Checked {
 
     /// The map type of a record that a `for` uses as a map.
     pub(crate) fn iterated_as(&self, module: u16, expr: ExprId) -> Option<&Ty> {
-        if self.iterated.is_empty() { None } else { self.iterated.get(&(module, expr)) }
+        if self.iterated.is_empty() {
+            None
+        } else {
+            self.iterated.get(&(module, expr))
+        }
     }
 
     /// The type that the value of an expression must be converted to.
     #[inline]
     pub(crate) fn completed_by(&self, module: u16, expr: ExprId) -> Option<&Ty> {
-        if self.completed.is_empty() { None } else { self.completed.get(&(module, expr)) }
+        if self.completed.is_empty() {
+            None
+        } else {
+            self.completed.get(&(module, expr))
+        }
     }
 
     pub(crate) fn is_cyclic(&self, def: DefRef) -> bool {
@@ -118,9 +128,16 @@ pub(crate) struct GroupInfo {
 impl GroupInfo {
     /// True if a member certainly has an IP, or a volume.
     pub(crate) fn owns(&self, member: Option<Name>, field: Name) -> bool {
-        let own = member.and_then(|member| self.members.get(&member)).copied().unwrap_or_default();
+        let own = member
+            .and_then(|member| self.members.get(&member))
+            .copied()
+            .unwrap_or_default();
         let has = self.of_machine.or(self.own).or(own);
-        if field == own::IP { has.has_ip } else { has.has_volume }
+        if field == own::IP {
+            has.has_ip
+        } else {
+            has.has_volume
+        }
     }
 }
 
@@ -133,11 +150,17 @@ pub(crate) struct MemberInfo {
 
 impl MemberInfo {
     fn and(self, other: MemberInfo) -> MemberInfo {
-        MemberInfo { has_ip: self.has_ip && other.has_ip, has_volume: self.has_volume && other.has_volume }
+        MemberInfo {
+            has_ip: self.has_ip && other.has_ip,
+            has_volume: self.has_volume && other.has_volume,
+        }
     }
 
     fn or(self, other: MemberInfo) -> MemberInfo {
-        MemberInfo { has_ip: self.has_ip || other.has_ip, has_volume: self.has_volume || other.has_volume }
+        MemberInfo {
+            has_ip: self.has_ip || other.has_ip,
+            has_volume: self.has_volume || other.has_volume,
+        }
     }
 }
 
@@ -186,14 +209,26 @@ pub(crate) struct Checker<'a> {
 
 impl<'a> Checker<'a> {
     pub(crate) fn new(program: &'a Program, report: &'a mut Report) -> Self {
-        let states = program.modules.iter().map(|module| vec![State::New; module.defs.len()]).collect();
-        let errors = program.modules.iter().map(|module| vec![false; module.exprs.len()]).collect();
+        let states = program
+            .modules
+            .iter()
+            .map(|module| vec![State::New; module.defs.len()])
+            .collect();
+        let errors = program
+            .modules
+            .iter()
+            .map(|module| vec![false; module.exprs.len()])
+            .collect();
         let recorded = program.is_recording().then(|| RecordedTypes::new(program));
         Self {
             program,
             report,
             states,
-            checked: Checked { errors, recorded, ..Checked::default() },
+            checked: Checked {
+                errors,
+                recorded,
+                ..Checked::default()
+            },
             locals: Vec::new(),
             base: 0,
             loop_variables: Vec::new(),
@@ -229,7 +264,11 @@ impl<'a> Checker<'a> {
                 State::Done(ty) => Some(ty.clone()),
                 State::New | State::Open => None,
             };
-            recorded.definitions = self.states.iter().map(|states| states.iter().map(type_of).collect()).collect();
+            recorded.definitions = self
+                .states
+                .iter()
+                .map(|states| states.iter().map(type_of).collect())
+                .collect();
         }
         self.constants_of_cluster();
         self.params_files();
@@ -238,12 +277,19 @@ impl<'a> Checker<'a> {
 
     fn record_field(&self, module: u16, written: TextSpan, field: &FieldTy) {
         self.program.record_name(|| {
-            NameUse::new(self.program.span(module, written), Target::Field { module: field.home, span: field.span })
+            NameUse::new(
+                self.program.span(module, written),
+                Target::Field {
+                    module: field.home,
+                    span: field.span,
+                },
+            )
         });
     }
 
     fn record_access(&self, module: u16, name: Name, start: u32, target: Target) {
-        self.program.record_name(|| NameUse::new(self.name_span(module, name, start), target));
+        self.program
+            .record_name(|| NameUse::new(self.name_span(module, name, start), target));
     }
 
     /// The type of a definition. `from` is the expression that uses it.
@@ -252,7 +298,10 @@ impl<'a> Checker<'a> {
             State::Done(ty) => return ty.clone(),
             State::Open => return self.cycle(def, from),
             // A group is checked later, because its members may use the current definition.
-            State::New if from.is_some() && matches!(self.program.def(def).kind, DefKind::Group { .. }) => {
+            State::New
+                if from.is_some()
+                    && matches!(self.program.def(def).kind, DefKind::Group { .. }) =>
+            {
                 return Ty::Group(def);
             }
             State::New => {}
@@ -284,7 +333,8 @@ impl<'a> Checker<'a> {
     }
 
     pub(crate) fn too_deep(&mut self, span: Span) {
-        self.report.push(|_| diagnostics::dependencies_too_deep(span, MAX_DEPENDENCY_DEPTH));
+        self.report
+            .push(|_| diagnostics::dependencies_too_deep(span, MAX_DEPENDENCY_DEPTH));
     }
 
     /// The type of a definition that is used while it is being checked.
@@ -298,21 +348,41 @@ impl<'a> Checker<'a> {
             _ => {}
         }
         self.states[def.module as usize][def.index as usize] = State::Done(Ty::Error);
-        let begins = self.open.iter().rposition(|(open, _)| *open == def).unwrap_or_default();
+        let begins = self
+            .open
+            .iter()
+            .rposition(|(open, _)| *open == def)
+            .unwrap_or_default();
         let cycle = &self.open[begins..];
-        let is_reported = cycle.iter().all(|(open, _)| self.checked.cyclic.contains(open));
-        self.checked.cyclic.extend(cycle.iter().map(|(open, _)| *open));
+        let is_reported = cycle
+            .iter()
+            .all(|(open, _)| self.checked.cyclic.contains(open));
+        self.checked
+            .cyclic
+            .extend(cycle.iter().map(|(open, _)| *open));
         if is_reported {
             return Ty::Error;
         }
-        let place = |at: Option<(u16, ExprId)>| at.map(|(module, expr)| program.expr_span(module, expr));
-        let mut steps: Vec<Step> =
-            cycle.iter().map(|(open, at)| Step { name: program.path_of(*open), used: place(*at) }).collect();
+        let place =
+            |at: Option<(u16, ExprId)>| at.map(|(module, expr)| program.expr_span(module, expr));
+        let mut steps: Vec<Step> = cycle
+            .iter()
+            .map(|(open, at)| Step {
+                name: program.path_of(*open),
+                used: place(*at),
+            })
+            .collect();
         if let Some(first) = steps.first_mut() {
             first.used = place(from);
         }
         let name = program.path_of(def);
-        self.report.push(|_| cycles::error(&format!("`{name}` depends on itself"), program.def_span(def), &steps));
+        self.report.push(|_| {
+            cycles::error(
+                &format!("`{name}` depends on itself"),
+                program.def_span(def),
+                &steps,
+            )
+        });
         Ty::Error
     }
 
@@ -329,7 +399,10 @@ impl<'a> Checker<'a> {
     }
 
     fn local(&self, slot: u32) -> Ty {
-        self.locals.get(self.base + slot as usize).cloned().unwrap_or(Ty::Error)
+        self.locals
+            .get(self.base + slot as usize)
+            .cloned()
+            .unwrap_or(Ty::Error)
     }
 
     pub(crate) fn expr(&self, module: u16, expr: ExprId) -> &'a Expr {
@@ -338,11 +411,23 @@ impl<'a> Checker<'a> {
 
     fn name_span(&self, module: u16, name: Name, start: u32) -> Span {
         let length = u32::try_from(self.program.names.text(name).len()).unwrap_or(0);
-        self.program.span(module, TextSpan { start, end: start.saturating_add(length) })
+        self.program.span(
+            module,
+            TextSpan {
+                start,
+                end: start.saturating_add(length),
+            },
+        )
     }
 
     /// Runs `check` where a condition is known to be `truth`: some paths are not `none` there.
-    fn assuming<R>(&mut self, module: u16, condition: ExprId, truth: bool, check: impl FnOnce(&mut Self) -> R) -> R {
+    fn assuming<R>(
+        &mut self,
+        module: u16,
+        condition: ExprId,
+        truth: bool,
+        check: impl FnOnce(&mut Self) -> R,
+    ) -> R {
         let present = self.present.len();
         self.assume(module, condition, truth);
         let result = check(self);
@@ -352,14 +437,23 @@ impl<'a> Checker<'a> {
 
     fn assume(&mut self, module: u16, condition: ExprId, truth: bool) {
         match self.expr(module, condition) {
-            Expr::Unary { op: UnaryOp::Not, operand } => self.assume(module, *operand, !truth),
-            Expr::Binary { op: op @ (BinaryOp::And | BinaryOp::Or), left, right }
-                if (*op == BinaryOp::And) == truth =>
-            {
+            Expr::Unary {
+                op: UnaryOp::Not,
+                operand,
+            } => self.assume(module, *operand, !truth),
+            Expr::Binary {
+                op: op @ (BinaryOp::And | BinaryOp::Or),
+                left,
+                right,
+            } if (*op == BinaryOp::And) == truth => {
                 self.assume(module, *left, truth);
                 self.assume(module, *right, truth);
             }
-            Expr::Binary { op: op @ (BinaryOp::Eq | BinaryOp::NotEq), left, right } => {
+            Expr::Binary {
+                op: op @ (BinaryOp::Eq | BinaryOp::NotEq),
+                left,
+                right,
+            } => {
                 if (*op == BinaryOp::NotEq) != truth {
                     return;
                 }
@@ -374,13 +468,16 @@ impl<'a> Checker<'a> {
     }
 
     fn is_present(&self, module: u16, expr: ExprId) -> bool {
-        self.present.iter().any(|(known_module, known)| *known_module == module && self.same_path(module, *known, expr))
+        self.present.iter().any(|(known_module, known)| {
+            *known_module == module && self.same_path(module, *known, expr)
+        })
     }
 
     /// The type of a path in the arm of a `match` of this path.
     fn matched_type(&self, module: u16, expr: ExprId) -> Option<&Ty> {
         let mut inner_first = self.matched.iter().rev();
-        let found = inner_first.find(|(of, path, _)| *of == module && self.same_path(module, *path, expr))?;
+        let found = inner_first
+            .find(|(of, path, _)| *of == module && self.same_path(module, *path, expr))?;
         Some(&found.2)
     }
 
@@ -388,9 +485,14 @@ impl<'a> Checker<'a> {
         match (self.expr(module, a), self.expr(module, b)) {
             (Expr::Local(x), Expr::Local(y)) => x == y,
             (Expr::Def(x), Expr::Def(y)) => x == y,
-            (Expr::Field { base: x, name: m, .. }, Expr::Field { base: y, name: n, .. }) => {
-                m == n && self.same_path(module, *x, *y)
-            }
+            (
+                Expr::Field {
+                    base: x, name: m, ..
+                },
+                Expr::Field {
+                    base: y, name: n, ..
+                },
+            ) => m == n && self.same_path(module, *x, *y),
             _ => false,
         }
     }
@@ -404,20 +506,26 @@ impl Checker<'_> {
             return info.clone();
         }
         let program = self.program;
-        let DefKind::Group { role, items } = &program.def(def).kind else { return Rc::default() };
+        let DefKind::Group { role, items } = &program.def(def).kind else {
+            return Rc::default();
+        };
         let mut info = GroupInfo::default();
         let mut all: Option<MemberInfo> = None;
         for item in items {
             match item {
-                Item::Field { name: own::MACHINE, value, .. } => {
+                Item::Field {
+                    name: own::MACHINE,
+                    value,
+                    ..
+                } => {
                     info.of_machine = MemberInfo {
                         has_ip: self.sets(def.module, *value, own::IP),
                         has_volume: self.sets(def.module, *value, own::VOLUME),
                     };
                 }
                 Item::Field { name, .. } => {
-                    let is_known =
-                        *name == own::COUNT || role.is_none_or(|role| program.schema(role).field(*name).is_some());
+                    let is_known = *name == own::COUNT
+                        || role.is_none_or(|role| program.schema(role).field(*name).is_some());
                     info.has_errors |= !is_known;
                 }
                 Item::Member(member) => {
@@ -452,12 +560,21 @@ impl Checker<'_> {
             return info;
         }
         let program = self.program;
-        let DefKind::Group { items, .. } = &program.def(def).kind else { return info };
+        let DefKind::Group { items, .. } = &program.def(def).kind else {
+            return info;
+        };
         let machine = items.iter().find_map(|item| match item {
-            Item::Field { name: own::MACHINE, value, .. } => Some(*value),
+            Item::Field {
+                name: own::MACHINE,
+                value,
+                ..
+            } => Some(*value),
             _ => None,
         });
-        let mut info = GroupInfo { has_machine: true, ..GroupInfo::clone(&info) };
+        let mut info = GroupInfo {
+            has_machine: true,
+            ..GroupInfo::clone(&info)
+        };
         if let Some(machine) = machine {
             let ty = self.machine_type(def, machine);
             if let Ty::Config(of) = program.strip(&ty)
@@ -488,7 +605,10 @@ impl Checker<'_> {
                 matches!(item, Item::Field { name, value, .. } if *name == wanted && !self.is_optional(module, *value))
             })
         };
-        MemberInfo { has_ip: sets(own::IP), has_volume: sets(own::VOLUME) }
+        MemberInfo {
+            has_ip: sets(own::IP),
+            has_volume: sets(own::VOLUME),
+        }
     }
 
     /// True if an expression can be `none`, as far as literals and declared types show it.
@@ -506,7 +626,9 @@ impl Checker<'_> {
                 DefKind::Fn { ret: Some(ret), .. } => matches!(self.program.strip(ret), Ty::Opt(_)),
                 _ => false,
             },
-            Expr::If { then, otherwise, .. } => self.is_optional(module, *then) || self.is_optional(module, *otherwise),
+            Expr::If {
+                then, otherwise, ..
+            } => self.is_optional(module, *then) || self.is_optional(module, *otherwise),
             Expr::Match { arms, .. } => arms.iter().any(|arm| self.is_optional(module, arm.value)),
             _ => false,
         }
@@ -523,7 +645,9 @@ impl Checker<'_> {
             Item::If(conditional) => &conditional.items,
             _ => return,
         };
-        items.iter().for_each(|item| self.generated_members(module, item, all));
+        items
+            .iter()
+            .for_each(|item| self.generated_members(module, item, all));
     }
 
     fn remember_group(&mut self, def: DefRef, info: GroupInfo) -> Rc<GroupInfo> {
@@ -534,8 +658,11 @@ impl Checker<'_> {
 
     /// True if a resource configuration sets a field, as far as its text shows it.
     fn sets(&self, module: u16, expr: ExprId, wanted: Name) -> bool {
-        let sets =
-            |items: &[Item]| items.iter().any(|item| matches!(item, Item::Field { name, .. } if *name == wanted));
+        let sets = |items: &[Item]| {
+            items
+                .iter()
+                .any(|item| matches!(item, Item::Field { name, .. } if *name == wanted))
+        };
         match self.expr(module, expr) {
             Expr::Construct { items, .. } => sets(items),
             Expr::With { base, items } => sets(items) || self.sets(module, *base, wanted),
@@ -569,18 +696,29 @@ impl Checker<'_> {
                     let is_machine = matches!(program.strip(&ty), Ty::Config(of) if program.schema(*of).is_machine());
                     if !is_machine && !matches!(program.strip(&ty), Ty::Error) {
                         self.mark_error(module, *value);
-                        let (span, found) =
-                            (program.expr_span(module, *value), program.show(&widen(program.strip(&ty))));
-                        let error = diagnostics::mismatch(span, "machine", "a machine configuration", &found);
-                        self.report.push(|_| match quoted_name(program, module, *value) {
-                            Some(name) => diagnostics::quoted_name(error, name),
-                            None => error,
-                        });
+                        let (span, found) = (
+                            program.expr_span(module, *value),
+                            program.show(&widen(program.strip(&ty))),
+                        );
+                        let error = diagnostics::mismatch(
+                            span,
+                            "machine",
+                            "a machine configuration",
+                            &found,
+                        );
+                        self.report
+                            .push(|_| match quoted_name(program, module, *value) {
+                                Some(name) => diagnostics::quoted_name(error, name),
+                                None => error,
+                            });
                     }
                 }
                 (own::COUNT, _) => self.count(module, *value),
                 (_, Some((role, schema))) => {
-                    let owner = Owner::Group { role, machine: info.machine };
+                    let owner = Owner::Group {
+                        role,
+                        machine: info.machine,
+                    };
                     self.field(module, (*name, *span, *value), schema, owner);
                 }
                 (_, None) => drop(self.infer(module, *value)),
@@ -592,18 +730,29 @@ impl Checker<'_> {
     fn count(&mut self, module: u16, expr: ExprId) {
         match self.expr(module, expr) {
             _ if self.program.is_range(module, expr) => drop(self.infer(module, expr)),
-            Expr::If { condition, then, otherwise } => {
+            Expr::If {
+                condition,
+                then,
+                otherwise,
+            } => {
                 self.check(module, *condition, &Ty::Bool, ValueContext::Computed);
-                self.assuming(module, *condition, true, |checker| checker.count(module, *then));
-                self.assuming(module, *condition, false, |checker| checker.count(module, *otherwise));
+                self.assuming(module, *condition, true, |checker| {
+                    checker.count(module, *then)
+                });
+                self.assuming(module, *condition, false, |checker| {
+                    checker.count(module, *otherwise)
+                });
             }
             _ => self.check(module, expr, &Ty::Int, ValueContext::Named(own::COUNT)),
         }
     }
 
     fn group_item(&mut self, module: u16, item: &Item, info: &GroupInfo) {
-        self.each_item(module, std::slice::from_ref(item), "in the `for` or `if` of a group", &mut |checker, item| {
-            match item {
+        self.each_item(
+            module,
+            std::slice::from_ref(item),
+            "in the `for` or `if` of a group",
+            &mut |checker, item| match item {
                 Item::Member(member) => {
                     if let MemberId::Computed(id) = member.id {
                         checker.check(module, id, &Ty::Str, ValueContext::Unnamed);
@@ -623,8 +772,13 @@ impl Checker<'_> {
                 }
                 Item::Field { name, span, value } => {
                     checker.infer(module, *value);
-                    let (span, name) = (checker.program.span(module, *span), checker.program.names.text(*name));
-                    checker.report.push(|_| diagnostics::conditional_field(span, name));
+                    let (span, name) = (
+                        checker.program.span(module, *span),
+                        checker.program.names.text(*name),
+                    );
+                    checker
+                        .report
+                        .push(|_| diagnostics::conditional_field(span, name));
                     true
                 }
                 Item::Require(_) => {
@@ -632,23 +786,33 @@ impl Checker<'_> {
                     true
                 }
                 _ => false,
-            }
-        });
+            },
+        );
     }
 
     /// Reports a declared volume of two members.
     fn paired_volume(&mut self, module: u16, items: &[Item]) {
         let program = self.program;
         let volume = items.iter().find_map(|item| match item {
-            Item::Field { name: own::VOLUME, value, .. } => Some(*value),
+            Item::Field {
+                name: own::VOLUME,
+                value,
+                ..
+            } => Some(*value),
             _ => None,
         });
-        let Some(value) = volume.filter(|value| self.is_path(module, *value)) else { return };
+        let Some(value) = volume.filter(|value| self.is_path(module, *value)) else {
+            return;
+        };
         if !matches!(program.strip(&self.infer(module, value)), Ty::Ref(_)) {
             return;
         }
         let span = program.expr_span(module, value);
-        let Some((_, first)) = self.paired.iter().find(|(known, _)| self.same_path(module, *known, value)).copied()
+        let Some((_, first)) = self
+            .paired
+            .iter()
+            .find(|(known, _)| self.same_path(module, *known, value))
+            .copied()
         else {
             self.paired.push((value, span));
             return;
@@ -677,12 +841,26 @@ mod tests {
         let root = sources.add("lost.kit", FILE);
         let mut report = Report::default();
         let (program, mut checked) = load(&mut sources, root, &mut report);
-        let count = program.module(0).exprs.iter().position(|expr| matches!(expr, Expr::Int(3))).expect("a count");
+        let count = program
+            .module(0)
+            .exprs
+            .iter()
+            .position(|expr| matches!(expr, Expr::Int(3)))
+            .expect("a count");
         checked.errors[0][count] = true;
-        let Step::Failed(found) = evaluate_and_lower(&program, &checked, &sources, report, &Inputs::new(), None) else {
+        let Step::Failed(found) =
+            evaluate_and_lower(&program, &checked, &sources, report, &Inputs::new(), None)
+        else {
             panic!("a graph without the group");
         };
-        assert_eq!(found.diagnostics.iter().map(|found| found.code).collect::<Vec<_>>(), [codes::UNEXPLAINED]);
+        assert_eq!(
+            found
+                .diagnostics
+                .iter()
+                .map(|found| found.code)
+                .collect::<Vec<_>>(),
+            [codes::UNEXPLAINED]
+        );
     }
 
     #[test]
@@ -695,9 +873,18 @@ mod tests {
         let (program, mut checked) = load(&mut sources, root, &mut report);
         assert!(!checked.completed.is_empty());
         checked.completed.clear();
-        let Step::Failed(found) = evaluate_and_lower(&program, &checked, &sources, report, &Inputs::new(), None) else {
+        let Step::Failed(found) =
+            evaluate_and_lower(&program, &checked, &sources, report, &Inputs::new(), None)
+        else {
             panic!("a graph without one of the networks");
         };
-        assert_eq!(found.diagnostics.iter().map(|found| found.code).collect::<Vec<_>>(), [codes::UNEXPLAINED]);
+        assert_eq!(
+            found
+                .diagnostics
+                .iter()
+                .map(|found| found.code)
+                .collect::<Vec<_>>(),
+            [codes::UNEXPLAINED]
+        );
     }
 }

@@ -43,8 +43,8 @@ impl TestOutcome {
 
 /// Runs the tests of a file for which `wanted` returns true. It gets their names and places.
 ///
-/// Parameters that a test does not set have their defaults. Values of data sources come from `inputs` or from `answer`, which returns them
-/// by key.
+/// Parameters that a test does not set have their defaults. Values of data sources come from
+/// `inputs` or from `answer`, which returns them by key.
 pub fn run_tests<A: Into<Answer>>(
     sources: &mut Sources,
     root: SourceId,
@@ -57,16 +57,30 @@ pub fn run_tests<A: Into<Answer>>(
     hide_inputs(&program, sources, inputs);
     let findings = Findings::of(report);
     let tests = &program.module(0).tests;
-    let mut run = TestRun { findings, outcomes: Vec::new(), declared: tests.len() };
+    let mut run = TestRun {
+        findings,
+        outcomes: Vec::new(),
+        declared: tests.len(),
+    };
     if run.findings.has_errors() {
         return run;
     }
-    for test in tests.iter().filter(|test| wanted(&test.name, program.span(0, test.name_span))) {
+    for test in tests
+        .iter()
+        .filter(|test| wanted(&test.name, program.span(0, test.name_span)))
+    {
         let mut inputs = inputs.clone();
         let mut found = Findings::default();
         // After the last round, the file is compiled once more.
         for _ in 0..=MAX_LOOKUP_ROUNDS {
-            match evaluate_and_lower(&program, &checked, sources, Report::default(), &inputs, Some(test)) {
+            match evaluate_and_lower(
+                &program,
+                &checked,
+                sources,
+                Report::default(),
+                &inputs,
+                Some(test),
+            ) {
                 Step::Done(compiled) => found.diagnostics = compiled.warnings,
                 Step::Failed(failed) => found = failed,
                 Step::Need(lookups) => match answer(&lookups) {
@@ -87,20 +101,30 @@ pub fn run_tests<A: Into<Answer>>(
             findings.diagnostics.extend(idle.into_sorted());
         }
         let span = program.span(0, test.name_span);
-        run.outcomes.push(TestOutcome { name: test.name.to_string(), span, findings });
+        run.outcomes.push(TestOutcome {
+            name: test.name.to_string(),
+            span,
+            findings,
+        });
     }
     run
 }
 
 /// Removes the expected errors of a test, or adds an error if there are none.
 fn expected_errors_removed(program: &Program, test: &TestDecl, mut found: Findings) -> Findings {
-    let Some((expected, span)) = &test.fails_with else { return found };
+    let Some((expected, span)) = &test.fails_with else {
+        return found;
+    };
     let before = found.diagnostics.len();
     found.diagnostics.retain(|one| {
-        one.severity != Severity::Error || !(one.code.as_str() == &**expected || one.message.contains(&**expected))
+        one.severity != Severity::Error
+            || !(one.code.as_str() == &**expected || one.message.contains(&**expected))
     });
     if found.diagnostics.len() == before {
-        let none = found.diagnostics.iter().all(|one| one.severity != Severity::Error);
+        let none = found
+            .diagnostics
+            .iter()
+            .all(|one| one.severity != Severity::Error);
         let what = if none { "no error" } else { "other errors" };
         found.diagnostics.push(
             Diagnostic::error(

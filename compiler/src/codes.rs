@@ -6,8 +6,8 @@ macro_rules! codes {
     ($($name:ident = $code:literal, $title:literal;)*) => {
         $(#[doc = $title] pub(crate) const $name: Code = Code($code);)*
 
-        /// All codes: names (KIT2xxx), types (KIT3xxx), parameters, data sources and secrets (KIT4xxx), clusters (KIT5xxx), warnings
-        /// (KIT6xxx).
+        /// All codes: names (KIT2xxx), types (KIT3xxx), parameters, data sources and secrets
+        /// (KIT4xxx), clusters (KIT5xxx), warnings (KIT6xxx).
         pub const CODES: &[CodeInfo] = &[
             $(CodeInfo {
                 code: Code($code),

@@ -11,11 +11,15 @@ use crate::check::{Checked, Checker};
 use crate::error_regions::{ErrorRegions, misplaced_text};
 use crate::eval::expand::Expanded;
 use crate::eval::{Evaluator, Mode, RecordedValues};
-use crate::hir::{Def, DefKind, DefRef, Item, Module, NameUse, Program, Target, TestDecl, TextSpan};
+use crate::hir::{
+    Def, DefKind, DefRef, Item, Module, NameUse, Program, Target, TestDecl, TextSpan,
+};
 use crate::index::Index;
 use crate::input_values::{hide_inputs, input_params};
 use crate::inputs::{InputSource, Inputs};
-use crate::lookups::{Lookup, missing_in_snapshot, name_of, needed, next_lookups, next_round, provider_of};
+use crate::lookups::{
+    Lookup, missing_in_snapshot, name_of, needed, next_lookups, next_round, provider_of,
+};
 use crate::lower::Lowering;
 use crate::report::Report;
 use crate::resolve::{Used, resolve};
@@ -36,12 +40,19 @@ impl Findings {
     /// True if there is an error.
     #[must_use]
     pub fn has_errors(&self) -> bool {
-        self.omitted > 0 || self.diagnostics.iter().any(|diagnostic| diagnostic.severity == Severity::Error)
+        self.omitted > 0
+            || self
+                .diagnostics
+                .iter()
+                .any(|diagnostic| diagnostic.severity == Severity::Error)
     }
 
     pub(crate) fn of(report: Report) -> Self {
         let omitted = report.dropped();
-        Self { diagnostics: report.into_sorted(), omitted }
+        Self {
+            diagnostics: report.into_sorted(),
+            omitted,
+        }
     }
 }
 
@@ -52,7 +63,8 @@ pub struct Compiled {
     pub graph: Graph,
     /// The canonical bytes of the graph, from which its hash is computed.
     pub bytes: Vec<u8>,
-    /// The values of secrets, by their names in the graph. Only machines with the key of the cluster get them.
+    /// The values of secrets, by their names in the graph. Only machines with the key of the
+    /// cluster get them.
     pub secrets: BTreeMap<String, SecretText>,
     /// The values of the file's parameters, in the order of the file.
     pub parameters: Vec<ParameterValue>,
@@ -82,23 +94,38 @@ pub enum Step {
     Failed(Findings),
 }
 
-/// Checks a file without parameters and data sources. Values that depend on them are not checked. With errors, only warnings about strings are
-/// reported.
+/// Checks a file without parameters and data sources. Values that depend on them are not checked.
+/// With errors, only warnings about strings are reported.
 pub fn check(sources: &mut Sources, root: SourceId) -> Findings {
     checked(Program::new(), sources, root).0
 }
 
-/// Checks the file of a cluster like [`check`], and reports a missing group of managers: only their controllers keep machines.
+/// Checks the file of a cluster like [`check`], and reports a missing group of managers: only their
+/// controllers keep machines.
 pub fn check_cluster(sources: &mut Sources, root: SourceId) -> Findings {
     let (mut found, program, ..) = checked(Program::new(), sources, root);
     let is_leader = |item: &Item| matches!(item, Item::Field { name, .. } if program.names.text(*name) == "leader");
     let module = program.module(0);
-    let cluster = module.clusters.first().filter(|cluster| !cluster.items.iter().any(is_leader));
-    let has_machines = module.defs.iter().any(|def| matches!(def.kind, DefKind::Group { .. }));
+    let cluster = module
+        .clusters
+        .first()
+        .filter(|cluster| !cluster.items.iter().any(is_leader));
+    let has_machines = module
+        .defs
+        .iter()
+        .any(|def| matches!(def.kind, DefKind::Group { .. }));
     if let Some(cluster) = cluster.filter(|_| has_machines && !found.has_errors()) {
         let start = cluster.span.start;
-        let span = Span { source: module.source, start, end: start + 7 };
-        let missing = Diagnostic::error(codes::MISSING_FIELD, span, "missing field `leader` of the cluster");
+        let span = Span {
+            source: module.source,
+            start,
+            end: start + 7,
+        };
+        let missing = Diagnostic::error(
+            codes::MISSING_FIELD,
+            span,
+            "missing field `leader` of the cluster",
+        );
         let help = "managers of a Swarm keep all machines of a cluster: write `leader = managers`, with a group of `swarm.Manager`";
         found.diagnostics.push(missing.with_help(help));
     }
@@ -147,7 +174,14 @@ pub fn check_with(sources: &mut Sources, root: SourceId, inputs: &Inputs) -> Fin
     let (program, checked) = load_with(sources, root, inputs, &mut report);
     hide_inputs(&program, sources, inputs);
     let params = input_params(&program, inputs, &mut report);
-    let mut evaluator = Evaluator::new(&program, &checked, &mut report, Mode::Check, &params, Some(&inputs.answers));
+    let mut evaluator = Evaluator::new(
+        &program,
+        &checked,
+        &mut report,
+        Mode::Check,
+        &params,
+        Some(&inputs.answers),
+    );
     let expanded = evaluator.expand();
     let mut needed = needed(&evaluator, &expanded);
     needed.retain(|lookup| !lookup.secret);
@@ -176,7 +210,8 @@ pub(crate) fn evaluate_and_lower(
     test: Option<&TestDecl>,
 ) -> Step {
     let params = input_params(program, inputs, &mut report);
-    // The first evaluation has no values of data sources. It finds errors of values that must not depend on them.
+    // The first evaluation has no values of data sources. It finds errors of values that must not
+    // depend on them.
     let mut evaluator = Evaluator::new(program, checked, &mut report, Mode::Compile, &params, None);
     let expanded = evaluator.expand_with(test);
     if evaluator.report.has_errors() {
@@ -186,7 +221,14 @@ pub(crate) fn evaluate_and_lower(
         return lower(evaluator, &expanded, sources, inputs);
     }
     drop(evaluator);
-    let mut evaluator = Evaluator::new(program, checked, &mut report, Mode::Compile, &params, Some(&inputs.answers));
+    let mut evaluator = Evaluator::new(
+        program,
+        checked,
+        &mut report,
+        Mode::Compile,
+        &params,
+        Some(&inputs.answers),
+    );
     let expanded = evaluator.expand_with(test);
     if evaluator.report.has_errors() {
         return failed(program, report);
@@ -208,7 +250,12 @@ fn failed(program: &Program, mut report: Report) -> Step {
     Step::Failed(Findings::of(report))
 }
 
-fn lower(mut evaluator: Evaluator<'_>, expanded: &Expanded, sources: &Sources, inputs: &Inputs) -> Step {
+fn lower(
+    mut evaluator: Evaluator<'_>,
+    expanded: &Expanded,
+    sources: &Sources,
+    inputs: &Inputs,
+) -> Step {
     if !evaluator.all_explained() {
         return failed(evaluator.program, std::mem::take(evaluator.report));
     }
@@ -222,9 +269,13 @@ fn lower(mut evaluator: Evaluator<'_>, expanded: &Expanded, sources: &Sources, i
     let secrets = std::mem::take(&mut evaluator.secrets);
     match graph {
         // A module has no graph. Its tests pass if there are no errors.
-        Some((graph, bytes)) if !found.has_errors() => {
-            Step::Done(Box::new(Compiled { graph, bytes, secrets, parameters, warnings: found.diagnostics }))
-        }
+        Some((graph, bytes)) if !found.has_errors() => Step::Done(Box::new(Compiled {
+            graph,
+            bytes,
+            secrets,
+            parameters,
+            warnings: found.diagnostics,
+        })),
         _ => Step::Failed(found),
     }
 }
@@ -247,7 +298,8 @@ fn parameters(evaluator: &mut Evaluator<'_>, inputs: &Inputs) -> Vec<ParameterVa
     declared.map(value_of).collect()
 }
 
-/// Lists the definitions of a file with their types, one a line. For tests and for developers of the compiler.
+/// Lists the definitions of a file with their types, one a line. For tests and for developers of
+/// the compiler.
 pub fn describe(sources: &mut Sources, root: SourceId) -> String {
     let mut report = Report::default();
     let (program, _) = load(sources, root, &mut report);
@@ -255,19 +307,32 @@ pub fn describe(sources: &mut Sources, root: SourceId) -> String {
     let mut text = String::new();
     for (index, def) in program.module(0).defs.iter().enumerate() {
         let kind = def.kind.kind().name();
-        let at = DefRef { module: 0, index: u32::try_from(index).unwrap_or(u32::MAX) };
+        let at = DefRef {
+            module: 0,
+            index: u32::try_from(index).unwrap_or(u32::MAX),
+        };
         let ty = match &def.kind {
             DefKind::Type { ty, .. } => ty.clone(),
             _ => checker.def_type(at, None),
         };
-        let line = sources.get(root).map_or(0, |source| source.position(def.name_span.start).line);
-        text.push_str(&format!("{line}: {kind} {}: {}\n", program.names.text(def.name), program.show(&ty)));
+        let line = sources
+            .get(root)
+            .map_or(0, |source| source.position(def.name_span.start).line);
+        text.push_str(&format!(
+            "{line}: {kind} {}: {}\n",
+            program.names.text(def.name),
+            program.show(&ty)
+        ));
     }
     text
 }
 
 /// Reads a file and its modules, resolves their names and checks their types.
-pub(crate) fn load(sources: &mut Sources, root: SourceId, report: &mut Report) -> (Program, Checked) {
+pub(crate) fn load(
+    sources: &mut Sources,
+    root: SourceId,
+    report: &mut Report,
+) -> (Program, Checked) {
     load_with(sources, root, &Inputs::new(), report)
 }
 
@@ -312,18 +377,31 @@ pub struct Identity {
     pub needed: Vec<Lookup>,
 }
 
-/// Returns the name and the provider of a cluster. Other parts of the file can have errors and missing parameters.
+/// Returns the name and the provider of a cluster. Other parts of the file can have errors and
+/// missing parameters.
 pub fn identify(sources: &mut Sources, root: SourceId, inputs: &Inputs) -> Identity {
     let mut report = Report::default();
     let (program, checked) = load_with(sources, root, inputs, &mut report);
     let params = input_params(&program, inputs, &mut report);
-    let mut evaluator = Evaluator::new(&program, &checked, &mut report, Mode::Check, &params, Some(&inputs.answers));
+    let mut evaluator = Evaluator::new(
+        &program,
+        &checked,
+        &mut report,
+        Mode::Check,
+        &params,
+        Some(&inputs.answers),
+    );
     let expanded = evaluator.cluster();
     let mut needed = needed(&evaluator, &expanded);
     needed.retain(|lookup| !lookup.secret);
     let (name, provider) = (name_of(&expanded), provider_of(&evaluator, &expanded));
-    let needed = next_round(needed, inputs, &mut report).filter(|_| !report.has(codes::LOCAL_DATA_SENT));
-    Identity { name, provider, needed: needed.unwrap_or_default() }
+    let needed =
+        next_round(needed, inputs, &mut report).filter(|_| !report.has(codes::LOCAL_DATA_SENT));
+    Identity {
+        name,
+        provider,
+        needed: needed.unwrap_or_default(),
+    }
 }
 
 /// The maximum number of modules of a program, without the standard library.
@@ -357,13 +435,33 @@ struct UsedModule {
 }
 
 /// Reads a file and its modules into a program. The file gets the number 0.
-pub(crate) fn read_into(mut program: Program, sources: &mut Sources, root: SourceId, report: &mut Report) -> Program {
+pub(crate) fn read_into(
+    mut program: Program,
+    sources: &mut Sources,
+    root: SourceId,
+    report: &mut Report,
+) -> Program {
     let mut known: BTreeMap<SourceId, (u16, Progress)> = BTreeMap::new();
-    let mut open = vec![parse_module(&mut program, &mut known, sources, root, Rc::from(""), false, report)];
+    let mut open = vec![parse_module(
+        &mut program,
+        &mut known,
+        sources,
+        root,
+        Rc::from(""),
+        false,
+        report,
+    )];
     while let Some(mut file) = open.pop() {
         let Some(declaration) = file.uses.next() else {
             record_modules(&program, &file);
-            resolve(&mut program, report, &file.file, file.module, file.used, file.errors);
+            resolve(
+                &mut program,
+                report,
+                &file.file,
+                file.module,
+                file.used,
+                file.errors,
+            );
             known.insert(file.source, (file.module, Progress::Resolved));
             continue;
         };
@@ -371,11 +469,20 @@ pub(crate) fn read_into(mut program: Program, sources: &mut Sources, root: Sourc
             true => None,
             false => used_module(sources, &declaration, file.source, report),
         };
-        let Some(UsedModule { source, name: stem, is_std, span }) = used else {
+        let Some(UsedModule {
+            source,
+            name: stem,
+            is_std,
+            span,
+        }) = used
+        else {
             open.push(file);
             continue;
         };
-        let text_span = TextSpan { start: span.start, end: span.end };
+        let text_span = TextSpan {
+            start: span.start,
+            end: span.end,
+        };
         let name = match declaration.alias() {
             Some(alias) => Some(alias.text().to_owned()),
             None if source.is_none() || is_name(&stem) => Some(stem.clone()),
@@ -394,19 +501,38 @@ pub(crate) fn read_into(mut program: Program, sources: &mut Sources, root: Sourc
             None => {}
             Some((_, Some((known, Progress::Resolved)))) => module = Some(known),
             Some((source, Some((_, Progress::Open)))) => {
-                let text = |source: SourceId| sources.get(source).map_or("", |source| source.name.as_str());
+                let text = |source: SourceId| {
+                    sources
+                        .get(source)
+                        .map_or("", |source| source.name.as_str())
+                };
                 let users = open.iter().chain([&file]).map(|open| open.source);
-                let mut cycle: Vec<&str> = users.skip_while(|user| *user != source).map(text).collect();
+                let mut cycle: Vec<&str> =
+                    users.skip_while(|user| *user != source).map(text).collect();
                 cycle.push(text(source));
                 report.push(|_| diagnostics::module_cycle(span, &cycle));
             }
             Some((_, None))
-                if !is_std && program.modules.iter().filter(|module| !module.is_std).count() > MAX_MODULES =>
+                if !is_std
+                    && program
+                        .modules
+                        .iter()
+                        .filter(|module| !module.is_std)
+                        .count()
+                        > MAX_MODULES =>
             {
                 report.push(|_| diagnostics::too_many_modules(span, MAX_MODULES));
             }
             Some((source, None)) => {
-                let begun = parse_module(&mut program, &mut known, sources, source, Rc::from(stem), is_std, report);
+                let begun = parse_module(
+                    &mut program,
+                    &mut known,
+                    sources,
+                    source,
+                    Rc::from(stem),
+                    is_std,
+                    report,
+                );
                 if !is_std {
                     check_is_module(&begun, span, report);
                 }
@@ -427,14 +553,23 @@ fn record_modules(program: &Program, file: &OpenFile) {
         return;
     }
     for declaration in file.file.uses() {
-        let Some(path) = declaration.path_span(file.source) else { continue };
-        let used = file.used.iter().find(|(_, _, span)| (span.start, span.end) == (path.start, path.end));
-        let Some((_, Some(module), _)) = used else { continue };
+        let Some(path) = declaration.path_span(file.source) else {
+            continue;
+        };
+        let used = file
+            .used
+            .iter()
+            .find(|(_, _, span)| (span.start, span.end) == (path.start, path.end));
+        let Some((_, Some(module), _)) = used else {
+            continue;
+        };
         let target = Target::Module(*module);
         match declaration.alias() {
             Some(alias) => {
                 program.record_name(|| NameUse::new(path, target.clone()));
-                program.record_name(|| NameUse::new(alias.span(file.source), target.clone()).declaring());
+                program.record_name(|| {
+                    NameUse::new(alias.span(file.source), target.clone()).declaring()
+                });
             }
             None => program.record_name(|| NameUse::new(path, target).declaring()),
         }
@@ -444,7 +579,9 @@ fn record_modules(program: &Program, file: &OpenFile) {
 /// Reports the file of a cluster that is used as a module.
 fn check_is_module(used: &OpenFile, span: Span, report: &mut Report) {
     let mut declarations = used.file.declarations();
-    let Some(cluster) = declarations.find(|one| matches!(one, ast::Decl::Cluster(_))) else { return };
+    let Some(cluster) = declarations.find(|one| matches!(one, ast::Decl::Cluster(_))) else {
+        return;
+    };
     let cluster = cluster.span(used.source);
     report.push(|_| diagnostics::cluster_as_module(span, cluster));
 }
@@ -460,7 +597,9 @@ fn parse_module(
     report: &mut Report,
 ) -> OpenFile {
     let parsed = sources.take_parsed(source);
-    let text = sources.get(source).map_or("", |source| source.text.as_str());
+    let text = sources
+        .get(source)
+        .map_or("", |source| source.text.as_str());
     let found = parsed.diagnostics_in(text, source);
     let errors = ErrorRegions::new(&found, &parsed.syntax(), text);
     report.misplaced.extend(misplaced_text(&found, text));
@@ -480,7 +619,14 @@ fn parse_module(
     known.insert(source, (module, Progress::Open));
     let file = parsed.file();
     let uses = file.uses().collect::<Vec<_>>().into_iter();
-    OpenFile { module, source, file, errors, uses, used: Vec::new() }
+    OpenFile {
+        module,
+        source,
+        file,
+        errors,
+        uses,
+        used: Vec::new(),
+    }
 }
 
 fn used_module(
@@ -498,7 +644,12 @@ fn used_module(
         if linked.is_none() {
             report.push(|_| diagnostics::module_not_loaded(span, &path));
         }
-        return Some(UsedModule { source: linked.flatten(), name, is_std: false, span });
+        return Some(UsedModule {
+            source: linked.flatten(),
+            name,
+            is_std: false,
+            span,
+        });
     }
     if let Some(module) = stdlib::module(&path) {
         return Some(UsedModule {
@@ -510,17 +661,28 @@ fn used_module(
     }
     let known = stdlib::MODULES.iter().map(|module| module.path);
     let nearest = stdlib::MODULES.iter().find(|module| module.name == last);
-    let nearest = nearest.or_else(|| report.nearest(&path, known.clone()).and_then(stdlib::module));
+    let nearest = nearest.or_else(|| {
+        report
+            .nearest(&path, known.clone())
+            .and_then(stdlib::module)
+    });
     report.push(|names| diagnostics::unknown_module(names, span, &path, known));
     // The name is declared, so that its uses are not reported.
     let name = nearest.map_or(last, |module| module.name).to_owned();
-    Some(UsedModule { source: None, name, is_std: true, span })
+    Some(UsedModule {
+        source: None,
+        name,
+        is_std: true,
+        span,
+    })
 }
 
 /// True if the stem of a file can be a name.
 fn is_name(stem: &str) -> bool {
     stem.starts_with(|first: char| first.is_ascii_lowercase() || first == '_')
-        && stem.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_')
+        && stem
+            .bytes()
+            .all(|byte| byte.is_ascii_alphanumeric() || byte == b'_')
 }
 
 #[cfg(test)]
@@ -529,12 +691,19 @@ mod tests {
 
     #[test]
     fn standard_library_has_no_type_errors() {
-        let uses: String = crate::stdlib::MODULES.iter().map(|module| format!("use {}\n", module.path)).collect();
+        let uses: String = crate::stdlib::MODULES
+            .iter()
+            .map(|module| format!("use {}\n", module.path))
+            .collect();
         let mut sources = Sources::new();
         let root = sources.add("all.kit", uses);
         let mut report = Report::default();
         let (program, _) = load(&mut sources, root, &mut report);
-        let files = program.modules.iter().filter(|module| !module.is_component).count();
+        let files = program
+            .modules
+            .iter()
+            .filter(|module| !module.is_component)
+            .count();
         assert_eq!(files, 1 + crate::stdlib::MODULES.len());
         let mut checker = Checker::new(&program, &mut report);
         for module in 0..program.modules.len() {

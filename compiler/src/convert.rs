@@ -37,7 +37,9 @@ impl From<Problem> for Problems {
 impl Problems {
     /// The same problems in the value that has this value at `step`.
     fn inside(mut self, step: &str) -> Self {
-        self.0.iter_mut().for_each(|problem| problem.steps.push(step.to_owned()));
+        self.0
+            .iter_mut()
+            .for_each(|problem| problem.steps.push(step.to_owned()));
         self
     }
 
@@ -53,10 +55,17 @@ impl Problems {
             let steps: Vec<String> = problem.steps.into_iter().rev().collect();
             let path: String = steps
                 .iter()
-                .map(|step| if step.starts_with('[') { step.clone() } else { format!(".{step}") })
+                .map(|step| {
+                    if step.starts_with('[') {
+                        step.clone()
+                    } else {
+                        format!(".{step}")
+                    }
+                })
                 .collect();
             let at = parts.map_or(span, |parts| parts.span_at(&steps));
-            Diagnostic::error(code, at, format!("`{subject}{path}`: {}", problem.message)).maybe_help(problem.help)
+            Diagnostic::error(code, at, format!("`{subject}{path}`: {}", problem.message))
+                .maybe_help(problem.help)
         };
         self.0.into_iter().map(diagnostic).collect()
     }
@@ -64,7 +73,11 @@ impl Problems {
 
 impl Problem {
     fn new(message: String) -> Self {
-        Self { message, help: None, steps: Vec::new() }
+        Self {
+            message,
+            help: None,
+            steps: Vec::new(),
+        }
     }
 }
 
@@ -72,11 +85,19 @@ fn mismatch(program: &Program, ty: &Ty, found: &str) -> Problem {
     let example = match program.strip(ty) {
         // Messages never show a part of a secret.
         _ if program.holds_secret(ty) => None,
-        Ty::List(_) | Ty::Map(_) | Ty::Record(_) => Some(format!("'{}'", examples::as_json(program, ty))),
+        Ty::List(_) | Ty::Map(_) | Ty::Record(_) => {
+            Some(format!("'{}'", examples::as_json(program, ty)))
+        }
         scalar => examples::of_scalar(scalar).map(str::to_owned),
     };
     let help = example.map(|example| format!("for example {example}"));
-    Problem { help, ..Problem::new(format!("expected {}, found {found}", program.show(&widen(program.strip(ty))))) }
+    Problem {
+        help,
+        ..Problem::new(format!(
+            "expected {}, found {found}",
+            program.show(&widen(program.strip(ty)))
+        ))
+    }
 }
 
 /// Collects the parts of a value, or the problems of all parts.
@@ -85,40 +106,61 @@ fn collect<T>(parts: impl Iterator<Item = Result<T, Problems>>) -> Result<Vec<T>
     for part in parts {
         match part {
             Ok(part) => all.push(part),
-            Err(Problems(found)) => problems.extend(found.into_iter().take(MAX_PROBLEMS - problems.len())),
+            Err(Problems(found)) => {
+                problems.extend(found.into_iter().take(MAX_PROBLEMS - problems.len()))
+            }
         }
     }
-    if problems.is_empty() { Ok(all) } else { Err(Problems(problems)) }
+    if problems.is_empty() {
+        Ok(all)
+    } else {
+        Err(Problems(problems))
+    }
 }
 
 /// Converts text from the command line or the environment to a type.
-pub(crate) fn from_text(program: &Program, text: &str, ty: &Ty, origin: Origin) -> Result<Value, Problems> {
+pub(crate) fn from_text(
+    program: &Program,
+    text: &str,
+    ty: &Ty,
+    origin: Origin,
+) -> Result<Value, Problems> {
     let value = |data| Ok(Value::new(data, origin));
     // Messages never show a part of a secret.
-    let found = if program.holds_secret(ty) { "another value".to_owned() } else { format!("`{text}`") };
+    let found = if program.holds_secret(ty) {
+        "another value".to_owned()
+    } else {
+        format!("`{text}`")
+    };
     match program.strip(ty) {
         Ty::Str => value(Data::Str(text.into())),
         Ty::Lit(Lit::Str(allowed)) if **allowed == *text => value(Data::Str(text.into())),
         Ty::Lit(Lit::Int(allowed)) if text.parse() == Ok(*allowed) => value(Data::Int(*allowed)),
         Ty::Lit(_) => Err(mismatch(program, ty, &found).into()),
         Ty::Script => value(script(text)?),
-        Ty::Secret(inner) => from_text(program, text, inner, origin).map_err(|_| invalid_secret(program, inner)),
+        Ty::Secret(inner) => {
+            from_text(program, text, inner, origin).map_err(|_| invalid_secret(program, inner))
+        }
         Ty::Opt(_) if text == "none" => value(Data::None),
         Ty::Opt(inner) => from_text(program, text, inner, origin),
-        Ty::Union(alternatives) => {
-            union(program, alternatives, Some(text), origin, |one| from_text(program, text, one, origin).ok())
-                .ok_or_else(|| mismatch(program, ty, &found).into())
+        Ty::Union(alternatives) => union(program, alternatives, Some(text), origin, |one| {
+            from_text(program, text, one, origin).ok()
+        })
+        .ok_or_else(|| mismatch(program, ty, &found).into()),
+        Ty::List(_) | Ty::Map(_) | Ty::Record(_) => {
+            match serde_json::from_str::<GraphValue>(text) {
+                Ok(json) => from_graph(program, &json, ty, origin),
+                Err(_) => Err(mismatch(program, ty, &format!("{found}, which is not JSON")).into()),
+            }
         }
-        Ty::List(_) | Ty::Map(_) | Ty::Record(_) => match serde_json::from_str::<GraphValue>(text) {
-            Ok(json) => from_graph(program, &json, ty, origin),
-            Err(_) => Err(mismatch(program, ty, &format!("{found}, which is not JSON")).into()),
-        },
         Ty::Error => value(Data::Error),
         scalar if scalar.is_scalar() => match read_literal(text, &widen(scalar)) {
             Some(data) => value(data),
             None => Err(mismatch(program, ty, &found).into()),
         },
-        other => Err(Problem::new(format!("a {} cannot be a parameter", program.show(other))).into()),
+        other => {
+            Err(Problem::new(format!("a {} cannot be a parameter", program.show(other))).into())
+        }
     }
 }
 
@@ -135,7 +177,9 @@ fn read_literal(text: &str, ty: &Ty) -> Option<Data> {
         (Ty::Ip, LiteralValue::Ip(ip)) => Some(Data::Ip(ip)),
         (Ty::Cidr, LiteralValue::Cidr(net)) => Some(Data::Cidr(net)),
         (Ty::Bytes, LiteralValue::Bytes(bytes)) => amount(bytes).map(Data::Bytes),
-        (Ty::Duration, LiteralValue::DurationMs(duration_ms)) => amount(duration_ms).map(Data::Duration),
+        (Ty::Duration, LiteralValue::DurationMs(duration_ms)) => {
+            amount(duration_ms).map(Data::Duration)
+        }
         (Ty::Percent, LiteralValue::Percent(percent)) => Some(Data::Percent(i64::from(percent))),
         _ => None,
     }
@@ -143,7 +187,10 @@ fn read_literal(text: &str, ty: &Ty) -> Option<Data> {
 
 fn script(text: &str) -> Result<Data, Problem> {
     match kit_graph::shell_of(text) {
-        Ok(_) => Ok(Data::Script(Rc::new(Script { text: text.into(), variables: ValueMap::default() }))),
+        Ok(_) => Ok(Data::Script(Rc::new(Script {
+            text: text.into(),
+            variables: ValueMap::default(),
+        }))),
         Err(reason) => Err(Problem::new(reason)),
     }
 }
@@ -162,17 +209,31 @@ fn union(
     if alternatives.iter().any(is_text) {
         return text;
     }
-    let other = alternatives.iter().filter(|one| !is_string(one)).find_map(read);
+    let other = alternatives
+        .iter()
+        .filter(|one| !is_string(one))
+        .find_map(read);
     other.or(text.filter(|_| alternatives.iter().any(is_string)))
 }
 
 /// Converts JSON from a parameter file or the answer of a data source to a type.
-pub(crate) fn from_graph(program: &Program, value: &GraphValue, ty: &Ty, origin: Origin) -> Result<Value, Problems> {
+pub(crate) fn from_graph(
+    program: &Program,
+    value: &GraphValue,
+    ty: &Ty,
+    origin: Origin,
+) -> Result<Value, Problems> {
     from_data(program, value, ty, origin, false)
 }
 
-/// Converts a parameter of an earlier revision to a type. It can have names of secrets, and scripts with variables.
-pub(crate) fn from_revision(program: &Program, value: &GraphValue, ty: &Ty, origin: Origin) -> Result<Value, Problems> {
+/// Converts a parameter of an earlier revision to a type. It can have names of secrets, and scripts
+/// with variables.
+pub(crate) fn from_revision(
+    program: &Program,
+    value: &GraphValue,
+    ty: &Ty,
+    origin: Origin,
+) -> Result<Value, Problems> {
     from_data(program, value, ty, origin, true)
 }
 
@@ -196,11 +257,14 @@ fn from_data(
         (Ty::Opt(_), GraphValue::Null) => Data::None,
         (Ty::Opt(inner), _) => return from_data(program, value, inner, origin, is_revision),
         (Ty::Secret(inner), _) => {
-            return from_data(program, value, inner, origin, is_revision).map_err(|_| invalid_secret(program, inner));
+            return from_data(program, value, inner, origin, is_revision)
+                .map_err(|_| invalid_secret(program, inner));
         }
         (Ty::Bool, GraphValue::Bool(truth)) => Data::Bool(*truth),
         (Ty::Int, GraphValue::Int(number)) => Data::Int(*number),
-        (Ty::Lit(Lit::Int(allowed)), GraphValue::Int(number)) if allowed == number => Data::Int(*number),
+        (Ty::Lit(Lit::Int(allowed)), GraphValue::Int(number)) if allowed == number => {
+            Data::Int(*number)
+        }
         (Ty::Str, GraphValue::String(text)) => Data::Str(text.as_str().into()),
         (Ty::Lit(Lit::Str(allowed)), GraphValue::String(text)) if **allowed == **text => {
             Data::Str(text.as_str().into())
@@ -216,21 +280,40 @@ fn from_data(
         }
         (Ty::List(element), GraphValue::List(items)) => {
             let items = items.iter().enumerate();
-            Data::List(Rc::new(collect(items.map(|(at, item)| from(item, element, &json_spans::element(at))))?))
+            Data::List(Rc::new(collect(
+                items.map(|(at, item)| from(item, element, &json_spans::element(at))),
+            )?))
         }
         (Ty::Map(of), GraphValue::Map(entries)) => {
-            let entries = collect(entries.iter().map(|(key, entry)| match key.starts_with('$') {
-                true => Err(Problem::new(format!("invalid key {key:?}: keys with `$` are reserved")).into()),
-                false => Ok((Rc::from(key.as_str()), from(entry, of, key)?)),
-            }));
+            let entries =
+                collect(entries.iter().map(|(key, entry)| {
+                    match key.starts_with('$') {
+                        true => Err(Problem::new(format!(
+                            "invalid key {key:?}: keys with `$` are reserved"
+                        ))
+                        .into()),
+                        false => Ok((Rc::from(key.as_str()), from(entry, of, key)?)),
+                    }
+                }));
             Data::Map(Rc::new(entries?.into_iter().collect()))
         }
         (Ty::Record(record), GraphValue::Map(entries)) => {
             let fields = entries.iter().map(|(key, entry)| {
-                let Some(field) = program.names.find(key).and_then(|name| record.field(name)) else {
-                    let names = listed(record.fields.iter().map(|field| program.names.text(field.name)));
+                let Some(field) = program.names.find(key).and_then(|name| record.field(name))
+                else {
+                    let names = listed(
+                        record
+                            .fields
+                            .iter()
+                            .map(|field| program.names.text(field.name)),
+                    );
                     let (help, steps) = (Some(format!("fields: {names}")), vec![key.clone()]);
-                    return Err(Problem { message: "unknown field".to_owned(), help, steps }.into());
+                    return Err(Problem {
+                        message: "unknown field".to_owned(),
+                        help,
+                        steps,
+                    }
+                    .into());
                 };
                 Ok((field.name, from(entry, &field.ty, key)?))
             });
@@ -247,18 +330,29 @@ fn revision_script(script: &kit_graph::Script, origin: Origin) -> Data {
         GraphValue::Bool(truth) => Data::Bool(*truth),
         GraphValue::Int(number) => Data::Int(*number),
         GraphValue::String(text) => Data::Str(text.as_str().into()),
-        GraphValue::Secret(name) => Data::Runtime(Rc::new(RuntimeValue::Secret(name.as_str().into()))),
+        GraphValue::Secret(name) => {
+            Data::Runtime(Rc::new(RuntimeValue::Secret(name.as_str().into())))
+        }
         // Parameters have no runtime fields.
         _ => Data::Error,
     };
-    let variables =
-        script.variables.iter().map(|(name, value)| (name.as_str().into(), Value::new(single(value), origin)));
-    Data::Script(Rc::new(Script { text: script.text.as_str().into(), variables: variables.collect() }))
+    let variables = script
+        .variables
+        .iter()
+        .map(|(name, value)| (name.as_str().into(), Value::new(single(value), origin)));
+    Data::Script(Rc::new(Script {
+        text: script.text.as_str().into(),
+        variables: variables.collect(),
+    }))
 }
 
 /// The error of a secret does not show its value.
 fn invalid_secret(program: &Program, ty: &Ty) -> Problems {
-    Problem::new(format!("expected {}, found another value, which is secret", program.show(ty))).into()
+    Problem::new(format!(
+        "expected {}, found another value, which is secret",
+        program.show(ty)
+    ))
+    .into()
 }
 
 /// A value in a message. A value near a secret is not shown.
@@ -273,7 +367,11 @@ fn shown(program: &Program, value: &GraphValue, ty: &Ty) -> String {
 }
 
 /// Converts a value to a value of the graph. The graph has no unknown values and no errors.
-pub(crate) fn to_graph(program: &Program, value: &Value, address: &dyn Fn(Resource) -> String) -> GraphValue {
+pub(crate) fn to_graph(
+    program: &Program,
+    value: &Value,
+    address: &dyn Fn(Resource) -> String,
+) -> GraphValue {
     match &value.data {
         Data::Bool(truth) => GraphValue::Bool(*truth),
         Data::Int(number) => GraphValue::Int(*number),
@@ -281,16 +379,31 @@ pub(crate) fn to_graph(program: &Program, value: &Value, address: &dyn Fn(Resour
         Data::Ip(_) | Data::Cidr(_) | Data::Bytes(_) | Data::Duration(_) | Data::Percent(_) => {
             GraphValue::String(show_value(program, value))
         }
-        Data::Range(first, last) => GraphValue::List((*first..=*last).map(GraphValue::Int).collect()),
-        Data::List(items) => GraphValue::List(items.iter().map(|item| to_graph(program, item, address)).collect()),
+        Data::Range(first, last) => {
+            GraphValue::List((*first..=*last).map(GraphValue::Int).collect())
+        }
+        Data::List(items) => GraphValue::List(
+            items
+                .iter()
+                .map(|item| to_graph(program, item, address))
+                .collect(),
+        ),
         Data::Map(entries) => GraphValue::Map(
-            entries.iter().map(|(key, entry)| (key.to_string(), to_graph(program, entry, address))).collect(),
+            entries
+                .iter()
+                .map(|(key, entry)| (key.to_string(), to_graph(program, entry, address)))
+                .collect(),
         ),
         Data::Record(fields) => GraphValue::Map(
             fields
                 .iter()
                 .filter(|(_, field)| !matches!(field.data, Data::None))
-                .map(|(name, field)| (program.names.text(*name).to_owned(), to_graph(program, field, address)))
+                .map(|(name, field)| {
+                    (
+                        program.names.text(*name).to_owned(),
+                        to_graph(program, field, address),
+                    )
+                })
                 .collect(),
         ),
         Data::Config(config) => {
@@ -300,9 +413,14 @@ pub(crate) fn to_graph(program: &Program, value: &Value, address: &dyn Fn(Resour
                     .fields
                     .iter()
                     .zip(&config.fields)
-                    .filter(|(field, value)| !field.is_runtime && !matches!(value.data, Data::None | Data::Missing))
+                    .filter(|(field, value)| {
+                        !field.is_runtime && !matches!(value.data, Data::None | Data::Missing)
+                    })
                     .map(|(field, value)| {
-                        (program.names.text(field.name).to_owned(), to_graph(program, value, address))
+                        (
+                            program.names.text(field.name).to_owned(),
+                            to_graph(program, value, address),
+                        )
                     })
                     .collect(),
             )
@@ -317,9 +435,12 @@ pub(crate) fn to_graph(program: &Program, value: &Value, address: &dyn Fn(Resour
         })),
         Data::Runtime(runtime) => match &**runtime {
             RuntimeValue::Field(_, address) => GraphValue::Ref(address.clone()),
-            RuntimeValue::Concat(parts) => {
-                GraphValue::Concat(parts.iter().map(|part| to_graph(program, part, address)).collect())
-            }
+            RuntimeValue::Concat(parts) => GraphValue::Concat(
+                parts
+                    .iter()
+                    .map(|part| to_graph(program, part, address))
+                    .collect(),
+            ),
             RuntimeValue::Secret(name) => GraphValue::Secret(name.to_string()),
         },
         Data::Resource(resource) => GraphValue::Ref(address(*resource)),

@@ -9,7 +9,11 @@ use crate::{codes, stdlib};
 
 /// `` `name`: expected int, found string``; `subject` is the name, or empty.
 fn expected(subject: &str, expected: &str, found: &str) -> String {
-    let subject = if subject.is_empty() { String::new() } else { format!("`{subject}`: ") };
+    let subject = if subject.is_empty() {
+        String::new()
+    } else {
+        format!("`{subject}`: ")
+    };
     format!("{subject}expected {expected}, found {found}")
 }
 
@@ -17,12 +21,18 @@ fn expected(subject: &str, expected: &str, found: &str) -> String {
 
 /// Common functions of other languages.
 const HINTS: [(&str, &str); 6] = [
-    ("file", "use a data source: `metadata file { name(path: string): string }`, then `meta.file.name(\"path\")`"),
+    (
+        "file",
+        "use a data source: `metadata file { name(path: string): string }`, then `meta.file.name(\"path\")`",
+    ),
     ("merge", "use `value with { name = … }`"),
     ("len", "use `.count` of a list, or `.length` of a string"),
     ("length", "use `.count` of a list, or `.length` of a string"),
     ("range", "use `1..=3`, which includes both ends"),
-    ("cidrsubnet", "use a method of the network, such as `cidr.subnet(24, 1)`"),
+    (
+        "cidrsubnet",
+        "use a method of the network, such as `cidr.subnet(24, 1)`",
+    ),
 ];
 
 /// Common constants and types of other languages, and those of Kit.
@@ -43,8 +53,12 @@ const SYNONYMS: [(&str, &str); 12] = [
 
 /// The name in Kit for a common name of other languages.
 fn synonym(name: &str, is_type: bool) -> Option<&'static str> {
-    let mut synonyms = SYNONYMS.iter().filter(|(_, own)| BUILT_IN_TYPES.contains(own) == is_type);
-    synonyms.find(|(other, _)| other.eq_ignore_ascii_case(name)).map(|(_, own)| *own)
+    let mut synonyms = SYNONYMS
+        .iter()
+        .filter(|(_, own)| BUILT_IN_TYPES.contains(own) == is_type);
+    synonyms
+        .find(|(other, _)| other.eq_ignore_ascii_case(name))
+        .map(|(_, own)| *own)
 }
 
 pub(crate) fn undefined<'n>(
@@ -56,16 +70,23 @@ pub(crate) fn undefined<'n>(
 ) -> Diagnostic {
     let error = Diagnostic::error(codes::UNDEFINED, span, format!("undefined name `{name}`"));
     if let Some(own) = synonym(name, false) {
-        return error.with_help(format!("use `{own}`")).with_fix(span, own, true);
+        return error
+            .with_help(format!("use `{own}`"))
+            .with_fix(span, own, true);
     }
     if let Some((_, help)) = HINTS.iter().find(|(hint, _)| is_called && *hint == name) {
         return error.with_help(*help);
     }
     if let Some(module) = stdlib::MODULES.iter().find(|module| module.name == name) {
-        let is_used = |other: &&stdlib::Module| known.clone().into_iter().any(|known| known == other.name);
-        let mut providers = stdlib::MODULES.iter().filter(|module| module.has_provider());
+        let is_used =
+            |other: &&stdlib::Module| known.clone().into_iter().any(|known| known == other.name);
+        let mut providers = stdlib::MODULES
+            .iter()
+            .filter(|module| module.has_provider());
         return match providers.find(is_used).filter(|_| module.has_provider()) {
-            Some(used) => error.with_help(format!("use `{}`, as in the rest of the file", used.name)),
+            Some(used) => {
+                error.with_help(format!("use `{}`, as in the rest of the file", used.name))
+            }
             None => error.with_help(format!("add `use {}` at the top of the file", module.path)),
         };
     }
@@ -100,7 +121,14 @@ pub(crate) fn resource_by_type(span: Span, kind: &str, name: &str) -> Diagnostic
 pub(crate) fn value_by_name(span: Span, field: Span, prefix: &str, name: &str) -> Diagnostic {
     Diagnostic::error(codes::UNDEFINED, span, format!("undefined name `{prefix}`"))
         .with_help(format!("use `{name}`"))
-        .with_fix(Span { end: field.end, ..span }, name, true)
+        .with_fix(
+            Span {
+                end: field.end,
+                ..span
+            },
+            name,
+            true,
+        )
 }
 
 pub(crate) fn undefined_type<'n>(
@@ -114,14 +142,21 @@ pub(crate) fn undefined_type<'n>(
         return error.with_help("the type of an optional value ends with `?`, such as `string?`");
     }
     if let Some(own) = synonym(name, true) {
-        return error.with_help(format!("use `{own}`")).with_fix(span, own, true);
+        return error
+            .with_help(format!("use `{own}`"))
+            .with_fix(span, own, true);
     }
     let known: Vec<&str> = BUILT_IN_TYPES.iter().copied().chain(declared).collect();
     let error = names.suggest(error, name, known.iter().copied(), "");
     match error.help {
         Some(_) => error,
-        None if name.starts_with(char::is_uppercase) => error.with_help(format!("declare it: `type {name} = …`")),
-        None => error.with_help(format!("built-in types: {}", listed(BUILT_IN_TYPES.iter().copied()))),
+        None if name.starts_with(char::is_uppercase) => {
+            error.with_help(format!("declare it: `type {name} = …`"))
+        }
+        None => error.with_help(format!(
+            "built-in types: {}",
+            listed(BUILT_IN_TYPES.iter().copied())
+        )),
     }
 }
 
@@ -137,7 +172,11 @@ pub(crate) fn not_in_module<'n>(
         let message = format!("`{name}` is private to the module `{module}`");
         return Diagnostic::error(codes::NOT_IN_MODULE, span, message);
     }
-    let error = Diagnostic::error(codes::NOT_IN_MODULE, span, format!("the module `{module}` has no `{name}`"));
+    let error = Diagnostic::error(
+        codes::NOT_IN_MODULE,
+        span,
+        format!("the module `{module}` has no `{name}`"),
+    );
     names.suggest(error, name, known, "names of the module")
 }
 
@@ -154,22 +193,38 @@ pub(crate) fn wrong_kind(span: Span, expected: &str, kind: DeclKind, name: &str)
 }
 
 pub(crate) fn not_callable(span: Span) -> Diagnostic {
-    Diagnostic::error(codes::WRONG_PLACE, span, "only functions and methods can be called")
+    Diagnostic::error(
+        codes::WRONG_PLACE,
+        span,
+        "only functions and methods can be called",
+    )
 }
 
 pub(crate) fn declared_twice(span: Span, first: Span, name: &str) -> Diagnostic {
-    Diagnostic::error(codes::DECLARED_TWICE, span, format!("`{name}` is declared twice"))
-        .with_label(first, "first declaration")
+    Diagnostic::error(
+        codes::DECLARED_TWICE,
+        span,
+        format!("`{name}` is declared twice"),
+    )
+    .with_label(first, "first declaration")
 }
 
 pub(crate) fn shadowed(span: Span, first: Span, name: &str) -> Diagnostic {
-    Diagnostic::error(codes::SHADOWED, span, format!("`{name}` hides another `{name}`"))
-        .with_label(first, "first declaration")
-        .with_help("rename one of them")
+    Diagnostic::error(
+        codes::SHADOWED,
+        span,
+        format!("`{name}` hides another `{name}`"),
+    )
+    .with_label(first, "first declaration")
+    .with_help("rename one of them")
 }
 
 pub(crate) fn reserved_name(span: Span, name: &str) -> Diagnostic {
-    Diagnostic::error(codes::DECLARED_TWICE, span, format!("`{name}` is a built-in name"))
+    Diagnostic::error(
+        codes::DECLARED_TWICE,
+        span,
+        format!("`{name}` is a built-in name"),
+    )
 }
 
 /// A function or a component uses a name of one cluster, directly or through a constant.
@@ -180,23 +235,33 @@ pub(crate) fn not_visible(
     constant: Option<&str>,
 ) -> Diagnostic {
     let (code, user, help) = match in_component {
-        true => {
-            (codes::COMPONENT_SCOPE, "a component", "add a parameter to the component, and set it in each instance")
-        }
-        false => {
-            (codes::FUNCTION_SCOPE, "a function or a default value", "pass the value as an argument, or set the field")
-        }
+        true => (
+            codes::COMPONENT_SCOPE,
+            "a component",
+            "add a parameter to the component, and set it in each instance",
+        ),
+        false => (
+            codes::FUNCTION_SCOPE,
+            "a function or a default value",
+            "pass the value as an argument, or set the field",
+        ),
     };
     let name = format!("the {} `{name}`", kind.name());
-    let name = constant.map_or(name.clone(), |constant| format!("`{constant}`, which depends on {name}"));
+    let name = constant.map_or(name.clone(), |constant| {
+        format!("`{constant}`, which depends on {name}")
+    });
     Diagnostic::error(code, span, format!("{user} cannot use {name}")).with_help(help)
 }
 
 // Places of declarations
 
 pub(crate) fn not_in_component(span: Span, keyword: &str) -> Diagnostic {
-    Diagnostic::error(codes::WRONG_PLACE, span, format!("`{keyword}` is not allowed in a component"))
-        .with_help("move it to the top level of the file")
+    Diagnostic::error(
+        codes::WRONG_PLACE,
+        span,
+        format!("`{keyword}` is not allowed in a component"),
+    )
+    .with_help("move it to the top level of the file")
 }
 
 pub(crate) fn unknown_module<'n>(
@@ -205,7 +270,11 @@ pub(crate) fn unknown_module<'n>(
     path: &str,
     known: impl IntoIterator<Item = &'n str> + Clone,
 ) -> Diagnostic {
-    let error = Diagnostic::error(codes::UNKNOWN_MODULE, span, format!("unknown module `{path}`"));
+    let error = Diagnostic::error(
+        codes::UNKNOWN_MODULE,
+        span,
+        format!("unknown module `{path}`"),
+    );
     match path.starts_with('.') || path.ends_with(".kit") {
         true => error.with_help(format!("the path of a file needs quotes: `use \"{path}\"`")),
         false => names.suggest(error, path, known, "modules"),
@@ -213,13 +282,21 @@ pub(crate) fn unknown_module<'n>(
 }
 
 pub(crate) fn module_not_loaded(span: Span, path: &str) -> Diagnostic {
-    Diagnostic::error(codes::UNSUPPORTED, span, format!("the module \"{path}\" is not loaded"))
-        .with_help("use `kitc check`, which reads modules from files and URLs")
+    Diagnostic::error(
+        codes::UNSUPPORTED,
+        span,
+        format!("the module \"{path}\" is not loaded"),
+    )
+    .with_help("use `kitc check`, which reads modules from files and URLs")
 }
 
 pub(crate) fn invalid_module_name(span: Span, name: &str) -> Diagnostic {
-    Diagnostic::error(codes::MODULE_NAME, span, format!("`{name}` is not a valid name of a module"))
-        .with_help("add a name: `use \"…\" as name`")
+    Diagnostic::error(
+        codes::MODULE_NAME,
+        span,
+        format!("`{name}` is not a valid name of a module"),
+    )
+    .with_help("add a name: `use \"…\" as name`")
 }
 
 pub(crate) fn too_many_modules(span: Span, max: usize) -> Diagnostic {
@@ -227,35 +304,59 @@ pub(crate) fn too_many_modules(span: Span, max: usize) -> Diagnostic {
 }
 
 pub(crate) fn module_cycle(span: Span, cycle: &[&str]) -> Diagnostic {
-    Diagnostic::error(codes::MODULE_CYCLE, span, format!("modules use each other: {}", cycle.join(" -> ")))
-        .with_help("move the common declarations to another module")
+    Diagnostic::error(
+        codes::MODULE_CYCLE,
+        span,
+        format!("modules use each other: {}", cycle.join(" -> ")),
+    )
+    .with_help("move the common declarations to another module")
 }
 
 pub(crate) fn cluster_as_module(span: Span, cluster: Span) -> Diagnostic {
-    Diagnostic::error(codes::IN_MODULE, span, "a file with a `cluster` block cannot be used as a module")
-        .with_label(cluster, "`cluster` block")
-        .with_help("move the common declarations to another file")
+    Diagnostic::error(
+        codes::IN_MODULE,
+        span,
+        "a file with a `cluster` block cannot be used as a module",
+    )
+    .with_label(cluster, "`cluster` block")
+    .with_help("move the common declarations to another file")
 }
 
 pub(crate) fn not_in_used_module(span: Span, keyword: &str) -> Diagnostic {
-    Diagnostic::error(codes::IN_MODULE, span, format!("`{keyword}` is not allowed in a module"))
-        .with_help("move it to the file of the cluster, or into a component")
+    Diagnostic::error(
+        codes::IN_MODULE,
+        span,
+        format!("`{keyword}` is not allowed in a module"),
+    )
+    .with_help("move it to the file of the cluster, or into a component")
 }
 
 pub(crate) fn only_in_std(span: Span, keyword: &str) -> Diagnostic {
-    Diagnostic::error(codes::STDLIB_ONLY, span, format!("`{keyword}` is reserved for the standard library"))
+    Diagnostic::error(
+        codes::STDLIB_ONLY,
+        span,
+        format!("`{keyword}` is reserved for the standard library"),
+    )
 }
 
 pub(crate) fn value_in_file(span: Span, name: &str) -> Diagnostic {
     if name == "cluster" {
-        return Diagnostic::error(codes::VALUE_IN_FILE, span, "expected `cluster {`, found `cluster =`")
-            .with_help("remove the `=`");
+        return Diagnostic::error(
+            codes::VALUE_IN_FILE,
+            span,
+            "expected `cluster {`, found `cluster =`",
+        )
+        .with_help("remove the `=`");
     }
-    Diagnostic::error(codes::VALUE_IN_FILE, span, format!("expected a declaration, found the value of `{name}`"))
-        .with_help(format!(
-            "use `let {} = …`; values of parameters belong in a parameter file",
-            if name == "let" { "name" } else { name }
-        ))
+    Diagnostic::error(
+        codes::VALUE_IN_FILE,
+        span,
+        format!("expected a declaration, found the value of `{name}`"),
+    )
+    .with_help(format!(
+        "use `let {} = …`; values of parameters belong in a parameter file",
+        if name == "let" { "name" } else { name }
+    ))
 }
 
 // Types
@@ -269,7 +370,11 @@ pub(crate) fn invalid_type(span: Span, message: &str) -> Diagnostic {
 }
 
 pub(crate) fn invalid_alias(span: Span, name: &str, problem: &str) -> Diagnostic {
-    let code = if problem == TYPE_CYCLE { codes::CYCLE } else { codes::TOO_MUCH };
+    let code = if problem == TYPE_CYCLE {
+        codes::CYCLE
+    } else {
+        codes::TOO_MUCH
+    };
     Diagnostic::error(code, span, format!("the type `{name}` {problem}"))
 }
 
@@ -277,22 +382,42 @@ pub(crate) fn mismatch(span: Span, subject: &str, wanted: &str, found: &str) -> 
     Diagnostic::error(codes::MISMATCH, span, expected(subject, wanted, found))
 }
 
-pub(crate) fn different_types(span: Span, found: &str, (first, wanted): (Span, &str)) -> Diagnostic {
+pub(crate) fn different_types(
+    span: Span,
+    found: &str,
+    (first, wanted): (Span, &str),
+) -> Diagnostic {
     mismatch(span, "", wanted, found).with_label(first, format!("{wanted} here"))
 }
 
 /// `written` is the path of the value, if it is one.
-pub(crate) fn may_be_none(span: Span, subject: &str, wanted: &str, written: Option<&str>) -> Diagnostic {
-    let found = if written.is_some() { "a value that may be `none`" } else { "`none`" };
+pub(crate) fn may_be_none(
+    span: Span,
+    subject: &str,
+    wanted: &str,
+    written: Option<&str>,
+) -> Diagnostic {
+    let found = if written.is_some() {
+        "a value that may be `none`"
+    } else {
+        "`none`"
+    };
     let error = Diagnostic::error(codes::MAY_BE_NONE, span, expected(subject, wanted, found));
     error.maybe_help(written.map(|written| format!("add a default: `{written} ?? …`")))
 }
 
 pub(crate) fn never_none(span: Span, is_index: bool) -> Diagnostic {
-    let help =
-        if is_index { "use `.get(key) ?? …` for a key that may be missing" } else { "remove `??` and the default" };
-    Diagnostic::error(codes::BAD_OPERANDS, span, "this is never `none`, so the default after `??` is not used")
-        .with_help(help)
+    let help = if is_index {
+        "use `.get(key) ?? …` for a key that may be missing"
+    } else {
+        "remove `??` and the default"
+    };
+    Diagnostic::error(
+        codes::BAD_OPERANDS,
+        span,
+        "this is never `none`, so the default after `??` is not used",
+    )
+    .with_help(help)
 }
 
 pub(crate) fn config_for_resource(span: Span, subject: &str, kind: &str) -> Diagnostic {
@@ -305,7 +430,8 @@ pub(crate) fn config_for_resource(span: Span, subject: &str, kind: &str) -> Diag
 pub(crate) fn resource_for_config(span: Span, subject: &str, kind: &str) -> Diagnostic {
     let wanted = format!("a configuration of `{kind}`");
     let message = expected(subject, &wanted, &format!("a declared `{kind}`"));
-    Diagnostic::error(codes::CONFIG_OR_RESOURCE, span, message).with_help("write the fields here: `{ … }`")
+    Diagnostic::error(codes::CONFIG_OR_RESOURCE, span, message)
+        .with_help("write the fields here: `{ … }`")
 }
 
 pub(crate) fn not_allowed(
@@ -315,9 +441,22 @@ pub(crate) fn not_allowed(
     value: &str,
     allowed: &[String],
 ) -> Diagnostic {
-    let subject = if subject.is_empty() { String::new() } else { format!("`{subject}`: ") };
-    let error = Diagnostic::error(codes::NOT_ALLOWED, span, format!("{subject}`{value}` is not allowed"));
-    names.suggest(error, value, allowed.iter().map(String::as_str), "allowed values")
+    let subject = if subject.is_empty() {
+        String::new()
+    } else {
+        format!("`{subject}`: ")
+    };
+    let error = Diagnostic::error(
+        codes::NOT_ALLOWED,
+        span,
+        format!("{subject}`{value}` is not allowed"),
+    );
+    names.suggest(
+        error,
+        value,
+        allowed.iter().map(String::as_str),
+        "allowed values",
+    )
 }
 
 pub(crate) fn not_scalar(span: Span, place: &str, found: &str) -> Diagnostic {
@@ -326,35 +465,57 @@ pub(crate) fn not_scalar(span: Span, place: &str, found: &str) -> Diagnostic {
 
 pub(crate) fn not_iterable(span: Span, found: &str, is_pair: bool) -> Diagnostic {
     let (wanted, other) = match is_pair {
-        true => ("a map for two variables", "a list has one variable: `for x in …`"),
-        false => ("a list or a range", "a map has two variables: `for key, value in …`"),
+        true => (
+            "a map for two variables",
+            "a list has one variable: `for x in …`",
+        ),
+        false => (
+            "a list or a range",
+            "a map has two variables: `for key, value in …`",
+        ),
     };
     let is_other = found.starts_with(if is_pair { "list" } else { "map" });
     mismatch(span, "", wanted, found).maybe_help(is_other.then(|| other.to_owned()))
 }
 
 pub(crate) fn not_indexable(span: Span, found: &str) -> Diagnostic {
-    let help = found.strip_prefix("group ").map(|group| format!("use the ID of a member: `{group}.ID`"));
+    let help = found
+        .strip_prefix("group ")
+        .map(|group| format!("use the ID of a member: `{group}.ID`"));
     mismatch(span, "", "a list or a map", found).maybe_help(help)
 }
 
 pub(crate) fn member_by_position(span: Span, group: &str) -> Diagnostic {
-    mismatch(span, "", "the ID of a member", "int").with_help(format!("use `{group}.members[\"ID\"]`"))
+    mismatch(span, "", "the ID of a member", "int")
+        .with_help(format!("use `{group}.members[\"ID\"]`"))
 }
 
 pub(crate) fn invalid_with(span: Span, found: &str) -> Diagnostic {
-    mismatch(span, "", "a record, a map, a script or a resource configuration", found)
+    mismatch(
+        span,
+        "",
+        "a record, a map, a script or a resource configuration",
+        found,
+    )
 }
 
 pub(crate) fn invalid_output(span: Span, found: &str) -> Diagnostic {
     mismatch(span, "", "data", found).with_help("use one of its fields")
 }
 
-pub(crate) fn operands(span: Span, operator: &str, left: &str, right: &str, hint: Option<String>) -> Diagnostic {
+pub(crate) fn operands(
+    span: Span,
+    operator: &str,
+    left: &str,
+    right: &str,
+    hint: Option<String>,
+) -> Diagnostic {
     let message = format!("`{operator}` does not support {left} and {right}");
     let hint = match (operator, left, right) {
         ("+", "string", _) | ("+", _, "string") => Some("use \"${a}${b}\"".to_owned()),
-        ("+", ..) if left.starts_with("list") => Some("use [for x in a { x }, for x in b { x }]".to_owned()),
+        ("+", ..) if left.starts_with("list") => {
+            Some("use [for x in a { x }, for x in b { x }]".to_owned())
+        }
         (_, left, right) if hint.is_none() && (left.ends_with('?') || right.ends_with('?')) => {
             Some("add a default with `??`".to_owned())
         }
@@ -368,16 +529,28 @@ pub(crate) fn overflow(span: Span) -> Diagnostic {
 }
 
 pub(crate) fn too_deep(span: Span, max: u32) -> Diagnostic {
-    Diagnostic::error(codes::TOO_MUCH, span, format!("the expression has more than {max} levels"))
-        .with_help("name parts of it with `let`")
+    Diagnostic::error(
+        codes::TOO_MUCH,
+        span,
+        format!("the expression has more than {max} levels"),
+    )
+    .with_help("name parts of it with `let`")
 }
 
 pub(crate) fn dependencies_too_deep(span: Span, max: u32) -> Diagnostic {
-    Diagnostic::error(codes::TOO_MUCH, span, format!("more than {max} definitions depend on each other"))
+    Diagnostic::error(
+        codes::TOO_MUCH,
+        span,
+        format!("more than {max} definitions depend on each other"),
+    )
 }
 
 pub(crate) fn record_too_large(span: Span, max: usize) -> Diagnostic {
-    Diagnostic::error(codes::TOO_MUCH, span, format!("the record has more than {max} parts"))
+    Diagnostic::error(
+        codes::TOO_MUCH,
+        span,
+        format!("the record has more than {max} parts"),
+    )
 }
 
 // Fields and items
@@ -390,7 +563,11 @@ pub(crate) fn unknown_field<'n>(
     known: impl IntoIterator<Item = &'n str> + Clone,
     help: Option<String>,
 ) -> Diagnostic {
-    let error = Diagnostic::error(codes::UNKNOWN_FIELD, span, format!("{owner} has no field `{field}`"));
+    let error = Diagnostic::error(
+        codes::UNKNOWN_FIELD,
+        span,
+        format!("{owner} has no field `{field}`"),
+    );
     match help {
         Some(help) => error.with_help(help),
         None => names.suggest(error, field, known, "fields"),
@@ -430,7 +607,9 @@ pub(crate) fn unknown_member<'n>(
     let error = Diagnostic::error(codes::UNKNOWN_FIELD, span, message);
     match has_generated {
         _ if is_count(member) => error.with_help("use `.count`"),
-        true => error.with_help(format!("members of a `for` are read by ID: `{group}.members[\"{member}\"]`")),
+        true => error.with_help(format!(
+            "members of a `for` are read by ID: `{group}.members[\"{member}\"]`"
+        )),
         false => names.suggest(error, member, known, "members and fields"),
     }
 }
@@ -443,48 +622,88 @@ pub(crate) fn missing_fields<'f>(
 ) -> Diagnostic {
     let fields: Vec<&FieldTy> = fields.into_iter().collect();
     let names = listed(fields.iter().map(|field| program.names.text(field.name)));
-    let describe = |field: &&FieldTy| format!("`{} = …` ({})", program.names.text(field.name), program.show(&field.ty));
+    let describe = |field: &&FieldTy| {
+        format!(
+            "`{} = …` ({})",
+            program.names.text(field.name),
+            program.show(&field.ty)
+        )
+    };
     let missing: Vec<String> = fields.iter().map(describe).collect();
-    let owner = if owner.is_empty() { String::new() } else { format!(" of `{owner}`") };
+    let owner = if owner.is_empty() {
+        String::new()
+    } else {
+        format!(" of `{owner}`")
+    };
     let plural = if fields.len() == 1 { "" } else { "s" };
-    Diagnostic::error(codes::MISSING_FIELD, span, format!("missing field{plural} {names}{owner}"))
-        .with_help(format!("add {}", missing.join(", ")))
+    Diagnostic::error(
+        codes::MISSING_FIELD,
+        span,
+        format!("missing field{plural} {names}{owner}"),
+    )
+    .with_help(format!("add {}", missing.join(", ")))
 }
 
 pub(crate) fn field_twice(span: Span, first: Span, name: &str) -> Diagnostic {
-    Diagnostic::error(codes::FIELD_TWICE, span, format!("`{name}` is set twice")).with_label(first, "first value")
+    Diagnostic::error(codes::FIELD_TWICE, span, format!("`{name}` is set twice"))
+        .with_label(first, "first value")
 }
 
 pub(crate) fn runtime_field_set(span: Span, name: &str) -> Diagnostic {
-    Diagnostic::error(codes::RUNTIME_FIELD_SET, span, format!("`{name}` is known only at run time and cannot be set"))
+    Diagnostic::error(
+        codes::RUNTIME_FIELD_SET,
+        span,
+        format!("`{name}` is known only at run time and cannot be set"),
+    )
 }
 
 pub(crate) fn runtime_field_of_config(span: Span, name: &str, kind: &str) -> Diagnostic {
     let message = format!("`{name}` belongs to a declared `{kind}`, not to its configuration");
-    Diagnostic::error(codes::RUNTIME_FIELD_OF_CONFIG, span, message)
-        .with_help(format!("declare the resource: `resource name = {kind} {{ … }}`"))
+    Diagnostic::error(codes::RUNTIME_FIELD_OF_CONFIG, span, message).with_help(format!(
+        "declare the resource: `resource name = {kind} {{ … }}`"
+    ))
 }
 
 pub(crate) fn field_of_none(span: Span, name: &str, written: Option<&str>) -> Diagnostic {
     let written = written.unwrap_or("x");
-    Diagnostic::error(codes::MAY_BE_NONE, span, format!("this may be `none`, which has no `{name}`"))
-        .with_help(format!("use `if {written} != none then {written}.{name} else …`, or a default with `??`"))
+    Diagnostic::error(
+        codes::MAY_BE_NONE,
+        span,
+        format!("this may be `none`, which has no `{name}`"),
+    )
+    .with_help(format!(
+        "use `if {written} != none then {written}.{name} else …`, or a default with `??`"
+    ))
 }
 
 pub(crate) fn misplaced(span: Span, what: &str, place: &str) -> Diagnostic {
-    Diagnostic::error(codes::WRONG_PLACE, span, format!("{what} is not allowed {place}"))
+    Diagnostic::error(
+        codes::WRONG_PLACE,
+        span,
+        format!("{what} is not allowed {place}"),
+    )
 }
 
 pub(crate) fn conditional_field(span: Span, name: &str) -> Diagnostic {
-    misplaced(span, &format!("the field `{name}`"), "in the `for` or `if` of a group")
-        .with_help(format!("use `{name} = if … then … else …`"))
+    misplaced(
+        span,
+        &format!("the field `{name}`"),
+        "in the `for` or `if` of a group",
+    )
+    .with_help(format!("use `{name} = if … then … else …`"))
 }
 
 pub(crate) fn quoted_field(span: Span, name: &str) -> Diagnostic {
-    let is_name = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_');
-    Diagnostic::error(codes::WRONG_PLACE, span, "expected a field name without quotes")
-        .with_help(format!("remove the quotes: {name}"))
-        .with_fix(span, name, is_name)
+    let is_name = name
+        .bytes()
+        .all(|byte| byte.is_ascii_alphanumeric() || byte == b'_');
+    Diagnostic::error(
+        codes::WRONG_PLACE,
+        span,
+        "expected a field name without quotes",
+    )
+    .with_help(format!("remove the quotes: {name}"))
+    .with_fix(span, name, is_name)
 }
 
 // Calls
@@ -496,10 +715,16 @@ pub(crate) fn argument_count<'n>(
     found: usize,
 ) -> Diagnostic {
     let params: Vec<&str> = params.into_iter().collect();
-    method_argument_count(span, name, params.len(), found).with_help(format!("use `{name}({})`", params.join(", ")))
+    method_argument_count(span, name, params.len(), found)
+        .with_help(format!("use `{name}({})`", params.join(", ")))
 }
 
-pub(crate) fn method_argument_count(span: Span, name: &str, wanted: usize, found: usize) -> Diagnostic {
+pub(crate) fn method_argument_count(
+    span: Span,
+    name: &str,
+    wanted: usize,
+    found: usize,
+) -> Diagnostic {
     let plural = if wanted == 1 { "" } else { "s" };
     Diagnostic::error(
         codes::BAD_ARGUMENTS,
@@ -509,8 +734,12 @@ pub(crate) fn method_argument_count(span: Span, name: &str, wanted: usize, found
 }
 
 pub(crate) fn data_source_called(span: Span, name: &str) -> Diagnostic {
-    Diagnostic::error(codes::BAD_ARGUMENTS, span, format!("`{name}` has no arguments"))
-        .with_help("remove the parentheses")
+    Diagnostic::error(
+        codes::BAD_ARGUMENTS,
+        span,
+        format!("`{name}` has no arguments"),
+    )
+    .with_help("remove the parentheses")
 }
 
 pub(crate) fn unknown_method(
@@ -521,9 +750,15 @@ pub(crate) fn unknown_method(
     known: &[&str],
     attributes: &[&str],
 ) -> Diagnostic {
-    let error = Diagnostic::error(codes::UNKNOWN_METHOD, span, format!("{owner} has no method `{method}`"));
+    let error = Diagnostic::error(
+        codes::UNKNOWN_METHOD,
+        span,
+        format!("{owner} has no method `{method}`"),
+    );
     match method {
-        _ if attributes.contains(&method) => error.with_help(format!("use `.{method}` without parentheses")),
+        _ if attributes.contains(&method) => {
+            error.with_help(format!("use `.{method}` without parentheses"))
+        }
         _ if is_count(method) && attributes.contains(&"count") => error.with_help("use `.count`"),
         _ => names.suggest(error, method, known.iter().copied(), "methods"),
     }
@@ -537,20 +772,40 @@ pub(crate) fn invalid_pattern(span: Span, name: &str) -> Diagnostic {
 }
 
 pub(crate) fn unreachable_arm(span: Span, reason: &str) -> Diagnostic {
-    Diagnostic::error(codes::MATCH_ARMS, span, format!("unreachable pattern: {reason}"))
+    Diagnostic::error(
+        codes::MATCH_ARMS,
+        span,
+        format!("unreachable pattern: {reason}"),
+    )
 }
 
 /// `value` is empty for a range.
-pub(crate) fn impossible_pattern(names: &mut Suggester<'_>, span: Span, value: &str, allowed: &[String]) -> Diagnostic {
-    let value_shown = if value.is_empty() { "in this range".to_owned() } else { format!("`{value}`") };
-    let error =
-        Diagnostic::error(codes::MATCH_ARMS, span, format!("unreachable pattern: the value is never {value_shown}"));
+pub(crate) fn impossible_pattern(
+    names: &mut Suggester<'_>,
+    span: Span,
+    value: &str,
+    allowed: &[String],
+) -> Diagnostic {
+    let value_shown = if value.is_empty() {
+        "in this range".to_owned()
+    } else {
+        format!("`{value}`")
+    };
+    let error = Diagnostic::error(
+        codes::MATCH_ARMS,
+        span,
+        format!("unreachable pattern: the value is never {value_shown}"),
+    );
     names.suggest(error, value, allowed.iter().map(String::as_str), "values")
 }
 
 pub(crate) fn missing_arms(span: Span, values: &[String]) -> Diagnostic {
-    Diagnostic::error(codes::MATCH_ARMS, span, format!("no arm for {}", values.join(", ")))
-        .with_help("add the arm, or `_ => …` for all other values")
+    Diagnostic::error(
+        codes::MATCH_ARMS,
+        span,
+        format!("no arm for {}", values.join(", ")),
+    )
+    .with_help("add the arm, or `_ => …` for all other values")
 }
 
 // Clusters and groups
@@ -561,24 +816,38 @@ pub(crate) fn machine_as_resource(span: Span) -> Diagnostic {
 }
 
 pub(crate) fn machine_uses_members(span: Span, group: &str) -> Diagnostic {
-    Diagnostic::error(codes::CYCLE, span, format!("the machine of `{group}` depends on its members"))
-        .with_help("it can use only their `id`, and an `ip` that is set in the member")
+    Diagnostic::error(
+        codes::CYCLE,
+        span,
+        format!("the machine of `{group}` depends on its members"),
+    )
+    .with_help("it can use only their `id`, and an `ip` that is set in the member")
 }
 
 pub(crate) fn bad_leader(span: Span, found: &str) -> Diagnostic {
-    Diagnostic::error(codes::BAD_LEADER, span, expected("leader", "a group", found))
+    Diagnostic::error(
+        codes::BAD_LEADER,
+        span,
+        expected("leader", "a group", found),
+    )
 }
 
 /// Adds help to the error of a string with a declared name, where no string is allowed.
 pub(crate) fn quoted_name(error: Diagnostic, name: &str) -> Diagnostic {
     let span = error.span;
-    error.with_help(format!("remove the quotes: {name}")).with_fix(span, name, true)
+    error
+        .with_help(format!("remove the quotes: {name}"))
+        .with_fix(span, name, true)
 }
 
 pub(crate) fn volume_twice(span: Span, first: Span) -> Diagnostic {
-    Diagnostic::error(codes::VOLUME_TWICE, span, "the volume belongs to two members")
-        .with_label(first, "first member")
-        .with_help("a volume belongs to one member for its whole life: use `volume = { size = … }`")
+    Diagnostic::error(
+        codes::VOLUME_TWICE,
+        span,
+        "the volume belongs to two members",
+    )
+    .with_label(first, "first member")
+    .with_help("a volume belongs to one member for its whole life: use `volume = { size = … }`")
 }
 
 // Secrets
@@ -586,21 +855,39 @@ pub(crate) fn volume_twice(span: Span, first: Span) -> Diagnostic {
 const SECRET_USE: &str = "secrets can only be passed to scripts, as variables";
 
 pub(crate) fn secret_used(span: Span, action: &str) -> Diagnostic {
-    Diagnostic::error(codes::SECRET_USED, span, format!("a secret cannot {action}")).with_help(SECRET_USE)
+    Diagnostic::error(
+        codes::SECRET_USED,
+        span,
+        format!("a secret cannot {action}"),
+    )
+    .with_help(SECRET_USE)
 }
 
 pub(crate) fn secret_shown(span: Span, place: &str) -> Diagnostic {
-    Diagnostic::error(codes::SECRET_SHOWN, span, format!("{place} would show a secret")).with_help(SECRET_USE)
+    Diagnostic::error(
+        codes::SECRET_SHOWN,
+        span,
+        format!("{place} would show a secret"),
+    )
+    .with_help(SECRET_USE)
 }
 
 pub(crate) fn secret_in_file(span: Span) -> Diagnostic {
-    Diagnostic::error(codes::SECRET_SHOWN, span, "a secret cannot be written in the file")
-        .with_help("use a parameter, and give its value with --secret")
+    Diagnostic::error(
+        codes::SECRET_SHOWN,
+        span,
+        "a secret cannot be written in the file",
+    )
+    .with_help("use a parameter, and give its value with --secret")
 }
 
 pub(crate) fn secret_in_test(span: Span, name: &str) -> Diagnostic {
-    Diagnostic::error(codes::MISMATCH, span, format!("a test cannot set the secret `{name}`"))
-        .with_help("remove it: tests use placeholders for secrets")
+    Diagnostic::error(
+        codes::MISMATCH,
+        span,
+        format!("a test cannot set the secret `{name}`"),
+    )
+    .with_help("remove it: tests use placeholders for secrets")
 }
 
 pub(crate) fn secret_type(span: Span) -> Diagnostic {
@@ -620,8 +907,12 @@ pub(crate) fn without_values(errors: Vec<Diagnostic>) -> Vec<Diagnostic> {
 
 pub(crate) fn declaration_in_params_file(span: Span, keyword: &str, name: &str) -> Diagnostic {
     let name = if name.is_empty() { "name" } else { name };
-    Diagnostic::error(codes::IN_PARAMS_FILE, span, format!("`{keyword}` is not allowed in a parameter file"))
-        .with_help(format!("use `{name} = …`"))
+    Diagnostic::error(
+        codes::IN_PARAMS_FILE,
+        span,
+        format!("`{keyword}` is not allowed in a parameter file"),
+    )
+    .with_help(format!("use `{name} = …`"))
 }
 
 // Scripts
@@ -634,15 +925,29 @@ pub(crate) fn script_variable_name(name: &str, span: Span) -> Option<Diagnostic>
     /// The maximum length of a name in a message, in bytes.
     const MAX_SHOWN: usize = 60;
     let reason = kit_graph::why_no_variable(name)?;
-    let name = if name.len() > MAX_SHOWN { "this name".to_owned() } else { format!("`{name}`") };
-    Some(Diagnostic::error(codes::SCRIPT_NAME, span, format!("{name} cannot be a script variable: {reason}")))
+    let name = if name.len() > MAX_SHOWN {
+        "this name".to_owned()
+    } else {
+        format!("`{name}`")
+    };
+    Some(Diagnostic::error(
+        codes::SCRIPT_NAME,
+        span,
+        format!("{name} cannot be a script variable: {reason}"),
+    ))
 }
 
 pub(crate) fn script_variable_value(span: Span, found: &str, written: Option<&str>) -> Diagnostic {
     let written = written.unwrap_or("list");
-    let help = found.starts_with("list").then(|| format!("use `{written}.join(\" \")`"));
-    Diagnostic::error(codes::SCRIPT_VALUE, span, expected("", "a scalar value for a script variable", found))
-        .maybe_help(help)
+    let help = found
+        .starts_with("list")
+        .then(|| format!("use `{written}.join(\" \")`"));
+    Diagnostic::error(
+        codes::SCRIPT_VALUE,
+        span,
+        expected("", "a scalar value for a script variable", found),
+    )
+    .maybe_help(help)
 }
 
 // Data sources
@@ -654,9 +959,18 @@ pub(crate) fn unknown_data_source<'n>(
     name: &str,
     known: impl IntoIterator<Item = &'n str> + Clone,
 ) -> Diagnostic {
-    let error = Diagnostic::error(codes::UNKNOWN_METADATA, span, format!("unknown data source `meta.{prefix}{name}`"));
-    match stdlib::MODULES.iter().find(|module| prefix.is_empty() && module.name == name) {
-        Some(module) => error.with_help(format!("add `use {}` at the top of the file", module.path)),
+    let error = Diagnostic::error(
+        codes::UNKNOWN_METADATA,
+        span,
+        format!("unknown data source `meta.{prefix}{name}`"),
+    );
+    match stdlib::MODULES
+        .iter()
+        .find(|module| prefix.is_empty() && module.name == name)
+    {
+        Some(module) => {
+            error.with_help(format!("add `use {}` at the top of the file", module.path))
+        }
         None if prefix.is_empty() && DECLARED_BY_FILES.contains(&name) => {
             error.with_help(format!("declare its values: `metadata {name} {{ … }}`"))
         }
@@ -665,11 +979,19 @@ pub(crate) fn unknown_data_source<'n>(
 }
 
 pub(crate) fn incomplete_data_source(span: Span, name: &str) -> Diagnostic {
-    Diagnostic::error(codes::UNKNOWN_METADATA, span, format!("`meta.{name}` is a group of data sources, not a value"))
-        .with_help(format!("use one of them: `meta.{name}.…`"))
+    Diagnostic::error(
+        codes::UNKNOWN_METADATA,
+        span,
+        format!("`meta.{name}` is a group of data sources, not a value"),
+    )
+    .with_help(format!("use one of them: `meta.{name}.…`"))
 }
 
-pub(crate) fn undeclarable_data_source(names: &mut Suggester<'_>, span: Span, name: &str) -> Diagnostic {
+pub(crate) fn undeclarable_data_source(
+    names: &mut Suggester<'_>,
+    span: Span,
+    name: &str,
+) -> Diagnostic {
     let message = format!("the data source `{name}` is reserved for the standard library");
     let error = Diagnostic::error(codes::STDLIB_ONLY, span, message);
     names.suggest(error, name, DECLARED_BY_FILES, "files can declare")
@@ -682,28 +1004,50 @@ pub(crate) fn data_source_form(span: Span, message: String) -> Diagnostic {
 // Tests
 
 pub(crate) fn invalid_test_name(span: Span) -> Diagnostic {
-    Diagnostic::error(codes::TEST_NAME, span, "the name of a test must be a constant string that is not empty")
+    Diagnostic::error(
+        codes::TEST_NAME,
+        span,
+        "the name of a test must be a constant string that is not empty",
+    )
 }
 
 pub(crate) fn test_twice(span: Span, first: Span, name: &str) -> Diagnostic {
-    Diagnostic::error(codes::TEST_NAME, span, format!("two tests have the name \"{name}\""))
-        .with_label(first, "first test")
+    Diagnostic::error(
+        codes::TEST_NAME,
+        span,
+        format!("two tests have the name \"{name}\""),
+    )
+    .with_label(first, "first test")
 }
 
-pub(crate) fn unknown_test_field(names: &mut Suggester<'_>, span: Span, name: &str, known: &str) -> Diagnostic {
-    let error = Diagnostic::error(codes::WRONG_PLACE, span, format!("a test has no field `{name}`"));
+pub(crate) fn unknown_test_field(
+    names: &mut Suggester<'_>,
+    span: Span,
+    name: &str,
+    known: &str,
+) -> Diagnostic {
+    let error = Diagnostic::error(
+        codes::WRONG_PLACE,
+        span,
+        format!("a test has no field `{name}`"),
+    );
     let error = names.suggest(error, name, [known], "");
     match error.help {
         Some(_) => error,
-        None => {
-            error.with_help(format!("parameters belong before the braces: `test \"…\" with {{ {name} = … }} {{ … }}`"))
-        }
+        None => error.with_help(format!(
+            "parameters belong before the braces: `test \"…\" with {{ {name} = … }} {{ … }}`"
+        )),
     }
 }
 
 pub(crate) fn invalid_expected_error(span: Span, field: &str) -> Diagnostic {
-    mismatch(span, field, "an error code or a part of a message", "another value")
-        .with_help("use a constant string, such as \"KIT5004\"")
+    mismatch(
+        span,
+        field,
+        "an error code or a part of a message",
+        "another value",
+    )
+    .with_help("use a constant string, such as \"KIT5004\"")
 }
 
 pub(crate) fn unknown_parameter<'n>(
@@ -712,6 +1056,10 @@ pub(crate) fn unknown_parameter<'n>(
     name: &str,
     known: impl IntoIterator<Item = &'n str> + Clone,
 ) -> Diagnostic {
-    let error = Diagnostic::error(codes::PARAM_UNKNOWN, span, format!("unknown parameter `{name}`"));
+    let error = Diagnostic::error(
+        codes::PARAM_UNKNOWN,
+        span,
+        format!("unknown parameter `{name}`"),
+    );
     names.suggest(error, name, known, "parameters")
 }

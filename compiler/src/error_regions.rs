@@ -25,7 +25,10 @@ const HARMLESS: [Code; 4] = [
 /// True for an error that is certainly repaired by a comma, or by removing a character.
 fn is_separator(error: &Diagnostic) -> bool {
     let is_separator = |edit: &Edit| matches!(edit.replacement.as_str(), "" | ",");
-    error.fix.as_ref().is_some_and(|fix| fix.safe && fix.edits.iter().all(is_separator))
+    error
+        .fix
+        .as_ref()
+        .is_some_and(|fix| fix.safe && fix.edits.iter().all(is_separator))
 }
 
 impl ErrorRegions {
@@ -37,16 +40,25 @@ impl ErrorRegions {
         for error in errors {
             let start = (error.span.start as usize).min(text.len());
             let line = text[..start].rfind('\n').map_or(0, |newline| newline + 1);
-            let own_line =
-                if error.code == kit_lang::codes::MISPLACED { text[line..].trim_start() } else { &text[line..] };
+            let own_line = if error.code == kit_lang::codes::MISPLACED {
+                text[line..].trim_start()
+            } else {
+                &text[line..]
+            };
             regions.words.extend(head_words(own_line));
             if error.code == kit_lang::codes::NAME_CASE {
                 let name = &text[start..(error.span.end as usize).min(text.len())];
                 regions.words.extend(other_case(name));
             }
-            if matches!(error.code, kit_lang::codes::UNCLOSED | kit_lang::codes::MERGE_CONFLICT) {
-                // The block contains the declarations after it, and the conflict may contain others.
-                regions.words.extend(text[start..].lines().flat_map(head_words));
+            if matches!(
+                error.code,
+                kit_lang::codes::UNCLOSED | kit_lang::codes::MERGE_CONFLICT
+            ) {
+                // The block contains the declarations after it, and the conflict may contain
+                // others.
+                regions
+                    .words
+                    .extend(text[start..].lines().flat_map(head_words));
             }
             if !HARMLESS.contains(&error.code) && !is_separator(error) {
                 regions.offsets.push(error.span.start);
@@ -62,7 +74,9 @@ impl ErrorRegions {
         for node in parent.children() {
             match node.kind() {
                 SyntaxKind::ERROR => self.words.extend(words(&text[node.text_range()])),
-                SyntaxKind::COMPONENT | SyntaxKind::DECL_BLOCK => self.add_unparsed_words(&node, text),
+                SyntaxKind::COMPONENT | SyntaxKind::DECL_BLOCK => {
+                    self.add_unparsed_words(&node, text)
+                }
                 _ => {}
             }
         }
@@ -76,7 +90,9 @@ impl ErrorRegions {
     /// True if there is an error anywhere in a node.
     pub(crate) fn is_anywhere_in(&self, node: &impl AstNode) -> bool {
         let range = node.syntax().text_range();
-        self.offsets.iter().any(|place| u32::from(range.start()) <= *place && *place <= u32::from(range.end()))
+        self.offsets
+            .iter()
+            .any(|place| u32::from(range.start()) <= *place && *place <= u32::from(range.end()))
     }
 
     /// True if an item has an error outside of its nested blocks.
@@ -87,37 +103,58 @@ impl ErrorRegions {
         let node = item.syntax();
         let (start, end) = (start_with_errors(node), end_with_errors(node));
         let first = self.offsets.partition_point(|place| *place < start);
-        self.offsets[first..].iter().take_while(|place| **place <= end).any(|place| !is_in_nested_block(node, *place))
+        self.offsets[first..]
+            .iter()
+            .take_while(|place| **place <= end)
+            .any(|place| !is_in_nested_block(node, *place))
     }
 
     /// True if unexpected text follows an item: it may belong to the item.
     pub(crate) fn is_cut_short(&self, item: &impl AstNode) -> bool {
-        !self.offsets.is_empty() && end_with_errors(item.syntax()) > u32::from(item.syntax().text_range().end())
+        !self.offsets.is_empty()
+            && end_with_errors(item.syntax()) > u32::from(item.syntax().text_range().end())
     }
 
     /// True if a block may have items that could not be parsed.
     pub(crate) fn hides_items_of(&self, block: &impl AstNode) -> bool {
         let node = block.syntax();
-        let is_closed =
-            node.green().children().next_back().is_some_and(|last| last.kind() == SyntaxKind::R_BRACE.into());
-        let is_open = !is_closed && node.last_token().is_none_or(|last| last.kind() != SyntaxKind::R_BRACE);
-        is_open || (!self.offsets.is_empty() && node.children().any(|child| child.kind() == SyntaxKind::ERROR))
+        let is_closed = node
+            .green()
+            .children()
+            .next_back()
+            .is_some_and(|last| last.kind() == SyntaxKind::R_BRACE.into());
+        let is_open = !is_closed
+            && node
+                .last_token()
+                .is_none_or(|last| last.kind() != SyntaxKind::R_BRACE);
+        is_open
+            || (!self.offsets.is_empty()
+                && node
+                    .children()
+                    .any(|child| child.kind() == SyntaxKind::ERROR))
     }
 }
 
-/// The text that an unclosed bracket puts into the wrong block: from the end of the block, judged by its indentation, to the place where
-/// the parser expects the closing bracket.
+/// The text that an unclosed bracket puts into the wrong block: from the end of the block, judged
+/// by its indentation, to the place where the parser expects the closing bracket.
 pub(crate) fn misplaced_text(errors: &[Diagnostic], text: &str) -> Vec<Span> {
     let indentation = |line: &str| line.len() - line.trim_start().len();
-    let unclosed = errors.iter().filter(|error| error.code == kit_lang::codes::UNCLOSED);
+    let unclosed = errors
+        .iter()
+        .filter(|error| error.code == kit_lang::codes::UNCLOSED);
     let misplaced = unclosed.filter_map(|error| {
         let bracket = error.span.end as usize;
         let end = error.labels.first()?.span.start;
-        let own = indentation(&text[text[..bracket].rfind('\n').map_or(0, |newline| newline + 1)..]);
+        let own =
+            indentation(&text[text[..bracket].rfind('\n').map_or(0, |newline| newline + 1)..]);
         let mut start = bracket;
         for (number, line) in text[bracket..].split_inclusive('\n').enumerate() {
             if number > 0 && !line.trim().is_empty() && indentation(line) <= own {
-                return Some(Span { start: start as u32, end, ..error.span });
+                return Some(Span {
+                    start: start as u32,
+                    end,
+                    ..error.span
+                });
             }
             start += line.len();
         }
@@ -128,19 +165,32 @@ pub(crate) fn misplaced_text(errors: &[Diagnostic], text: &str) -> Vec<Span> {
 
 /// The words of a line before its value or block. Declarations are not indented.
 fn head_words(text: &str) -> impl Iterator<Item = String> {
-    let head = text.split(['\n', '=', ':', '{', '(']).next().unwrap_or_default();
-    words(if head.starts_with(char::is_whitespace) { "" } else { head })
+    let head = text
+        .split(['\n', '=', ':', '{', '('])
+        .next()
+        .unwrap_or_default();
+    words(if head.starts_with(char::is_whitespace) {
+        ""
+    } else {
+        head
+    })
 }
 
 /// A name with the other case of its first letter.
 fn other_case(name: &str) -> Option<String> {
     let first = name.chars().next()?;
-    let other = if first.is_uppercase() { first.to_ascii_lowercase() } else { first.to_ascii_uppercase() };
+    let other = if first.is_uppercase() {
+        first.to_ascii_lowercase()
+    } else {
+        first.to_ascii_uppercase()
+    };
     Some(format!("{other}{}", &name[first.len_utf8()..]))
 }
 
 fn words(text: &str) -> impl Iterator<Item = String> {
-    text.split(|c: char| !c.is_alphanumeric() && c != '_').filter(|word| !word.is_empty()).map(str::to_owned)
+    text.split(|c: char| !c.is_alphanumeric() && c != '_')
+        .filter(|word| !word.is_empty())
+        .map(str::to_owned)
 }
 
 /// The start of an item, with unexpected text before it in the same line.
@@ -177,14 +227,25 @@ fn end_with_errors(node: &SyntaxNode) -> u32 {
 /// True if a position in an item is inside one of its blocks, whose items have errors of their own.
 fn is_in_nested_block(node: &SyntaxNode, place: u32) -> bool {
     let at = TextSize::from(place);
-    let Some(token) = node.text_range().contains(at).then(|| node.token_at_offset(at).left_biased()).flatten() else {
+    let Some(token) = node
+        .text_range()
+        .contains(at)
+        .then(|| node.token_at_offset(at).left_biased())
+        .flatten()
+    else {
         return false;
     };
-    token.parent_ancestors().take_while(|ancestor| ancestor != node).any(|ancestor| {
-        let is_block = matches!(
-            ancestor.kind(),
-            SyntaxKind::BLOCK | SyntaxKind::ELEMENT_BLOCK | SyntaxKind::FIELD_DECLS | SyntaxKind::DECL_BLOCK
-        );
-        is_block && ancestor.text_range().start() < at && at < ancestor.text_range().end()
-    })
+    token
+        .parent_ancestors()
+        .take_while(|ancestor| ancestor != node)
+        .any(|ancestor| {
+            let is_block = matches!(
+                ancestor.kind(),
+                SyntaxKind::BLOCK
+                    | SyntaxKind::ELEMENT_BLOCK
+                    | SyntaxKind::FIELD_DECLS
+                    | SyntaxKind::DECL_BLOCK
+            );
+            is_block && ancestor.text_range().start() < at && at < ancestor.text_range().end()
+        })
 }

@@ -1,4 +1,5 @@
-//! Evaluator: computes each value once, when it is needed. Values that are not yet known stay unknown.
+//! Evaluator: computes each value once, when it is needed. Values that are not yet known stay
+//! unknown.
 
 mod access;
 mod coerce;
@@ -38,17 +39,20 @@ use crate::inputs::Answer;
 use crate::json_spans::JsonSpans;
 use crate::report::{Cause, DiagnosticExt as _, Report};
 use crate::value::{
-    Data, Origin, OriginKind, ResourceConfig, RuntimeValue, Script, Unknown, Value, ValueMap, write_scalar,
+    Data, Origin, OriginKind, ResourceConfig, RuntimeValue, Script, Unknown, Value, ValueMap,
+    write_scalar,
 };
 use crate::{codes, diagnostics};
 
 /// The maximum number of evaluation steps. 10,000 members need about a million.
 const MAX_STEPS: u64 = 10_000_000;
 
-/// The maximum length of lists, maps and loops: ten times the members of the largest measured cluster.
+/// The maximum length of lists, maps and loops: ten times the members of the largest measured
+/// cluster.
 pub(crate) const MAX_ELEMENTS: usize = 100_000;
 
-/// The maximum number of values in a value. A value that contains another one twice doubles it, and the graph has both.
+/// The maximum number of values in a value. A value that contains another one twice doubles it, and
+/// the graph has both.
 pub(crate) const MAX_PARTS: usize = 1_000_000;
 
 /// Visiting so many parts of a value costs one step.
@@ -179,7 +183,11 @@ impl<'a> Evaluator<'a> {
         answers: Option<&'a BTreeMap<String, Answer>>,
     ) -> Self {
         program.forget_instances();
-        let slots = program.modules.iter().map(|module| vec![Slot::New; module.defs.len()]).collect();
+        let slots = program
+            .modules
+            .iter()
+            .map(|module| vec![Slot::New; module.defs.len()])
+            .collect();
         Self {
             program,
             checked,
@@ -264,13 +272,23 @@ impl<'a> Evaluator<'a> {
         if self.visit(&value) <= MAX_PARTS {
             return value;
         }
-        self.fail(codes::TOO_MUCH, module, expr, || format!("the value has more than {MAX_PARTS} parts"), None)
+        self.fail(
+            codes::TOO_MUCH,
+            module,
+            expr,
+            || format!("the value has more than {MAX_PARTS} parts"),
+            None,
+        )
     }
 
     /// Counts the step of a loop iteration.
     pub(crate) fn next_iteration(&mut self, module: u16, iterated: ExprId) -> Result<(), Value> {
         self.steps += 1;
-        if self.steps < MAX_STEPS { Ok(()) } else { Err(self.limit_exceeded(module, iterated)) }
+        if self.steps < MAX_STEPS {
+            Ok(())
+        } else {
+            Err(self.limit_exceeded(module, iterated))
+        }
     }
 
     #[cold]
@@ -278,28 +296,38 @@ impl<'a> Evaluator<'a> {
         let span = self.program.expr_span(module, expr);
         if self.steps < MAX_STEPS {
             if !std::mem::replace(&mut self.is_too_deep, true) {
-                self.report.push(|_| diagnostics::dependencies_too_deep(span, MAX_DEPENDENCY_DEPTH));
+                self.report
+                    .push(|_| diagnostics::dependencies_too_deep(span, MAX_DEPENDENCY_DEPTH));
             }
         } else if !std::mem::replace(&mut self.is_out_of_steps, true) {
-            self.report
-                .error(codes::TOO_MUCH, span, || format!("the file needs more than {MAX_STEPS} evaluation steps"));
+            self.report.error(codes::TOO_MUCH, span, || {
+                format!("the file needs more than {MAX_STEPS} evaluation steps")
+            });
         }
         Value::new(Data::Error, Origin::expr(module, expr))
     }
 
-    /// Records an error value, or a resource without a place in the graph, if no error is reported: a bug in the compiler.
+    /// Records an error value, or a resource without a place in the graph, if no error is reported:
+    /// a bug in the compiler.
     pub(crate) fn expect_error(&mut self, origin: Origin) {
         if self.unexplained.is_none() && !self.is_quiet && !self.report.has_errors() {
             self.unexplained = Some(self.origin_span(origin));
         }
     }
 
-    /// Returns true if each error value has a diagnostic. Otherwise the graph would lack a machine, which would be terminated.
+    /// Returns true if each error value has a diagnostic. Otherwise the graph would lack a machine,
+    /// which would be terminated.
     pub(crate) fn all_explained(&mut self) -> bool {
-        let Some(span) = self.unexplained.filter(|_| !self.report.has_errors()) else { return true };
+        let Some(span) = self.unexplained.filter(|_| !self.report.has_errors()) else {
+            return true;
+        };
         self.report.push(|_| {
-            Diagnostic::error(codes::UNEXPLAINED, span, "internal error: this value could not be computed")
-                .with_help("this is a bug in kitc; a `let` with a type may avoid it")
+            Diagnostic::error(
+                codes::UNEXPLAINED,
+                span,
+                "internal error: this value could not be computed",
+            )
+            .with_help("this is a bug in kitc; a `let` with a type may avoid it")
         });
         false
     }
@@ -315,29 +343,45 @@ impl<'a> Evaluator<'a> {
     ) -> Value {
         if !self.is_quiet || code != codes::RUNTIME_VALUE_USED {
             let span = self.program.expr_span(module, expr);
-            self.report.push_of(self.cause(module, expr), code, span, |_| {
-                Diagnostic::error(code, span, message()).maybe_help(help.map(str::to_owned))
-            });
+            self.report
+                .push_of(self.cause(module, expr), code, span, |_| {
+                    Diagnostic::error(code, span, message()).maybe_help(help.map(str::to_owned))
+                });
         }
         Value::new(Data::Error, Origin::expr(module, expr))
     }
 
     /// An expression as the cause of a diagnostic. It is the same in each instance of a component.
     pub(crate) fn cause(&self, module: u16, expr: ExprId) -> Cause {
-        Cause { module: self.program.written(module), expr: expr.0 }
+        Cause {
+            module: self.program.written(module),
+            expr: expr.0,
+        }
     }
 
     pub(crate) fn def_origin(def: DefRef) -> Origin {
-        Origin { kind: OriginKind::Def, module: def.module, index: def.index }
+        Origin {
+            kind: OriginKind::Def,
+            module: def.module,
+            index: def.index,
+        }
     }
 
     pub(crate) fn origin_span(&self, origin: Origin) -> Span {
-        let def = DefRef { module: origin.module, index: origin.index };
+        let def = DefRef {
+            module: origin.module,
+            index: origin.index,
+        };
         match origin.kind {
-            OriginKind::Param => {
-                self.params.get(&origin.index).map_or_else(|| self.program.def_span(def), |input| input.span)
-            }
-            OriginKind::Place => self.spans.get(origin.index as usize).copied().unwrap_or_default(),
+            OriginKind::Param => self
+                .params
+                .get(&origin.index)
+                .map_or_else(|| self.program.def_span(def), |input| input.span),
+            OriginKind::Place => self
+                .spans
+                .get(origin.index as usize)
+                .copied()
+                .unwrap_or_default(),
             OriginKind::Def => self.program.def_span(def),
             OriginKind::Expr | OriginKind::Default | OriginKind::Lookup => {
                 self.program.expr_span(origin.module, ExprId(origin.index))
@@ -362,7 +406,8 @@ impl<'a> Evaluator<'a> {
     }
 }
 
-/// The result of an item. An error value or an unknown value stops the evaluation of the other items.
+/// The result of an item. An error value or an unknown value stops the evaluation of the other
+/// items.
 pub(crate) type Flow = Result<(), Value>;
 
 /// Values of expressions.
@@ -370,8 +415,10 @@ impl<'a> Evaluator<'a> {
     fn eval_inner(&mut self, module: u16, expr: ExprId, origin: Origin) -> Value {
         let program = self.program;
         let node = program.expr(module, expr);
-        if matches!(node, Expr::Field { .. } | Expr::CallFn { .. } | Expr::CallMethod { .. })
-            && let Some(value) = self.cached(module, expr, origin)
+        if matches!(
+            node,
+            Expr::Field { .. } | Expr::CallFn { .. } | Expr::CallMethod { .. }
+        ) && let Some(value) = self.cached(module, expr, origin)
         {
             return value;
         }
@@ -387,7 +434,10 @@ impl<'a> Evaluator<'a> {
             Expr::Duration(duration_ms) => Data::Duration(*duration_ms),
             Expr::Percent(percent) => Data::Percent(*percent),
             Expr::Script(text) => {
-                let script = Script { text: text.clone(), variables: ValueMap::default() };
+                let script = Script {
+                    text: text.clone(),
+                    variables: ValueMap::default(),
+                };
                 Data::Script(Rc::new(script))
             }
             Expr::Interpolation(pieces) => return self.interpolation(module, expr, pieces, origin),
@@ -398,13 +448,23 @@ impl<'a> Evaluator<'a> {
                 };
             }
             Expr::Def(def) => return self.named(self.here(module, *def), origin),
-            Expr::Meta(path, args) => return self.lookup(module, expr, path, args.as_deref(), origin),
-            Expr::Field { base, name, .. } => return self.field(module, expr, *base, *name, origin),
+            Expr::Meta(path, args) => {
+                return self.lookup(module, expr, path, args.as_deref(), origin);
+            }
+            Expr::Field { base, name, .. } => {
+                return self.field(module, expr, *base, *name, origin);
+            }
             Expr::Index { base, index } => return self.index(module, expr, *base, *index, origin),
-            Expr::CallFn { function, args } => return self.call(module, self.here(module, *function), args, origin),
-            Expr::CallMethod { base, name, args, .. } => return self.method(module, expr, *base, *name, args, origin),
+            Expr::CallFn { function, args } => {
+                return self.call(module, self.here(module, *function), args, origin);
+            }
+            Expr::CallMethod {
+                base, name, args, ..
+            } => return self.method(module, expr, *base, *name, args, origin),
             Expr::Unary { op, operand } => return self.unary(module, expr, *op, *operand, origin),
-            Expr::Binary { op, left, right } => return self.binary(module, expr, *op, *left, *right, origin),
+            Expr::Binary { op, left, right } => {
+                return self.binary(module, expr, *op, *left, *right, origin);
+            }
             Expr::With { base, items } => {
                 let value = self.with(module, *base, items, origin);
                 return self.limited(module, expr, value);
@@ -421,7 +481,11 @@ impl<'a> Evaluator<'a> {
                 let value = self.list(module, expr, items, origin);
                 return self.limited(module, expr, value);
             }
-            Expr::If { condition, then, otherwise } => {
+            Expr::If {
+                condition,
+                then,
+                otherwise,
+            } => {
                 let verdict = self.eval(module, *condition);
                 return match verdict.data {
                     Data::Bool(true) => self.eval(module, *then),
@@ -435,7 +499,13 @@ impl<'a> Evaluator<'a> {
     }
 
     /// The result of a calculation with an unknown value, a runtime value or an error value.
-    pub(crate) fn undecided(&mut self, module: u16, expr: ExprId, value: Value, origin: Origin) -> Value {
+    pub(crate) fn undecided(
+        &mut self,
+        module: u16,
+        expr: ExprId,
+        value: Value,
+        origin: Origin,
+    ) -> Value {
         match value.data {
             Data::Unknown(unknown) => Value::new(Data::Unknown(unknown), origin),
             Data::Runtime(_) => self.runtime_value_used(module, expr),
@@ -449,12 +519,21 @@ impl<'a> Evaluator<'a> {
             codes::RUNTIME_VALUE_USED,
             module,
             expr,
-            || "this value is known only at run time and cannot be used in a calculation".to_owned(),
+            || {
+                "this value is known only at run time and cannot be used in a calculation"
+                    .to_owned()
+            },
             Some("pass it on, read a field, or put it in a string"),
         )
     }
 
-    fn interpolation(&mut self, module: u16, expr: ExprId, pieces: &[Piece], origin: Origin) -> Value {
+    fn interpolation(
+        &mut self,
+        module: u16,
+        expr: ExprId,
+        pieces: &[Piece],
+        origin: Origin,
+    ) -> Value {
         let mut text = String::new();
         let mut parts: Vec<Value> = Vec::new();
         let mut unknown: Option<Data> = None;
@@ -500,7 +579,13 @@ impl<'a> Evaluator<'a> {
             return Value::new(Data::Str(text.into()), origin);
         }
         if parts.len() >= MAX_ELEMENTS {
-            return self.fail(codes::TOO_MUCH, module, expr, || "the string has too many parts".to_owned(), None);
+            return self.fail(
+                codes::TOO_MUCH,
+                module,
+                expr,
+                || "the string has too many parts".to_owned(),
+                None,
+            );
         }
         if !text.is_empty() {
             parts.push(Value::new(Data::Str(text.into()), origin));
@@ -520,9 +605,13 @@ impl<'a> Evaluator<'a> {
         for (index, param) in params.iter().enumerate() {
             let value = match (args.get(index), param.default) {
                 (Some(arg), _) => self.eval(module, *arg),
-                (None, Some(default)) => {
-                    self.default_value(crate::hir::ExprRef { module: function.module, expr: default }, &param.ty)
-                }
+                (None, Some(default)) => self.default_value(
+                    crate::hir::ExprRef {
+                        module: function.module,
+                        expr: default,
+                    },
+                    &param.ty,
+                ),
                 (None, None) => Value::new(Data::Error, origin),
             };
             let value = if program.needs_coercion(&param.ty) {
@@ -551,7 +640,14 @@ impl<'a> Evaluator<'a> {
         result
     }
 
-    fn unary(&mut self, module: u16, expr: ExprId, op: UnaryOp, operand: ExprId, origin: Origin) -> Value {
+    fn unary(
+        &mut self,
+        module: u16,
+        expr: ExprId,
+        op: UnaryOp,
+        operand: ExprId,
+        origin: Origin,
+    ) -> Value {
         let value = self.eval(module, operand);
         match (op, &value.data) {
             (UnaryOp::Not, Data::Bool(truth)) => Value::new(Data::Bool(!truth), origin),
@@ -563,7 +659,14 @@ impl<'a> Evaluator<'a> {
         }
     }
 
-    fn matched(&mut self, module: u16, expr: ExprId, value: ExprId, arms: &[Arm], origin: Origin) -> Value {
+    fn matched(
+        &mut self,
+        module: u16,
+        expr: ExprId,
+        value: ExprId,
+        arms: &[Arm],
+        origin: Origin,
+    ) -> Value {
         let found = self.eval(module, value);
         if found.first_unresolved().is_some() || matches!(found.data, Data::Runtime(_)) {
             return self.undecided(module, value, found, origin);
@@ -575,10 +678,14 @@ impl<'a> Evaluator<'a> {
             for pattern in &arm.patterns {
                 let hit = match pattern {
                     Pattern::Type(ty, _) => self.is_of(&found, ty),
-                    Pattern::Value(pattern) => match (self.eval(module, *pattern).data, &found.data) {
-                        (Data::Range(first, last), Data::Int(number)) => (first..=last).contains(number),
-                        (pattern, found) => pattern == *found,
-                    },
+                    Pattern::Value(pattern) => {
+                        match (self.eval(module, *pattern).data, &found.data) {
+                            (Data::Range(first, last), Data::Int(number)) => {
+                                (first..=last).contains(number)
+                            }
+                            (pattern, found) => pattern == *found,
+                        }
+                    }
                 };
                 if hit {
                     return self.eval(module, arm.value);

@@ -13,8 +13,13 @@ pub(crate) fn as_json(program: &Program, ty: &Ty) -> String {
         Ty::Map(inner) => format!("{{\"a\": {}}}", as_json(program, inner)),
         Ty::Record(record) => {
             let fields = record.fields.iter().take(MAX_EXAMPLE_FIELDS);
-            let fields =
-                fields.map(|field| format!("{:?}: {}", program.names.text(field.name), as_json(program, &field.ty)));
+            let fields = fields.map(|field| {
+                format!(
+                    "{:?}: {}",
+                    program.names.text(field.name),
+                    as_json(program, &field.ty)
+                )
+            });
             format!("{{{}}}", fields.collect::<Vec<_>>().join(", "))
         }
         Ty::Bool | Ty::Int => of_scalar(program.strip(ty)).unwrap_or_default().to_owned(),
@@ -37,11 +42,15 @@ pub(crate) fn placeholder(program: &Program, ty: &Ty, path: &str) -> GraphValue 
         Ty::Map(_) => GraphValue::Map(Properties::new()),
         Ty::Record(record) => {
             let fields = record.fields.iter();
-            GraphValue::Map(fields.map(|field| (program.names.text(field.name).to_owned(), of(&field.ty))).collect())
+            GraphValue::Map(
+                fields
+                    .map(|field| (program.names.text(field.name).to_owned(), of(&field.ty)))
+                    .collect(),
+            )
         }
-        scalar => {
-            GraphValue::String(of_scalar(scalar).map_or_else(|| format!("placeholder for {path}"), str::to_owned))
-        }
+        scalar => GraphValue::String(
+            of_scalar(scalar).map_or_else(|| format!("placeholder for {path}"), str::to_owned),
+        ),
     }
 }
 

@@ -56,7 +56,8 @@ pub(crate) struct Module {
     pub(crate) exprs: Vec<Expr>,
     pub(crate) spans: Vec<TextSpan>,
     pub(crate) defs: Vec<Def>,
-    pub(crate) by_name: IndexMap<Name, Binding, std::hash::BuildHasherDefault<rustc_hash::FxHasher>>,
+    pub(crate) by_name:
+        IndexMap<Name, Binding, std::hash::BuildHasherDefault<rustc_hash::FxHasher>>,
     pub(crate) clusters: Vec<Cluster>,
     /// Conditions at the top level, also in `for` and `if`.
     pub(crate) requires: Vec<Item>,
@@ -150,7 +151,10 @@ impl Module {
         let is_of_a_cluster = |def: &Def| {
             matches!(
                 def.kind,
-                DefKind::Param { .. } | DefKind::Resource { .. } | DefKind::Group { .. } | DefKind::Output { .. }
+                DefKind::Param { .. }
+                    | DefKind::Resource { .. }
+                    | DefKind::Group { .. }
+                    | DefKind::Output { .. }
             )
         };
         self.clusters.is_empty()
@@ -287,9 +291,19 @@ impl DeclKind {
     }
 }
 
-/// Variables that the `require`s of a role can use, in the order of their slots. The fields of the role follow.
-pub(crate) const ROLE_VARIABLES: [&str; 9] =
-    ["count", "members", "leads", "machines", "leader", "reads_secrets", "sets_role", "has_data_volume", "has_range"];
+/// Variables that the `require`s of a role can use, in the order of their slots. The fields of the
+/// role follow.
+pub(crate) const ROLE_VARIABLES: [&str; 9] = [
+    "count",
+    "members",
+    "leads",
+    "machines",
+    "leader",
+    "reads_secrets",
+    "sets_role",
+    "has_data_volume",
+    "has_range",
+];
 
 /// A parameter of a function.
 #[derive(Debug)]
@@ -446,7 +460,11 @@ pub(crate) struct MetaEntry {
 #[derive(Debug)]
 pub(crate) enum MetaKind {
     Group(Vec<MetaEntry>),
-    Value { ambient: bool, params: Option<Vec<FnParam>>, ty: Ty },
+    Value {
+        ambient: bool,
+        params: Option<Vec<FnParam>>,
+        ty: Ty,
+    },
 }
 
 /// The path of a data source, as indexes of entries.
@@ -478,7 +496,10 @@ pub(crate) enum BinaryOp {
 impl BinaryOp {
     /// True for comparisons.
     pub(crate) fn compares(self) -> bool {
-        matches!(self, Self::Eq | Self::NotEq | Self::Less | Self::LessEq | Self::Greater | Self::GreaterEq)
+        matches!(
+            self,
+            Self::Eq | Self::NotEq | Self::Less | Self::LessEq | Self::Greater | Self::GreaterEq
+        )
     }
 
     /// The operator in the source text.

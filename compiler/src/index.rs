@@ -1,6 +1,7 @@
 //! Names, types and values of a program, for editors.
 //!
-//! The resolver, the checker and the evaluator record them. [`check`](crate::check) records nothing.
+//! The resolver, the checker and the evaluator record them. [`check`](crate::check) records
+//! nothing.
 
 mod describe;
 mod fields;
@@ -53,12 +54,23 @@ pub struct Use {
 impl Index {
     pub(crate) fn new(mut program: Program, checked: Checked, values: RecordedValues) -> Self {
         let mut uses: BTreeMap<SourceId, Vec<Use>> = BTreeMap::new();
-        for NameUse { span, target, declares } in program.take_names_used() {
-            uses.entry(span.source).or_default().push(Use { span, symbol: SymbolId(target), declares });
+        for NameUse {
+            span,
+            target,
+            declares,
+        } in program.take_names_used()
+        {
+            uses.entry(span.source).or_default().push(Use {
+                span,
+                symbol: SymbolId(target),
+                declares,
+            });
         }
         for uses in uses.values_mut() {
             // Components are recorded once for each instance.
-            uses.sort_by(|a, b| (a.span.start, a.span.end, &a.symbol).cmp(&(b.span.start, b.span.end, &b.symbol)));
+            uses.sort_by(|a, b| {
+                (a.span.start, a.span.end, &a.symbol).cmp(&(b.span.start, b.span.end, &b.symbol))
+            });
             uses.dedup_by(|again, first| {
                 let same = again.span == first.span && again.symbol == first.symbol;
                 first.declares |= same && again.declares;
@@ -85,7 +97,8 @@ impl Index {
     pub fn use_at(&self, source: SourceId, offset: u32) -> Option<&Use> {
         let uses = self.uses(source);
         let after = uses.partition_point(|name| name.span.start <= offset);
-        // Only a few names overlap: paths of modules, and fields of a record that are declared by their values.
+        // Only a few names overlap: paths of modules, and fields of a record that are declared by
+        // their values.
         let near = uses[..after].iter().rev().take(4);
         let inside = near.clone().find(|name| offset < name.span.end);
         inside.or_else(|| near.clone().find(|name| offset == name.span.end))
@@ -96,18 +109,25 @@ impl Index {
         let inside = |module: &crate::hir::Module| {
             module.is_component
                 && module.source == source
-                && module.spans.iter().any(|span| span.start <= offset && offset <= span.end)
+                && module
+                    .spans
+                    .iter()
+                    .any(|span| span.start <= offset && offset <= span.end)
         };
         let modules = || (0_u16..).zip(&self.program.modules);
         modules()
             .find(|(_, module)| inside(module))
-            .or_else(|| modules().find(|(_, module)| module.source == source && !module.is_component))
+            .or_else(|| {
+                modules().find(|(_, module)| module.source == source && !module.is_component)
+            })
             .map(|(number, _)| number)
     }
 
     /// The expressions in a text.
     fn expressions(&self, source: SourceId) -> impl Iterator<Item = (u16, ExprId, Span)> {
-        let modules = (0_u16..).zip(&self.program.modules).filter(move |(_, module)| module.source == source);
+        let modules = (0_u16..)
+            .zip(&self.program.modules)
+            .filter(move |(_, module)| module.source == source);
         modules.flat_map(|(number, module)| expressions_of(number, module))
     }
 
@@ -125,7 +145,15 @@ impl Index {
 
 fn expressions_of(number: u16, module: &Module) -> impl Iterator<Item = (u16, ExprId, Span)> {
     let source = module.source;
-    (0..)
-        .zip(&module.spans)
-        .map(move |(index, span)| (number, ExprId(index), Span { source, start: span.start, end: span.end }))
+    (0..).zip(&module.spans).map(move |(index, span)| {
+        (
+            number,
+            ExprId(index),
+            Span {
+                source,
+                start: span.start,
+                end: span.end,
+            },
+        )
+    })
 }

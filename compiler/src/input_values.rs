@@ -12,44 +12,76 @@ use crate::sources::Sources;
 use crate::value::{Data, Origin, OriginKind, Value};
 use crate::{codes, convert, diagnostics};
 
-/// Hides the values of secrets in the text of diagnostics. A value for an unknown parameter may be a secret, too.
+/// Hides the values of secrets in the text of diagnostics. A value for an unknown parameter may be
+/// a secret, too.
 pub(crate) fn hide_inputs(program: &Program, sources: &mut Sources, inputs: &Inputs) {
     let answers = inputs.answers.iter().filter_map(|(key, answer)| {
         let span = answer.span?;
         program.is_secret_lookup(key).then_some(span)
     });
-    let params = inputs.params.iter().filter(|(name, _)| program.may_be_secret(name)).map(|(_, input)| input.span);
+    let params = inputs
+        .params
+        .iter()
+        .filter(|(name, _)| program.may_be_secret(name))
+        .map(|(_, input)| input.span);
     sources.hide_each(answers.chain(params));
 }
 
 /// Converts the values to the types of the parameters. Keys are indexes of definitions.
-pub(crate) fn input_params(program: &Program, inputs: &Inputs, report: &mut Report) -> BTreeMap<u32, ParamBinding> {
+pub(crate) fn input_params(
+    program: &Program,
+    inputs: &Inputs,
+    report: &mut Report,
+) -> BTreeMap<u32, ParamBinding> {
     let mut parameters = BTreeMap::new();
     for (name, input) in &inputs.params {
-        let params = || (0..).zip(&program.module(0).defs).filter(|(_, def)| matches!(def.kind, DefKind::Param { .. }));
+        let params = || {
+            (0..)
+                .zip(&program.module(0).defs)
+                .filter(|(_, def)| matches!(def.kind, DefKind::Param { .. }))
+        };
         let found = params().find(|(_, def)| program.names.text(def.name) == name);
         let Some((index, def)) = found else {
-            if !matches!(input.value, ParamValue::Unparsed) && !program.may_be_in_secret(input.name) {
+            if !matches!(input.value, ParamValue::Unparsed) && !program.may_be_in_secret(input.name)
+            {
                 let known = params().map(|(_, def)| program.names.text(def.name));
                 if input.by != InputSource::Variable
                     && let Some(near) = report.nearest(name, known.clone())
-                    && let Some((index, _)) = params().find(|(_, def)| program.names.text(def.name) == near)
+                    && let Some((index, _)) =
+                        params().find(|(_, def)| program.names.text(def.name) == near)
                 {
                     // A parameter with a misspelt name is not missing.
-                    let origin = Origin { kind: OriginKind::Param, module: 0, index };
+                    let origin = Origin {
+                        kind: OriginKind::Param,
+                        module: 0,
+                        index,
+                    };
                     let value = InputValue::Known(Value::new(Data::Error, origin));
-                    parameters.entry(index).or_insert(ParamBinding { value, span: input.span, parts: None });
+                    parameters.entry(index).or_insert(ParamBinding {
+                        value,
+                        span: input.span,
+                        parts: None,
+                    });
                 }
                 unknown_parameter(name, input, known, report);
             }
             continue;
         };
-        let DefKind::Param { ty, .. } = &def.kind else { continue };
-        let origin = Origin { kind: OriginKind::Param, module: 0, index };
+        let DefKind::Param { ty, .. } = &def.kind else {
+            continue;
+        };
+        let origin = Origin {
+            kind: OriginKind::Param,
+            module: 0,
+            index,
+        };
         let value = if !check_source(program, def, name, input, report) {
             InputValue::Known(Value::new(Data::Error, origin))
         } else if input.value == ParamValue::InParamsFile {
-            let Some((module, value)) = program.value_in_params_file(input.span.source, name) else { continue };
+            let Some((module, value)) = program.value_in_params_file(input.span.source, name)
+            else {
+                continue;
+            };
             InputValue::Written(module, value)
         } else {
             let value = match &input.value {
@@ -64,18 +96,31 @@ pub(crate) fn input_params(program: &Program, inputs: &Inputs, report: &mut Repo
             };
             InputValue::Known(value.unwrap_or_else(|problems| {
                 let declared = program.span(0, def.name_span);
-                for error in problems.into_diagnostics(codes::PARAM_TYPE, input.parts.as_ref(), input.span, name) {
+                for error in problems.into_diagnostics(
+                    codes::PARAM_TYPE,
+                    input.parts.as_ref(),
+                    input.span,
+                    name,
+                ) {
                     report.push(|_| error.with_label(declared, "declared here"));
                 }
                 Value::new(Data::Error, origin)
             }))
         };
-        parameters.insert(index, ParamBinding { value, span: input.span, parts: input.parts.clone() });
+        parameters.insert(
+            index,
+            ParamBinding {
+                value,
+                span: input.span,
+                parts: input.parts.clone(),
+            },
+        );
     }
     parameters
 }
 
-/// Reports a value for an unknown parameter. An environment variable may be for another file, so only a similar name gives a warning.
+/// Reports a value for an unknown parameter. An environment variable may be for another file, so
+/// only a similar name gives a warning.
 fn unknown_parameter<'n>(
     name: &str,
     input: &ParamInput,
@@ -84,26 +129,42 @@ fn unknown_parameter<'n>(
 ) {
     if input.by != InputSource::Variable {
         // A flag is not a file, so there is no fix.
-        report.push(|names| Diagnostic { fix: None, ..diagnostics::unknown_parameter(names, input.name, name, known) });
+        report.push(|names| Diagnostic {
+            fix: None,
+            ..diagnostics::unknown_parameter(names, input.name, name, known)
+        });
     } else if let Some(near) = report.nearest(name, known) {
         report.push(|_| {
-            let message = format!("this variable has no effect: the file has no parameter `{name}`");
+            let message =
+                format!("this variable has no effect: the file has no parameter `{name}`");
             Diagnostic::warning(codes::VARIABLE_UNUSED, input.span, message)
                 .with_help(format!("did you mean `{near}`?"))
         });
     }
 }
 
-/// Checks that a secret is not exposed by the way it is given, and that a value for --secret is declared as a secret.
-fn check_source(program: &Program, def: &Def, name: &str, input: &ParamInput, report: &mut Report) -> bool {
-    let DefKind::Param { ty, .. } = &def.kind else { return true };
+/// Checks that a secret is not exposed by the way it is given, and that a value for --secret is
+/// declared as a secret.
+fn check_source(
+    program: &Program,
+    def: &Def,
+    name: &str,
+    input: &ParamInput,
+    report: &mut Report,
+) -> bool {
+    let DefKind::Param { ty, .. } = &def.kind else {
+        return true;
+    };
     let declared = program.span(0, def.name_span);
     let error = match (input.by, program.holds_secret(ty)) {
         (InputSource::Flag, true) => {
             report.push(|_| {
-                let message = format!("the secret `{name}` is visible in the process list and the shell history");
-                Diagnostic::warning(codes::SECRET_IN_FLAG, input.span, message)
-                    .with_help(format!("use --secret {name}=@FILE or --secret {name}=env:VARIABLE"))
+                let message = format!(
+                    "the secret `{name}` is visible in the process list and the shell history"
+                );
+                Diagnostic::warning(codes::SECRET_IN_FLAG, input.span, message).with_help(format!(
+                    "use --secret {name}=@FILE or --secret {name}=env:VARIABLE"
+                ))
             });
             return true;
         }
@@ -114,8 +175,10 @@ fn check_source(program: &Program, def: &Def, name: &str, input: &ParamInput, re
         }
         (InputSource::Secret, false) => {
             let message = format!("the parameter `{name}` is not declared as a secret");
-            Diagnostic::error(codes::NO_SECRET, input.span, message)
-                .with_help(format!("declare it as `{name}: secret<{}>`, or use --set", program.show(ty)))
+            Diagnostic::error(codes::NO_SECRET, input.span, message).with_help(format!(
+                "declare it as `{name}: secret<{}>`, or use --set",
+                program.show(ty)
+            ))
         }
         _ => return true,
     };

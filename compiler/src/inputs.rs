@@ -12,7 +12,8 @@ use crate::json_object::{Entry, entries, span_of};
 use crate::json_spans::JsonSpans;
 use crate::sources::Sources;
 
-/// The maximum number of rounds of lookups. The answers of a round can be arguments in the next one.
+/// The maximum number of rounds of lookups. The answers of a round can be arguments in the next
+/// one.
 pub const MAX_LOOKUP_ROUNDS: u32 = 8;
 
 /// The key of the JSON schema in a JSON file. Names of parameters cannot begin with `$`.
@@ -21,7 +22,8 @@ pub(crate) const SCHEMA_KEY: &str = "$schema";
 /// The value of a parameter before its conversion.
 #[derive(Clone, PartialEq)]
 pub enum ParamValue {
-    /// Text of a flag or an environment variable. The type of the parameter decides how it is converted.
+    /// Text of a flag or an environment variable. The type of the parameter decides how it is
+    /// converted.
     Text(String),
     /// Data from a file. Strings are not converted to numbers.
     Data(Value),
@@ -88,7 +90,12 @@ pub struct Answer {
 
 impl From<Value> for Answer {
     fn from(value: Value) -> Self {
-        Self { value: ParamValue::Data(value), by: String::new(), span: None, parts: None }
+        Self {
+            value: ParamValue::Data(value),
+            by: String::new(),
+            span: None,
+            parts: None,
+        }
     }
 }
 
@@ -142,7 +149,16 @@ impl Inputs {
         let name_span = span(0, name.len());
         let span = span(start, assignment.len());
         let parts = JsonSpans::of_json(&assignment[start..], span);
-        self.param(name, ParamInput { value, name: name_span, span, by: InputSource::Flag, parts });
+        self.param(
+            name,
+            ParamInput {
+                value,
+                name: name_span,
+                span,
+                by: InputSource::Flag,
+                parts,
+            },
+        );
         Ok(())
     }
 
@@ -152,20 +168,42 @@ impl Inputs {
         let value = ParamValue::Text(text.to_owned());
         let span = span_of(source, 0, text.len());
         let parts = JsonSpans::of_json(text, span);
-        self.param(name, ParamInput { value, name: span, span, by: InputSource::Variable, parts });
+        self.param(
+            name,
+            ParamInput {
+                value,
+                name: span,
+                span,
+                by: InputSource::Variable,
+                parts,
+            },
+        );
     }
 
     /// Adds a secret parameter. Diagnostics have the text `label` instead of the value.
     pub fn secret(&mut self, sources: &mut Sources, label: &str, name: &str, text: String) {
         let source = sources.add("--secret", label);
         let span = span_of(source, 0, label.len());
-        let name_span = if label.starts_with(name) { span_of(source, 0, name.len()) } else { span };
+        let name_span = if label.starts_with(name) {
+            span_of(source, 0, name.len())
+        } else {
+            span
+        };
         let value = ParamValue::Text(text);
-        self.param(name, ParamInput { value, name: name_span, span, by: InputSource::Secret, parts: None });
+        self.param(
+            name,
+            ParamInput {
+                value,
+                name: name_span,
+                span,
+                by: InputSource::Secret,
+                parts: None,
+            },
+        );
     }
 
-    /// Adds a parameter of an earlier revision, unless it has a new value. `revision` is the name for diagnostics. Returns the source text
-    /// of the value.
+    /// Adds a parameter of an earlier revision, unless it has a new value. `revision` is the name
+    /// for diagnostics. Returns the source text of the value.
     pub fn add_committed(
         &mut self,
         sources: &mut Sources,
@@ -183,29 +221,68 @@ impl Inputs {
         let parts = JsonSpans::of_json(&json, span);
         let name_span = span_of(source, 0, name.len());
         let value = ParamValue::Data(value);
-        self.param(name, ParamInput { value, name: name_span, span, by: InputSource::Revision, parts });
+        self.param(
+            name,
+            ParamInput {
+                value,
+                name: name_span,
+                span,
+                by: InputSource::Revision,
+                parts,
+            },
+        );
         Some(source)
     }
 
-    /// Adds the parameters of a JSON file. `private`: only its owner can read it, so it may have secrets. `$schema` is ignored.
+    /// Adds the parameters of a JSON file. `private`: only its owner can read it, so it may have
+    /// secrets. `$schema` is ignored.
     ///
     /// # Errors
     /// All errors of the file. Valid parameters are added nevertheless.
-    pub fn params_file(&mut self, sources: &Sources, source: SourceId, private: bool) -> Result<(), Vec<Diagnostic>> {
+    pub fn params_file(
+        &mut self,
+        sources: &Sources,
+        source: SourceId,
+        private: bool,
+    ) -> Result<(), Vec<Diagnostic>> {
         let (found, errors) = entries(sources, source, "{\"size\": 4}");
-        for Entry { key, name, value, span, parts } in found {
+        for Entry {
+            key,
+            name,
+            value,
+            span,
+            parts,
+        } in found
+        {
             if key == SCHEMA_KEY && matches!(value, Some(Value::String(_))) {
                 continue;
             }
             let value = value.map_or(ParamValue::Refused, ParamValue::Data);
-            self.param(key, ParamInput { value, name, span, by: InputSource::File { private }, parts });
+            self.param(
+                key,
+                ParamInput {
+                    value,
+                    name,
+                    span,
+                    by: InputSource::File { private },
+                    parts,
+                },
+            );
         }
-        if errors.is_empty() { Ok(()) } else { Err(errors) }
+        if errors.is_empty() {
+            Ok(())
+        } else {
+            Err(errors)
+        }
     }
 
     /// Adds the values of a round of lookups, by key.
     pub fn answer<A: Into<Answer>>(&mut self, answers: impl IntoIterator<Item = (String, A)>) {
         self.rounds += 1;
-        self.answers.extend(answers.into_iter().map(|(key, answer)| (key, answer.into())));
+        self.answers.extend(
+            answers
+                .into_iter()
+                .map(|(key, answer)| (key, answer.into())),
+        );
     }
 }

@@ -15,7 +15,8 @@ use crate::sources::Sources;
 const MAX_DEPTH: u32 = 128;
 
 /// The error of a string that is valid in JSON's grammar, but is no Unicode text.
-const INVALID_ESCAPE: &str = "invalid Unicode escape: `\\ud800` to `\\udfff` are valid only as a surrogate pair";
+const INVALID_ESCAPE: &str =
+    "invalid Unicode escape: `\\ud800` to `\\udfff` are valid only as a surrogate pair";
 
 /// A field of a JSON object.
 pub(crate) struct Entry {
@@ -32,15 +33,30 @@ pub(crate) struct Entry {
 
 pub(crate) fn span_of(source: SourceId, start: usize, end: usize) -> Span {
     let offset = |at: usize| u32::try_from(at).unwrap_or(u32::MAX);
-    Span { source, start: offset(start), end: offset(end) }
+    Span {
+        source,
+        start: offset(start),
+        end: offset(end),
+    }
 }
 
 /// The fields of a JSON object, and its errors. `example` is a valid object for the messages.
-pub(crate) fn entries(sources: &Sources, source: SourceId, example: &str) -> (Vec<Entry>, Vec<Diagnostic>) {
-    let text = sources.get(source).map_or("", |source| source.text.as_str());
+pub(crate) fn entries(
+    sources: &Sources,
+    source: SourceId,
+    example: &str,
+) -> (Vec<Entry>, Vec<Diagnostic>) {
+    let text = sources
+        .get(source)
+        .map_or("", |source| source.text.as_str());
     let raw = match raw_fields(text) {
         Ok(raw) => raw,
-        Err(error) => return (Vec::new(), vec![invalid_object(text, source, &error, example)]),
+        Err(error) => {
+            return (
+                Vec::new(),
+                vec![invalid_object(text, source, &error, example)],
+            );
+        }
     };
     let (mut found, mut errors) = (Vec::with_capacity(raw.len()), Vec::new());
     let mut seen: BTreeMap<String, Span> = BTreeMap::new();
@@ -49,7 +65,8 @@ pub(crate) fn entries(sources: &Sources, source: SourceId, example: &str) -> (Ve
         // The raw value is a slice of the text.
         let start = (raw.get().as_ptr() as usize).saturating_sub(text.as_ptr() as usize);
         let span = span_of(source, start, start + raw.get().len());
-        let name = between_quotes(text, before, start).map_or(span, |(start, end)| span_of(source, start, end));
+        let name = between_quotes(text, before, start)
+            .map_or(span, |(start, end)| span_of(source, start, end));
         before = start + raw.get().len();
         if let Some(first) = seen.get(&key) {
             errors.push(duplicate(&key, name, *first));
@@ -61,27 +78,44 @@ pub(crate) fn entries(sources: &Sources, source: SourceId, example: &str) -> (Ve
             let known = errors.len();
             find_errors(raw.get(), span, MAX_DEPTH, &mut errors);
             if errors.len() == known {
-                let message =
-                    "a key in this value has an invalid Unicode escape, or is reserved because it begins with `$`";
+                let message = "a key in this value has an invalid Unicode escape, or is reserved because it begins with `$`";
                 errors.push(Diagnostic::error(codes::INPUT_UNREADABLE, span, message));
             }
         }
-        let parts = value.as_ref().and_then(|_| JsonSpans::of_json(raw.get(), span));
-        found.push(Entry { key, name, value, span, parts });
+        let parts = value
+            .as_ref()
+            .and_then(|_| JsonSpans::of_json(raw.get(), span));
+        found.push(Entry {
+            key,
+            name,
+            value,
+            span,
+            parts,
+        });
     }
     (found, errors)
 }
 
 /// The error of a text that is not a JSON object.
-fn invalid_object(text: &str, source: SourceId, error: &serde_json::Error, example: &str) -> Diagnostic {
+fn invalid_object(
+    text: &str,
+    source: SourceId,
+    error: &serde_json::Error,
+    example: &str,
+) -> Diagnostic {
     let at = offset_of(text, error.line(), error.column());
-    let found = |message: String| Diagnostic::error(codes::INPUT_UNREADABLE, span_of(source, at, at), message);
+    let found = |message: String| {
+        Diagnostic::error(codes::INPUT_UNREADABLE, span_of(source, at, at), message)
+    };
     let first = text.trim_start().chars().next();
     let is_json = matches!(first, Some('{' | '[' | '"'));
     let what = match (error.classify(), first) {
         (Category::Syntax, _) if is_json => {
             let reason = error.to_string();
-            return found(format!("invalid JSON: {}", reason.split(" at line ").next().unwrap_or_default()));
+            return found(format!(
+                "invalid JSON: {}",
+                reason.split(" at line ").next().unwrap_or_default()
+            ));
         }
         (Category::Eof, Some(_)) => {
             return found("invalid JSON: unexpected end".to_owned())
@@ -94,7 +128,8 @@ fn invalid_object(text: &str, source: SourceId, error: &serde_json::Error, examp
         (_, Some('-' | '0'..='9')) => "a number",
         _ => "another value",
     };
-    found(format!("expected a JSON object, found {what}")).with_help(format!("for example {example}"))
+    found(format!("expected a JSON object, found {what}"))
+        .with_help(format!("for example {example}"))
 }
 
 /// The quoted key between the previous value and its own value.
@@ -105,10 +140,16 @@ fn between_quotes(text: &str, from: usize, to: usize) -> Option<(usize, usize)> 
 }
 
 fn duplicate(key: &str, span: Span, first: Span) -> Diagnostic {
-    Diagnostic::error(codes::INPUT_UNREADABLE, span, format!("duplicate key `{key}`")).with_label(first, "first value")
+    Diagnostic::error(
+        codes::INPUT_UNREADABLE,
+        span,
+        format!("duplicate key `{key}`"),
+    )
+    .with_label(first, "first value")
 }
 
-/// Reports unsupported numbers, invalid strings and duplicate keys in a value. The messages do not repeat the value, which may be a secret.
+/// Reports unsupported numbers, invalid strings and duplicate keys in a value. The messages do not
+/// repeat the value, which may be a secret.
 fn find_errors(text: &str, at: Span, depth: u32, errors: &mut Vec<Diagnostic>) {
     let error = |message: &str| Diagnostic::error(codes::INPUT_UNREADABLE, at, message);
     if !text.starts_with(['[', '{']) {
@@ -131,7 +172,8 @@ fn find_errors(text: &str, at: Span, depth: u32, errors: &mut Vec<Diagnostic>) {
     };
     let mut seen: BTreeMap<String, Span> = BTreeMap::new();
     for (key, raw) in raw_entries(text) {
-        let start = at.start as usize + (raw.get().as_ptr() as usize).saturating_sub(text.as_ptr() as usize);
+        let start = at.start as usize
+            + (raw.get().as_ptr() as usize).saturating_sub(text.as_ptr() as usize);
         let span = span_of(at.source, start, start + raw.get().len());
         if let Some(first) = seen.get(&key) {
             errors.push(duplicate(&key, span, *first));
@@ -144,7 +186,11 @@ fn find_errors(text: &str, at: Span, depth: u32, errors: &mut Vec<Diagnostic>) {
 
 /// The byte at a line and a column of `serde_json`. Both begin with 1.
 fn offset_of(text: &str, line: usize, column: usize) -> usize {
-    let start: usize = text.split_inclusive('\n').take(line.saturating_sub(1)).map(str::len).sum();
+    let start: usize = text
+        .split_inclusive('\n')
+        .take(line.saturating_sub(1))
+        .map(str::len)
+        .sum();
     let mut at = (start + column.saturating_sub(1)).min(text.len());
     while !text.is_char_boundary(at) {
         at -= 1;

@@ -19,11 +19,14 @@ pub struct JsonSpans {
 impl JsonSpans {
     /// Reads the places in a JSON value at a place of its source. None for scalar values.
     pub(crate) fn of_json(text: &str, at: Span) -> Option<Rc<Self>> {
-        text.trim_start().starts_with(['[', '{']).then(|| Self::read(text, at.source, at.start))
+        text.trim_start()
+            .starts_with(['[', '{'])
+            .then(|| Self::read(text, at.source, at.start))
     }
 
     fn read(text: &str, source: SourceId, start: u32) -> Rc<Self> {
-        let offset = |length: usize| start.saturating_add(u32::try_from(length).unwrap_or(u32::MAX));
+        let offset =
+            |length: usize| start.saturating_add(u32::try_from(length).unwrap_or(u32::MAX));
         let mut inside = Vec::new();
         if text.trim_start().starts_with(['[', '{']) {
             let entries = raw_entries(text);
@@ -34,17 +37,30 @@ impl JsonSpans {
                 inside.push((key, Self::read(raw.get(), source, offset(before))));
             }
         }
-        Rc::new(Self { span: Span { source, start, end: offset(text.len()) }, inside })
+        Rc::new(Self {
+            span: Span {
+                source,
+                start,
+                end: offset(text.len()),
+            },
+            inside,
+        })
     }
 
     /// The places in an inner value.
     pub(crate) fn step(&self, step: &str) -> Option<&Rc<Self>> {
-        self.inside.iter().find(|(known, _)| known == step).map(|(_, parts)| parts)
+        self.inside
+            .iter()
+            .find(|(known, _)| known == step)
+            .map(|(_, parts)| parts)
     }
 
     /// The place of the innermost value that exists on a path.
     pub(crate) fn span_at(&self, steps: &[String]) -> Span {
-        match steps.split_first().and_then(|(first, rest)| Some(self.step(first)?.span_at(rest))) {
+        match steps
+            .split_first()
+            .and_then(|(first, rest)| Some(self.step(first)?.span_at(rest)))
+        {
             Some(span) => span,
             None => self.span,
         }
@@ -85,7 +101,11 @@ impl<'de> Visitor<'de> for RawEntries {
     type Value = Vec<(String, &'de RawValue)>;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(if self.takes_lists { "an object or a list" } else { "an object" })
+        f.write_str(if self.takes_lists {
+            "an object or a list"
+        } else {
+            "an object"
+        })
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Self::Value, A::Error> {

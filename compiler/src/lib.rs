@@ -1,7 +1,9 @@
-//! Compiler of `.kit` files: resolves names, checks types, evaluates the file, and returns the graph of a cluster.
+//! Compiler of `.kit` files: resolves names, checks types, evaluates the file, and returns the
+//! graph of a cluster.
 //!
-//! The compiler does no I/O. The caller loads the texts into [`Sources`] and queries the data sources that [`compile`] returns as
-//! lookups. [`check`] needs neither parameters nor data sources.
+//! The compiler does no I/O. The caller loads the texts into [`Sources`] and queries the data
+//! sources that [`compile`] returns as lookups. [`check`] needs neither parameters nor data
+//! sources.
 
 mod check;
 mod cluster_tests;
@@ -41,13 +43,13 @@ pub use cluster_tests::{TestOutcome, TestRun, run_tests};
 pub use codes::CODES;
 pub use compile::MAX_MODULES;
 pub use compile::{
-    Compiled, Findings, Identity, ParameterValue, Step, analyse, check, check_cluster, check_with, compile, describe,
-    identify,
+    Compiled, Findings, Identity, ParameterValue, Step, analyse, check, check_cluster, check_with,
+    compile, describe, identify,
 };
 pub use incremental::IncrementalCheck;
 pub use index::{
-    Access, Completed, DisplayValue, Field, GroupDescription, Index, Known, MemberDescription, Named, Parameter, Seen,
-    Signature, SymbolId, SymbolKind, Use,
+    Access, Completed, DisplayValue, Field, GroupDescription, Index, Known, MemberDescription,
+    Named, Parameter, Seen, Signature, SymbolId, SymbolKind, Use,
 };
 pub use inputs::{Answer, InputSource, Inputs, MAX_LOOKUP_ROUNDS, ParamInput, ParamValue};
 pub use json_spans::JsonSpans;

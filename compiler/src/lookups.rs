@@ -48,11 +48,16 @@ pub(crate) fn next_lookups(
 ) -> Option<Vec<Lookup>> {
     let span = needed.first().map(|lookup| lookup.span).unwrap_or_default();
     // The settings of the provider come first.
-    let first = needed.first().map(|lookup| lookup.path.clone()).unwrap_or_default();
+    let first = needed
+        .first()
+        .map(|lookup| lookup.path.clone())
+        .unwrap_or_default();
     needed.retain(|lookup| !has_cluster || lookup.ambient || lookup.provider.is_some());
     if needed.is_empty() {
         report.error(codes::NEEDED_EARLIER, span, || {
-            format!("`meta.{first}` queries the provider, and the settings of the provider depend on it")
+            format!(
+                "`meta.{first}` queries the provider, and the settings of the provider depend on it"
+            )
         });
         return None;
     }
@@ -69,13 +74,29 @@ pub(crate) fn next_lookups(
     next_round(needed, inputs, report)
 }
 
-/// Selects the lookups of the next round: local ones only if there are no others. None if a request depends on local data, which is reported.
-pub(crate) fn next_round(needed: Vec<Lookup>, inputs: &Inputs, report: &mut Report) -> Option<Vec<Lookup>> {
-    let (local, other): (Vec<_>, Vec<_>) = needed.into_iter().partition(|lookup| is_local(&lookup.path));
+/// Selects the lookups of the next round: local ones only if there are no others. None if a request
+/// depends on local data, which is reported.
+pub(crate) fn next_round(
+    needed: Vec<Lookup>,
+    inputs: &Inputs,
+    report: &mut Report,
+) -> Option<Vec<Lookup>> {
+    let (local, other): (Vec<_>, Vec<_>) = needed
+        .into_iter()
+        .partition(|lookup| is_local(&lookup.path));
     if inputs.answers.keys().any(|key| is_local(key)) {
-        let sent: Vec<&Lookup> = other.iter().filter(|lookup| is_sent(&lookup.path)).collect();
+        let sent: Vec<&Lookup> = other
+            .iter()
+            .filter(|lookup| is_sent(&lookup.path))
+            .collect();
         for lookup in &sent {
-            report.push(|_| refused(&lookup.path, "the value of `meta.env` or `meta.file`", lookup.span));
+            report.push(|_| {
+                refused(
+                    &lookup.path,
+                    "the value of `meta.env` or `meta.file`",
+                    lookup.span,
+                )
+            });
         }
         if !sent.is_empty() {
             return None;
@@ -90,7 +111,12 @@ pub(crate) fn missing_in_snapshot(inputs: &Inputs, needed: &[Lookup], report: &m
         report.push(|names| {
             let message = format!("the snapshot has no value for `{}`", lookup.key);
             let error = Diagnostic::error(codes::SNAPSHOT_LACKS, lookup.span, message);
-            let error = names.suggest(error, &lookup.key, inputs.answers.keys().map(String::as_str), "");
+            let error = names.suggest(
+                error,
+                &lookup.key,
+                inputs.answers.keys().map(String::as_str),
+                "",
+            );
             match error.help {
                 Some(_) => error,
                 None => error.with_help("`kitc metadata snapshot` updates the snapshot"),
@@ -110,21 +136,24 @@ pub(crate) fn needed(evaluator: &Evaluator<'_>, expanded: &Expanded) -> Vec<Look
         .filter(|(_, lookup)| !lookup.answered)
         .map(|(key, lookup)| {
             let path = program.meta_name(&lookup.path);
-            let (ambient, secret, optional, placeholder) = match program
-                .meta_entry(&lookup.path)
-                .map(|entry| &entry.kind)
-            {
-                Some(MetaKind::Value { ambient, ty, .. }) => {
-                    // Data sources of a file do not depend on the provider.
-                    let own = !program.module(lookup.path.module).is_std;
-                    let (secret, whole) = match program.strip(ty) {
-                        Ty::Secret(inner) => (true, program.strip(inner)),
-                        other => (false, other),
-                    };
-                    (*ambient || own, secret, matches!(whole, Ty::Opt(_)), examples::placeholder(program, ty, &path))
-                }
-                _ => (false, false, false, kit_graph::Value::Null),
-            };
+            let (ambient, secret, optional, placeholder) =
+                match program.meta_entry(&lookup.path).map(|entry| &entry.kind) {
+                    Some(MetaKind::Value { ambient, ty, .. }) => {
+                        // Data sources of a file do not depend on the provider.
+                        let own = !program.module(lookup.path.module).is_std;
+                        let (secret, whole) = match program.strip(ty) {
+                            Ty::Secret(inner) => (true, program.strip(inner)),
+                            other => (false, other),
+                        };
+                        (
+                            *ambient || own,
+                            secret,
+                            matches!(whole, Ty::Opt(_)),
+                            examples::placeholder(program, ty, &path),
+                        )
+                    }
+                    _ => (false, false, false, kit_graph::Value::Null),
+                };
             Lookup {
                 key: key.clone(),
                 path,
@@ -152,11 +181,19 @@ pub(crate) fn name_of(expanded: &Expanded) -> Option<String> {
 /// The provider of the cluster, if its settings are known.
 pub(crate) fn provider_of(evaluator: &Evaluator<'_>, expanded: &Expanded) -> Option<Instance> {
     let provider = expanded.provider.as_ref()?;
-    let Data::Config(config) = &provider.data else { return None };
-    if provider.first_unresolved().is_some_and(|open| !matches!(open.data, Data::Missing)) {
+    let Data::Config(config) = &provider.data else {
+        return None;
+    };
+    if provider
+        .first_unresolved()
+        .is_some_and(|open| !matches!(open.data, Data::Missing))
+    {
         return None;
     }
     let program = evaluator.program;
     let lowered = convert::to_graph(program, provider, &|resource| evaluator.address(resource));
-    Some(Instance { kind: program.path_of(config.def), properties: lowered.as_map().cloned().unwrap_or_default() })
+    Some(Instance {
+        kind: program.path_of(config.def),
+        properties: lowered.as_map().cloned().unwrap_or_default(),
+    })
 }

@@ -7,8 +7,8 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use kit_graph::{
-    Cluster, FORMAT_VERSION, Graph, Group, Instance, Member, OriginKind as GraphOrigin, Population, Properties,
-    Resource, Value as GraphValue,
+    Cluster, FORMAT_VERSION, Graph, Group, Instance, Member, OriginKind as GraphOrigin, Population,
+    Properties, Resource, Value as GraphValue,
 };
 
 use crate::codes;
@@ -20,7 +20,8 @@ use crate::names::own;
 use crate::sources::Sources;
 use crate::value::{Data, Origin, OriginKind, ResourceConfig, Value};
 
-/// The maximum number of values in a graph, including nested ones. A cluster of 100,000 machines has fewer.
+/// The maximum number of values in a graph, including nested ones. A cluster of 100,000 machines
+/// has fewer.
 const MAX_GRAPH_PARTS: usize = 2_000_000;
 
 /// Creates the graph of a program without errors.
@@ -47,7 +48,10 @@ impl<'l, 'a> Lowering<'l, 'a> {
             parts: 0,
             is_too_large: false,
             skip_origins: false,
-            files: sources.iter().map(|source| source.name.as_str().into()).collect(),
+            files: sources
+                .iter()
+                .map(|source| source.name.as_str().into())
+                .collect(),
         }
     }
 
@@ -95,34 +99,53 @@ impl<'l, 'a> Lowering<'l, 'a> {
 
     fn lookups(&self) -> BTreeMap<String, GraphValue> {
         let used = self.evaluator.lookups.iter();
-        used.filter_map(|(key, lookup)| Some((key.clone(), lookup.data.clone()?))).collect()
+        used.filter_map(|(key, lookup)| Some((key.clone(), lookup.data.clone()?)))
+            .collect()
     }
 
     fn cluster(&mut self, expanded: &Expanded) -> Option<Cluster> {
         let name = expanded.name.as_ref()?;
         let provider = expanded.provider.as_ref()?;
-        let Data::Str(text) = &name.data else { return None };
-        let Data::Config(config) = &provider.data else { return None };
+        let Data::Str(text) = &name.data else {
+            return None;
+        };
+        let Data::Config(config) = &provider.data else {
+            return None;
+        };
         self.record_origin("cluster.name", name.origin);
         Some(Cluster {
             name: text.to_string(),
             provider: self.instance("cluster.provider", config, &[]),
-            leader: expanded.leader.map(|def| self.evaluator.program.path_of(def)),
+            leader: expanded
+                .leader
+                .map(|def| self.evaluator.program.path_of(def)),
         })
     }
 
     /// The type and the fields of a resource, except some fields.
     fn instance(&mut self, path: &str, config: &ResourceConfig, but: &[&str]) -> Instance {
         let properties = self.properties(path, config.def, &config.fields, but);
-        Instance { kind: self.evaluator.program.path_of(config.def), properties }
+        Instance {
+            kind: self.evaluator.program.path_of(config.def),
+            properties,
+        }
     }
 
-    fn properties(&mut self, path: &str, def: DefRef, fields: &[Value], but: &[&str]) -> Properties {
+    fn properties(
+        &mut self,
+        path: &str,
+        def: DefRef,
+        fields: &[Value],
+        but: &[&str],
+    ) -> Properties {
         let program = self.evaluator.program;
         let mut properties = Properties::new();
         for (field, value) in program.schema(def).fields.iter().zip(fields) {
             let name = program.names.text(field.name);
-            if field.is_runtime || but.contains(&name) || matches!(value.data, Data::None | Data::Missing) {
+            if field.is_runtime
+                || but.contains(&name)
+                || matches!(value.data, Data::None | Data::Missing)
+            {
                 continue;
             }
             let lowered = self.value(&join(path, name), value);
@@ -138,7 +161,9 @@ impl<'l, 'a> Lowering<'l, 'a> {
             // Errors are reported before. This check prevents incomplete graphs.
             let span = self.evaluator.origin_span(open.origin);
             let message = || format!("`{path}` has no value");
-            self.evaluator.report.error(codes::NEEDED_EARLIER, span, message);
+            self.evaluator
+                .report
+                .error(codes::NEEDED_EARLIER, span, message);
             return GraphValue::Null;
         }
         self.parts += value.parts(MAX_PARTS);
@@ -188,7 +213,8 @@ impl<'l, 'a> Lowering<'l, 'a> {
                 return Some(self.with_outputs(&outputs).unwrap_or(outputs));
             }
             Data::List(items) => {
-                let with_outputs: Vec<Option<Value>> = items.iter().map(|item| self.with_outputs(item)).collect();
+                let with_outputs: Vec<Option<Value>> =
+                    items.iter().map(|item| self.with_outputs(item)).collect();
                 if with_outputs.iter().all(Option::is_none) {
                     return None;
                 }
@@ -199,24 +225,31 @@ impl<'l, 'a> Lowering<'l, 'a> {
                 Data::List(Rc::new(items.collect()))
             }
             Data::Map(entries) => {
-                let with_outputs: Vec<Option<Value>> = entries.values().map(|entry| self.with_outputs(entry)).collect();
+                let with_outputs: Vec<Option<Value>> = entries
+                    .values()
+                    .map(|entry| self.with_outputs(entry))
+                    .collect();
                 if with_outputs.iter().all(Option::is_none) {
                     return None;
                 }
                 let entries = entries.iter().zip(with_outputs);
-                let entries = entries
-                    .map(|((key, entry), with_outputs)| (key.clone(), with_outputs.unwrap_or_else(|| entry.clone())));
+                let entries = entries.map(|((key, entry), with_outputs)| {
+                    (key.clone(), with_outputs.unwrap_or_else(|| entry.clone()))
+                });
                 Data::Map(Rc::new(entries.collect()))
             }
             Data::Record(fields) => {
-                let with_outputs: Vec<Option<Value>> =
-                    fields.iter().map(|(_, field)| self.with_outputs(field)).collect();
+                let with_outputs: Vec<Option<Value>> = fields
+                    .iter()
+                    .map(|(_, field)| self.with_outputs(field))
+                    .collect();
                 if with_outputs.iter().all(Option::is_none) {
                     return None;
                 }
                 let fields = fields.iter().zip(with_outputs);
-                let fields =
-                    fields.map(|((name, field), with_outputs)| (*name, with_outputs.unwrap_or_else(|| field.clone())));
+                let fields = fields.map(|((name, field), with_outputs)| {
+                    (*name, with_outputs.unwrap_or_else(|| field.clone()))
+                });
                 Data::Record(Rc::new(fields.collect()))
             }
             _ => return None,
@@ -260,13 +293,32 @@ impl<'l, 'a> Lowering<'l, 'a> {
         let kind = match origin.kind {
             OriginKind::Default => GraphOrigin::Default,
             OriginKind::Param => GraphOrigin::Param(
-                program.names.text(program.def(DefRef { module: 0, index: origin.index }).name).to_owned(),
+                program
+                    .names
+                    .text(
+                        program
+                            .def(DefRef {
+                                module: 0,
+                                index: origin.index,
+                            })
+                            .name,
+                    )
+                    .to_owned(),
             ),
             OriginKind::Lookup => {
-                let key = self.evaluator.lookup_keys.get(&(origin.module, origin.index));
+                let key = self
+                    .evaluator
+                    .lookup_keys
+                    .get(&(origin.module, origin.index));
                 GraphOrigin::Lookup(key.cloned().unwrap_or_default())
             }
-            OriginKind::Expr if program.expr(origin.module, ExprId(origin.index)).is_literal() => GraphOrigin::Literal,
+            OriginKind::Expr
+                if program
+                    .expr(origin.module, ExprId(origin.index))
+                    .is_literal() =>
+            {
+                GraphOrigin::Literal
+            }
             OriginKind::Expr | OriginKind::Place | OriginKind::Def => GraphOrigin::Computed,
         };
         Some(kit_graph::Origin {
@@ -297,13 +349,23 @@ impl<'l, 'a> Lowering<'l, 'a> {
         }
     }
 
-    fn resource(&mut self, address: String, config: &ResourceConfig, resources: &mut Vec<Resource>) {
+    fn resource(
+        &mut self,
+        address: String,
+        config: &ResourceConfig,
+        resources: &mut Vec<Resource>,
+    ) {
         if self.evaluator.program.component(config.def).is_some() {
             // The resources of an instance have definitions of their own.
             return;
         }
         let Instance { kind, properties } = self.instance(&address, config, &[]);
-        resources.push(Resource { address, kind, properties, depends_on: Vec::new() });
+        resources.push(Resource {
+            address,
+            kind,
+            properties,
+            depends_on: Vec::new(),
+        });
     }
 
     fn group(&mut self, def: DefRef, role: Option<DefRef>) -> Option<Group> {
@@ -315,7 +377,12 @@ impl<'l, 'a> Lowering<'l, 'a> {
             return None;
         };
         let config = config.clone();
-        let fields = self.evaluator.groups.get(&def).map(|state| state.role.clone()).unwrap_or_default();
+        let fields = self
+            .evaluator
+            .groups
+            .get(&def)
+            .map(|state| state.role.clone())
+            .unwrap_or_default();
         let role = Instance {
             kind: self.evaluator.program.path_of(role),
             properties: self.properties(&name, role, &fields, &[]),
@@ -331,15 +398,35 @@ impl<'l, 'a> Lowering<'l, 'a> {
             };
             let machine = self.instance(&machine_at, &config, &[]);
             let max = u32::try_from(number).ok()?;
-            match self.evaluator.groups.get(&def).and_then(|state| state.min_count) {
-                Some(min) => (machine, Population::Range { min: u32::try_from(min).ok()?, max }),
+            match self
+                .evaluator
+                .groups
+                .get(&def)
+                .and_then(|state| state.min_count)
+            {
+                Some(min) => (
+                    machine,
+                    Population::Range {
+                        min: u32::try_from(min).ok()?,
+                        max,
+                    },
+                ),
                 None => (machine, Population::Count(max)),
             }
         } else {
             let machine = self.instance(&machine_at, &config, &["ip", "volume"]);
-            (machine, Population::Members(self.members(def, &name, &config)))
+            (
+                machine,
+                Population::Members(self.members(def, &name, &config)),
+            )
         };
-        Some(Group { name, role, machine, depends_on: Vec::new(), population })
+        Some(Group {
+            name,
+            role,
+            machine,
+            depends_on: Vec::new(),
+            population,
+        })
     }
 
     fn members(&mut self, def: DefRef, group: &str, machine: &ResourceConfig) -> Vec<Member> {
@@ -351,22 +438,40 @@ impl<'l, 'a> Lowering<'l, 'a> {
             }
         };
         let mut members: Vec<Member> = Vec::with_capacity(population.entries.len());
-        // Members of one `for` usually have the same origins. These are recorded once, with the ID `*`.
+        // Members of one `for` usually have the same origins. These are recorded once, with the ID
+        // `*`.
         let alike = match population.entries.as_slice() {
-            [first, rest @ ..] => !rest.is_empty() && rest.iter().all(|entry| std::ptr::eq(entry.decl, first.decl)),
+            [first, rest @ ..] => {
+                !rest.is_empty()
+                    && rest
+                        .iter()
+                        .all(|entry| std::ptr::eq(entry.decl, first.decl))
+            }
             [] => false,
         };
         let mut pattern: Option<(Rc<MemberValue>, Member)> = None;
         for (index, entry) in population.entries.iter().enumerate() {
-            let Some(member) = self.evaluator.member_value(def, u32::try_from(index).unwrap_or(u32::MAX)) else {
+            let Some(member) = self
+                .evaluator
+                .member_value(def, u32::try_from(index).unwrap_or(u32::MAX))
+            else {
                 self.evaluator.expect_error(Evaluator::def_origin(def));
                 continue;
             };
-            let repeated = pattern.as_ref().filter(|(first, _)| same_origins(first, &member));
+            let repeated = pattern
+                .as_ref()
+                .filter(|(first, _)| same_origins(first, &member));
             let mut lowered = match repeated {
                 Some((_, first)) => self.repeated_member(first, group, &entry.id, machine, &member),
                 None => {
-                    let path = join(group, if alike && pattern.is_none() { "*" } else { &entry.id });
+                    let path = join(
+                        group,
+                        if alike && pattern.is_none() {
+                            "*"
+                        } else {
+                            &entry.id
+                        },
+                    );
                     self.member(&path, machine, &member)
                 }
             };
@@ -397,21 +502,32 @@ impl<'l, 'a> Lowering<'l, 'a> {
             _ => self.no_value(&member.ip),
         };
         let volume = match &member.volume.data {
-            Data::Config(volume) => {
-                Some(Arc::new(self.properties(&join(path, "volume"), volume.def, &volume.fields, &[])))
-            }
+            Data::Config(volume) => Some(Arc::new(self.properties(
+                &join(path, "volume"),
+                volume.def,
+                &volume.fields,
+                &[],
+            ))),
             _ => self.no_value(&member.volume),
         };
         let (mut overrides, path) = (Properties::new(), join(path, "machine"));
         for (position, value) in &member.overrides {
-            let name = program.names.text(program.schema(machine.def).fields[*position].name);
+            let name = program
+                .names
+                .text(program.schema(machine.def).fields[*position].name);
             let lowered = self.value(&join(&path, name), value);
             overrides.insert(name.to_owned(), lowered);
         }
-        Member { id: String::new(), ip, volume, machine: overrides }
+        Member {
+            id: String::new(),
+            ip,
+            volume,
+            machine: overrides,
+        }
     }
 
-    /// Lowers a member whose values have the same origins as those of `first`. Equal values are shared.
+    /// Lowers a member whose values have the same origins as those of `first`. Equal values are
+    /// shared.
     fn repeated_member(
         &mut self,
         first: &Member,
@@ -428,7 +544,9 @@ impl<'l, 'a> Lowering<'l, 'a> {
         self.skip_origins = true;
         let mut overrides = Properties::new();
         for (position, value) in &member.overrides {
-            let name = program.names.text(program.schema(machine.def).fields[*position].name);
+            let name = program
+                .names
+                .text(program.schema(machine.def).fields[*position].name);
             let lowered = match (&value.data, first.machine.get(name)) {
                 // Records with the same origin are equal.
                 (Data::Record(_) | Data::Config(_), Some(known)) => known.clone(),
@@ -437,7 +555,12 @@ impl<'l, 'a> Lowering<'l, 'a> {
             overrides.insert(name.to_owned(), lowered);
         }
         self.skip_origins = false;
-        Member { id: String::new(), ip, volume: first.volume.clone(), machine: overrides }
+        Member {
+            id: String::new(),
+            ip,
+            volume: first.volume.clone(),
+            machine: overrides,
+        }
     }
 }
 
@@ -448,14 +571,19 @@ fn same_origins(a: &MemberValue, b: &MemberValue) -> bool {
             && match (&a.data, &b.data) {
                 (Data::Record(a), Data::Record(b)) => Rc::ptr_eq(a, b),
                 (Data::Config(a), Data::Config(b)) => Rc::ptr_eq(a, b),
-                (Data::Record(_) | Data::Config(_), _) | (_, Data::Record(_) | Data::Config(_)) => false,
+                (Data::Record(_) | Data::Config(_), _) | (_, Data::Record(_) | Data::Config(_)) => {
+                    false
+                }
                 _ => true,
             }
     };
     same(&a.ip, &b.ip)
         && same(&a.volume, &b.volume)
         && a.overrides.len() == b.overrides.len()
-        && a.overrides.iter().zip(&b.overrides).all(|((path, a), (bt, b))| path == bt && same(a, b))
+        && a.overrides
+            .iter()
+            .zip(&b.overrides)
+            .all(|((path, a), (bt, b))| path == bt && same(a, b))
 }
 
 /// Returns `at.name`.

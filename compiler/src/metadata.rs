@@ -64,32 +64,66 @@ pub fn metadata(sources: &mut Sources, root: SourceId) -> (Vec<MetadataNode>, Fi
     let mut report = Report::default();
     let (program, _) = load(sources, root, &mut report);
     let mut modules = vec![0];
-    modules.extend(program.module(0).by_name.values().filter_map(|binding| match binding {
-        Binding::Module(module, _) => *module,
-        Binding::Def(_) => None,
-    }));
+    modules.extend(
+        program
+            .module(0)
+            .by_name
+            .values()
+            .filter_map(|binding| match binding {
+                Binding::Module(module, _) => *module,
+                Binding::Def(_) => None,
+            }),
+    );
     let mut nodes: Vec<MetadataNode> = modules
         .into_iter()
-        .flat_map(|module| nodes(&program, sources, module, &program.module(module).metadata, ""))
+        .flat_map(|module| {
+            nodes(
+                &program,
+                sources,
+                module,
+                &program.module(module).metadata,
+                "",
+            )
+        })
         .collect();
     nodes.sort_by(|a, b| a.name.cmp(&b.name));
     (nodes, Findings::of(report))
 }
 
-fn nodes(program: &Program, sources: &Sources, module: u16, entries: &[MetaEntry], above: &str) -> Vec<MetadataNode> {
+fn nodes(
+    program: &Program,
+    sources: &Sources,
+    module: u16,
+    entries: &[MetaEntry],
+    above: &str,
+) -> Vec<MetadataNode> {
     let written = |expr| {
         let span = program.expr_span(module, expr);
-        let text = sources.get(span.source).map_or("", |source| source.text.as_str());
-        text.get(span.start as usize..span.end as usize).unwrap_or_default().to_owned()
+        let text = sources
+            .get(span.source)
+            .map_or("", |source| source.text.as_str());
+        text.get(span.start as usize..span.end as usize)
+            .unwrap_or_default()
+            .to_owned()
     };
     entries
         .iter()
         .map(|entry| {
             let name = program.names.text(entry.name).to_owned();
-            let path = if above.is_empty() { name.clone() } else { format!("{above}.{name}") };
+            let path = if above.is_empty() {
+                name.clone()
+            } else {
+                format!("{above}.{name}")
+            };
             let kind = match &entry.kind {
-                MetaKind::Group(inner) => MetadataKind::Branch(nodes(program, sources, module, inner, &path)),
-                MetaKind::Value { ambient, params, ty } => MetadataKind::Leaf {
+                MetaKind::Group(inner) => {
+                    MetadataKind::Branch(nodes(program, sources, module, inner, &path))
+                }
+                MetaKind::Value {
+                    ambient,
+                    params,
+                    ty,
+                } => MetadataKind::Leaf {
                     ty: program.show(ty),
                     params: params.as_ref().map(|params| {
                         params
@@ -105,7 +139,12 @@ fn nodes(program: &Program, sources: &Sources, module: u16, entries: &[MetaEntry
                     secret: matches!(program.strip(ty), Ty::Secret(_)),
                 },
             };
-            MetadataNode { name, path, doc: entry.doc.clone(), kind }
+            MetadataNode {
+                name,
+                path,
+                doc: entry.doc.clone(),
+                kind,
+            }
         })
         .collect()
 }
@@ -126,16 +165,30 @@ pub fn evaluate(sources: &mut Sources, root: SourceId, inputs: &Inputs, name: &s
     let mut report = Report::default();
     let (program, checked) = load_with(sources, root, inputs, &mut report);
     let params = input_params(&program, inputs, &mut report);
-    let found = program.names.find(name).and_then(|name| program.module(0).by_name.get(&name).copied());
+    let found = program
+        .names
+        .find(name)
+        .and_then(|name| program.module(0).by_name.get(&name).copied());
     let (Some(Binding::Def(index)), false) = (found, report.has_errors()) else {
         return Evaluation::Failed(Findings::of(report));
     };
-    let mut evaluator = Evaluator::new(&program, &checked, &mut report, Mode::Check, &params, Some(&inputs.answers));
+    let mut evaluator = Evaluator::new(
+        &program,
+        &checked,
+        &mut report,
+        Mode::Check,
+        &params,
+        Some(&inputs.answers),
+    );
     let value = evaluator.def_value(DefRef { module: 0, index });
     let lookups = evaluator.lookups.clone();
     // Without a `cluster` block, providers have their default settings.
     let has_cluster = !program.module(0).clusters.is_empty();
-    let expanded = if has_cluster { evaluator.cluster() } else { Expanded::default() };
+    let expanded = if has_cluster {
+        evaluator.cluster()
+    } else {
+        Expanded::default()
+    };
     evaluator.lookups = lookups;
     if evaluator.report.has_errors() {
         return Evaluation::Failed(Findings::of(report));
@@ -146,12 +199,17 @@ pub fn evaluate(sources: &mut Sources, root: SourceId, inputs: &Inputs, name: &s
             let span = evaluator.origin_span(value.origin);
             let name = program.path_of(*def);
             report.push(|_| {
-                Diagnostic::error(codes::PARAM_MISSING, span, format!("missing parameter `{name}`"))
-                    .with_help(format!("use --set {name}=…"))
+                Diagnostic::error(
+                    codes::PARAM_MISSING,
+                    span,
+                    format!("missing parameter `{name}`"),
+                )
+                .with_help(format!("use --set {name}=…"))
             });
         }
         _ if needed.is_empty() => {
-            let lowered = convert::to_graph(&program, &value, &|resource| evaluator.address(resource));
+            let lowered =
+                convert::to_graph(&program, &value, &|resource| evaluator.address(resource));
             return Evaluation::Done(lowered);
         }
         _ => {

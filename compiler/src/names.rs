@@ -10,8 +10,10 @@ use rustc_hash::FxHasher;
 pub const BUILT_IN_NAMES: [&str; 2] = ["meta", "it"];
 
 /// The types of the language. Scalar types come first.
-pub const BUILT_IN_TYPES: &[&str] =
-    &["bool", "int", "string", "ip", "cidr", "bytes", "duration", "percent", "script", "list", "map", "ref", "secret"];
+pub const BUILT_IN_TYPES: &[&str] = &[
+    "bool", "int", "string", "ip", "cidr", "bytes", "duration", "percent", "script", "list", "map",
+    "ref", "secret",
+];
 
 /// Data sources that the file of a cluster declares. The standard library declares all others.
 pub(crate) const DECLARED_BY_FILES: [&str; 5] = ["env", "file", "http", "terraform", "vars"];
@@ -24,7 +26,9 @@ pub(crate) struct Name(u32);
 pub(crate) mod own {
     use super::Name;
 
-    pub(crate) const ALL: [&str; 8] = ["count", "id", "ip", "it", "machine", "members", "name", "volume"];
+    pub(crate) const ALL: [&str; 8] = [
+        "count", "id", "ip", "it", "machine", "members", "name", "volume",
+    ];
     pub(crate) const COUNT: Name = Name(0);
     pub(crate) const IP: Name = Name(2);
     pub(crate) const MACHINE: Name = Name(4);
@@ -56,16 +60,24 @@ impl Names {
 
     /// The number of an interned name.
     pub(crate) fn find(&self, text: &str) -> Option<Name> {
-        self.texts.get_index_of(text).and_then(|index| u32::try_from(index).ok()).map(Name)
+        self.texts
+            .get_index_of(text)
+            .and_then(|index| u32::try_from(index).ok())
+            .map(Name)
     }
 
     /// The text of a name.
     pub(crate) fn text(&self, name: Name) -> &str {
-        self.texts.get_index(name.0 as usize).map_or("", |text| text)
+        self.texts
+            .get_index(name.0 as usize)
+            .map_or("", |text| text)
     }
 
     /// The shared text of a name.
     pub(crate) fn shared(&self, name: Name) -> Rc<str> {
-        self.texts.get_index(name.0 as usize).cloned().unwrap_or_else(|| Rc::from(""))
+        self.texts
+            .get_index(name.0 as usize)
+            .cloned()
+            .unwrap_or_else(|| Rc::from(""))
     }
 }

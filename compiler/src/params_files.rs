@@ -1,7 +1,7 @@
 //! Parameter files in the Kit language: lines such as `size = 6`, whose values are constants.
 //!
-//! The values of secrets must not occur in diagnostics. A syntax error can move the rest of a secret into the next line, so the text
-//! after such an error is handled like a secret.
+//! The values of secrets must not occur in diagnostics. A syntax error can move the rest of a
+//! secret into the next line, so the text after such an error is handled like a secret.
 
 use std::collections::BTreeMap;
 
@@ -17,17 +17,31 @@ use crate::resolve::resolve_values;
 use crate::sources::Sources;
 
 impl Inputs {
-    /// Adds a parameter file in the Kit language. `private`: only its owner can read it, so it may have secrets. Errors are reported when
-    /// the file of the cluster is compiled, because that declares which parameters are secret.
+    /// Adds a parameter file in the Kit language. `private`: only its owner can read it, so it may
+    /// have secrets. Errors are reported when the file of the cluster is compiled, because that
+    /// declares which parameters are secret.
     pub fn params_in_kit(&mut self, sources: &mut Sources, source: SourceId, private: bool) {
         let parsed = sources.parse(source);
         for item in items(&parsed, source) {
-            let value = if item.value.is_some() { ParamValue::InParamsFile } else { ParamValue::Unparsed };
+            let value = if item.value.is_some() {
+                ParamValue::InParamsFile
+            } else {
+                ParamValue::Unparsed
+            };
             let by = InputSource::File { private };
-            let input =
-                ParamInput { value, name: item.name_span, span: item.value.unwrap_or(item.span), by, parts: None };
+            let input = ParamInput {
+                value,
+                name: item.name_span,
+                span: item.value.unwrap_or(item.span),
+                by,
+                parts: None,
+            };
             // Of duplicates in a file, the first one counts.
-            if self.params.get(&item.name).is_none_or(|known| known.span.source != source) {
+            if self
+                .params
+                .get(&item.name)
+                .is_none_or(|known| known.span.source != source)
+            {
                 self.param(item.name, input);
             }
         }
@@ -50,7 +64,8 @@ struct Item {
 }
 
 impl Item {
-    /// True if an error in the item may be in a later line: a string that is not closed contains the lines after it.
+    /// True if an error in the item may be in a later line: a string that is not closed contains
+    /// the lines after it.
     fn has_lines_until(&self, error: &Diagnostic, text: &str) -> bool {
         let start = self.name_span.start as usize;
         let until = |end: u32| text.get(start..end as usize).unwrap_or_default();
@@ -63,60 +78,112 @@ fn items(parsed: &kit_lang::Parse, source: SourceId) -> Vec<Item> {
     let mut all = Vec::new();
     for node in parsed.syntax().children() {
         let span = Span::new(source, node.text_range());
-        let written = text.get(span.start as usize..span.end as usize).unwrap_or_default();
-        let start = span.start + u32::try_from(written.len() - written.trim_start().len()).unwrap_or(0);
+        let written = text
+            .get(span.start as usize..span.end as usize)
+            .unwrap_or_default();
+        let start =
+            span.start + u32::try_from(written.len() - written.trim_start().len()).unwrap_or(0);
         let is_word = |c: char| c.is_ascii_alphanumeric() || c == '_';
-        let first_word = written.split(|c| !is_word(c)).find(|word| !word.is_empty()).unwrap_or_default();
-        let place = |length: usize| Span { source, start, end: start + u32::try_from(length).unwrap_or(0) };
+        let first_word = written
+            .split(|c| !is_word(c))
+            .find(|word| !word.is_empty())
+            .unwrap_or_default();
+        let place = |length: usize| Span {
+            source,
+            start,
+            end: start + u32::try_from(length).unwrap_or(0),
+        };
         let field = ast::Field::cast(node.clone());
-        let begins_line = text.get(..start as usize).is_none_or(|before| before.is_empty() || before.ends_with('\n'));
+        let begins_line = text
+            .get(..start as usize)
+            .is_none_or(|before| before.is_empty() || before.ends_with('\n'));
         let (name, name_span, keyword) = match (&field, ast::Decl::cast(node)) {
             (Some(field), _) => {
-                let Some(name) = field.key().and_then(|key| key.plain_text()) else { continue };
+                let Some(name) = field.key().and_then(|key| key.plain_text()) else {
+                    continue;
+                };
                 let span = place(name.len());
                 (name, span, None)
             }
             (None, Some(declaration)) => {
                 let keyword = place(first_word.len());
-                let name = declaration.name().map_or_else(String::new, |name| name.text().to_owned());
+                let name = declaration
+                    .name()
+                    .map_or_else(String::new, |name| name.text().to_owned());
                 (name, keyword, Some((first_word.to_owned(), keyword)))
             }
             // Unexpected text after an item belongs to the item.
             (None, None) if !begins_line => continue,
             (None, None) => (first_word.to_owned(), place(first_word.len()), None),
         };
-        let value = field.and_then(|field| field.value()).map(|value| value.span(source));
-        all.push(Item { name, name_span, span, value, keyword });
+        let value = field
+            .and_then(|field| field.value())
+            .map(|value| value.span(source));
+        all.push(Item {
+            name,
+            name_span,
+            span,
+            value,
+            keyword,
+        });
     }
     all
 }
 
 /// Adds the parameter files to the program, and hides their secrets in the text of diagnostics.
-pub(crate) fn read(program: &mut Program, sources: &mut Sources, inputs: &Inputs, report: &mut Report) {
+pub(crate) fn read(
+    program: &mut Program,
+    sources: &mut Sources,
+    inputs: &Inputs,
+    report: &mut Report,
+) {
     for source in &inputs.files {
         let parsed = sources.parse(*source);
         let errors = parsed.diagnostics(*source);
         let regions = ErrorRegions::new(&errors, &parsed.syntax(), &parsed.syntax().to_string());
         let items = items(&parsed, *source);
-        let text = sources.get(*source).map_or("", |source| source.text.as_str());
+        let text = sources
+            .get(*source)
+            .map_or("", |source| source.text.as_str());
         check_items(&items, report);
         let hidden_from = report_syntax_errors(program, &items, errors, text, report);
         let mut found = Report::default();
-        resolve_values(program, &mut found, &parsed.file(), *source, regions, hidden_from);
+        resolve_values(
+            program,
+            &mut found,
+            &parsed.file(),
+            *source,
+            regions,
+            hidden_from,
+        );
         let mut found = found.into_sorted();
-        let is_secret =
-            |(name, input): &(&String, &ParamInput)| input.span.source == *source && program.may_be_secret(name);
+        let is_secret = |(name, input): &(&String, &ParamInput)| {
+            input.span.source == *source && program.may_be_secret(name)
+        };
         for (_, secret) in inputs.params.iter().filter(is_secret) {
-            let is_inside = |one: &Diagnostic| secret.span.start <= one.span.start && one.span.end <= secret.span.end;
+            let is_inside = |one: &Diagnostic| {
+                secret.span.start <= one.span.start && one.span.end <= secret.span.end
+            };
             let (inside, others): (Vec<_>, Vec<_>) = found.into_iter().partition(is_inside);
             found = others;
             found.extend(diagnostics::without_values(inside));
         }
         report.extend(found);
         let end = u32::try_from(text.len()).unwrap_or(u32::MAX);
-        let rest = hidden_from.map(|start| Span { source: *source, start, end });
-        let secrets = items.iter().filter(|item| program.may_be_secret(&item.name));
-        let values = secrets.map(|item| item.value.unwrap_or(Span { start: item.name_span.end, ..item.span }));
+        let rest = hidden_from.map(|start| Span {
+            source: *source,
+            start,
+            end,
+        });
+        let secrets = items
+            .iter()
+            .filter(|item| program.may_be_secret(&item.name));
+        let values = secrets.map(|item| {
+            item.value.unwrap_or(Span {
+                start: item.name_span.end,
+                ..item.span
+            })
+        });
         sources.hide_each(values.chain(rest));
     }
 }
@@ -129,15 +196,17 @@ fn check_items(items: &[Item], report: &mut Report) {
             report.push(|_| diagnostics::declaration_in_params_file(*span, keyword, &item.name));
         } else if item.value.is_some() {
             match seen.get(item.name.as_str()) {
-                Some(first) => report.push(|_| diagnostics::field_twice(item.name_span, *first, &item.name)),
+                Some(first) => {
+                    report.push(|_| diagnostics::field_twice(item.name_span, *first, &item.name))
+                }
                 None => drop(seen.insert(&item.name, item.name_span)),
             }
         }
     }
 }
 
-/// Reports syntax errors. Those that may contain a part of a secret are reported without their details. Returns the position after which
-/// the text may belong to a secret.
+/// Reports syntax errors. Those that may contain a part of a secret are reported without their
+/// details. Returns the position after which the text may belong to a secret.
 fn report_syntax_errors(
     program: &Program,
     items: &[Item],
@@ -148,17 +217,23 @@ fn report_syntax_errors(
     let mut hidden_from: Option<u32> = None;
     for error in errors {
         let at = error.span.start;
-        let line = text.get(..at as usize).and_then(|before| before.rfind('\n')).map_or(0, |newline| newline + 1);
+        let line = text
+            .get(..at as usize)
+            .and_then(|before| before.rfind('\n'))
+            .map_or(0, |newline| newline + 1);
         // Declarations are reported already.
         let is_in_declaration = |item: &Item| {
-            item.keyword.is_some() && item.span.start <= at && (item.span.start as usize >= line || at <= item.span.end)
+            item.keyword.is_some()
+                && item.span.start <= at
+                && (item.span.start as usize >= line || at <= item.span.end)
         };
         if items.iter().any(is_in_declaration) {
             continue;
         }
         let owner = items.iter().rfind(|item| item.span.start <= at);
-        let is_public =
-            owner.is_some_and(|item| !program.may_be_secret(&item.name) && !item.has_lines_until(&error, text));
+        let is_public = owner.is_some_and(|item| {
+            !program.may_be_secret(&item.name) && !item.has_lines_until(&error, text)
+        });
         if hidden_from.is_none() && is_public {
             report.extend([error]);
             continue;
@@ -171,7 +246,8 @@ fn report_syntax_errors(
 }
 
 impl Program {
-    /// True if the value of a parameter is secret, or if there is no such parameter: it may be a misspelt secret.
+    /// True if the value of a parameter is secret, or if there is no such parameter: it may be a
+    /// misspelt secret.
     pub(crate) fn may_be_secret(&self, name: &str) -> bool {
         let ty = self.module(0).defs.iter().find_map(|def| match &def.kind {
             DefKind::Param { ty, .. } if self.names.text(def.name) == name => Some(ty),
@@ -183,13 +259,25 @@ impl Program {
     /// True if a syntax error in a parameter file may have made a place part of a secret.
     pub(crate) fn may_be_in_secret(&self, span: Span) -> bool {
         let is_hidden = |file: &ParamsFile| file.hidden_from.is_some_and(|from| from <= span.start);
-        self.params_files.iter().any(|file| self.module(file.module).source == span.source && is_hidden(file))
+        self.params_files
+            .iter()
+            .any(|file| self.module(file.module).source == span.source && is_hidden(file))
     }
 
     /// The value of a parameter in a parameter file.
-    pub(crate) fn value_in_params_file(&self, source: SourceId, name: &str) -> Option<(u16, ExprId)> {
-        let file = self.params_files.iter().find(|file| self.module(file.module).source == source)?;
-        let (_, value) = file.values.iter().find(|(known, _)| self.names.text(*known) == name)?;
+    pub(crate) fn value_in_params_file(
+        &self,
+        source: SourceId,
+        name: &str,
+    ) -> Option<(u16, ExprId)> {
+        let file = self
+            .params_files
+            .iter()
+            .find(|file| self.module(file.module).source == source)?;
+        let (_, value) = file
+            .values
+            .iter()
+            .find(|(known, _)| self.names.text(*known) == name)?;
         Some((file.module, *value))
     }
 }

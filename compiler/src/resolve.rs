@@ -23,8 +23,8 @@ use self::components::Outer;
 use crate::diagnostics;
 use crate::error_regions::ErrorRegions;
 use crate::hir::{
-    Binding, DeclKind, Def, DefKind, DefRef, Expr, ExprId, InScript, Module, NameUse, ParamsFile, Program, Target,
-    TextSpan, Ty, Unused, UnusedKind,
+    Binding, DeclKind, Def, DefKind, DefRef, Expr, ExprId, InScript, Module, NameUse, ParamsFile,
+    Program, Target, TextSpan, Ty, Unused, UnusedKind,
 };
 use crate::names::Name;
 use crate::report::Report;
@@ -88,8 +88,17 @@ pub(crate) fn resolve(
     uses: impl IntoIterator<Item = Used>,
     errors: ErrorRegions,
 ) {
-    let Module { source, is_std, ref name, ref mut allowances, .. } = program.modules[module as usize];
-    let built = Module { allowances: std::mem::take(allowances), ..Module::empty(source, name.clone(), is_std) };
+    let Module {
+        source,
+        is_std,
+        ref name,
+        ref mut allowances,
+        ..
+    } = program.modules[module as usize];
+    let built = Module {
+        allowances: std::mem::take(allowances),
+        ..Module::empty(source, name.clone(), is_std)
+    };
     let declarations: Vec<ast::Decl> = file.declarations().collect();
     let mut resolver = Resolver::new(program, report, source, module, is_std);
     resolver.errors = errors.into();
@@ -102,12 +111,15 @@ pub(crate) fn resolve(
     program.modules[module as usize] = built;
     // The types of a component may refer to those of the file.
     let components = components..program.modules.len();
-    for module in std::iter::once(module).chain(components.filter_map(|module| u16::try_from(module).ok())) {
+    for module in
+        std::iter::once(module).chain(components.filter_map(|module| u16::try_from(module).ok()))
+    {
         types::check_aliases(program, report, module);
     }
 }
 
-/// Resolves a parameter file into a module that has only values. Values at or after `hidden_from` may be part of a secret and are errors.
+/// Resolves a parameter file into a module that has only values. Values at or after `hidden_from`
+/// may be part of a secret and are errors.
 pub(crate) fn resolve_values(
     program: &mut Program,
     report: &mut Report,
@@ -117,12 +129,18 @@ pub(crate) fn resolve_values(
     hidden_from: Option<u32>,
 ) {
     let module = u16::try_from(program.modules.len()).unwrap_or(u16::MAX);
-    program.modules.push(Module::empty(source, Rc::from(""), false));
+    program
+        .modules
+        .push(Module::empty(source, Rc::from(""), false));
     let mut resolver = Resolver::new(program, report, source, module, false);
     resolver.errors = errors.into();
     let mut values: Vec<(Name, ExprId)> = Vec::new();
     for field in file.values() {
-        let (Some(key), Some(value)) = (field.key().and_then(|key| key.plain_text()), field.value()) else { continue };
+        let (Some(key), Some(value)) =
+            (field.key().and_then(|key| key.plain_text()), field.value())
+        else {
+            continue;
+        };
         let name = resolver.program.names.intern(&key);
         let span = Resolver::text_span(&field);
         let value = match hidden_from {
@@ -137,11 +155,21 @@ pub(crate) fn resolve_values(
     let (exprs, spans) = (resolver.exprs, resolver.spans);
     let built = &mut program.modules[module as usize];
     (built.exprs, built.spans) = (exprs, spans);
-    program.params_files.push(ParamsFile { module, values, hidden_from });
+    program.params_files.push(ParamsFile {
+        module,
+        values,
+        hidden_from,
+    });
 }
 
 impl<'a> Resolver<'a> {
-    fn new(program: &'a mut Program, report: &'a mut Report, source: SourceId, module: u16, is_std: bool) -> Self {
+    fn new(
+        program: &'a mut Program,
+        report: &'a mut Report,
+        source: SourceId,
+        module: u16,
+        is_std: bool,
+    ) -> Self {
         Self {
             program,
             report,
@@ -171,25 +199,38 @@ impl<'a> Resolver<'a> {
 
 impl Resolver<'_> {
     fn span(&self, span: TextSpan) -> Span {
-        Span { source: self.source, start: span.start, end: span.end }
+        Span {
+            source: self.source,
+            start: span.start,
+            end: span.end,
+        }
     }
 
     /// Resolves the declarations of a file or a component into its module.
     fn resolve(mut self, declarations: &[ast::Decl], mut built: Module) -> Module {
         self.by_name.reserve(declarations.len());
         self.program.names.reserve(declarations.len());
-        let bound: Vec<Option<u32>> = declarations.iter().map(|declaration| self.declare(declaration)).collect();
+        let bound: Vec<Option<u32>> = declarations
+            .iter()
+            .map(|declaration| self.declare(declaration))
+            .collect();
         self.declare_data_sources(declarations);
         let mut defs: Vec<Option<Def>> = (0..self.kinds.len()).map(|_| None).collect();
         for (position, (declaration, index)) in declarations.iter().zip(bound).enumerate() {
             self.scope.clear();
             self.check_allowed_here(declaration);
             match index {
-                Some(index) if self.module == 0 && self.program.skipped.get(position) == Some(&true) => {
+                Some(index)
+                    if self.module == 0 && self.program.skipped.get(position) == Some(&true) =>
+                {
                     let (name, name_span) = self.name_spans[index as usize];
                     // It was used in the last complete check, and still is.
                     self.find(name);
-                    defs[index as usize] = Some(Def { name, name_span, kind: DefKind::Error });
+                    defs[index as usize] = Some(Def {
+                        name,
+                        name_span,
+                        kind: DefKind::Error,
+                    });
                 }
                 Some(index) => {
                     let kind = self.definition(declaration);
@@ -197,7 +238,11 @@ impl Resolver<'_> {
                     if matches!(kind, DefKind::Output { .. }) {
                         built.outputs.push(index);
                     }
-                    defs[index as usize] = Some(Def { name, name_span, kind });
+                    defs[index as usize] = Some(Def {
+                        name,
+                        name_span,
+                        kind,
+                    });
                 }
                 None => self.unnamed_declaration(declaration, &mut built),
             }
@@ -219,7 +264,11 @@ impl Resolver<'_> {
     /// Names that the file declares and does not use.
     fn unused(&self) -> Vec<Unused> {
         let used = self.used.borrow();
-        let names = self.by_name.iter().enumerate().filter(|(at, _)| !used.get(*at).copied().unwrap_or(false));
+        let names = self
+            .by_name
+            .iter()
+            .enumerate()
+            .filter(|(at, _)| !used.get(*at).copied().unwrap_or(false));
         let names = names.filter_map(|(_, (name, binding))| {
             let (kind, span) = match binding {
                 Binding::Module(Some(_), span) => (UnusedKind::Module, *span),
@@ -228,17 +277,28 @@ impl Resolver<'_> {
                     let kind = self.kinds[*index as usize];
                     let may_be_unused = matches!(
                         kind,
-                        DeclKind::Param | DeclKind::Let | DeclKind::Type | DeclKind::Fn | DeclKind::Component
+                        DeclKind::Param
+                            | DeclKind::Let
+                            | DeclKind::Type
+                            | DeclKind::Fn
+                            | DeclKind::Component
                     );
                     let kind = may_be_unused.then_some(UnusedKind::Declared(kind))?;
                     (kind, self.name_spans[*index as usize].1)
                 }
             };
-            Some(Unused { name: *name, span, kind })
+            Some(Unused {
+                name: *name,
+                span,
+                kind,
+            })
         });
         let variables = self.variables.iter().filter(|(_, (_, read))| !read);
-        let variables =
-            variables.map(|(span, (name, _))| Unused { name: *name, span: *span, kind: UnusedKind::Variable });
+        let variables = variables.map(|(span, (name, _))| Unused {
+            name: *name,
+            span: *span,
+            kind: UnusedKind::Variable,
+        });
         names.chain(variables).collect()
     }
 
@@ -252,17 +312,24 @@ impl Resolver<'_> {
 
     fn text_span(node: &impl AstNode) -> TextSpan {
         let range = node.syntax().text_range();
-        TextSpan { start: range.start().into(), end: range.end().into() }
+        TextSpan {
+            start: range.start().into(),
+            end: range.end().into(),
+        }
     }
 
     fn name_span(name: &ast::Name) -> TextSpan {
         let range = name.token().text_range();
-        TextSpan { start: range.start().into(), end: range.end().into() }
+        TextSpan {
+            start: range.start().into(),
+            end: range.end().into(),
+        }
     }
 
     /// Records the target of a name for editors.
     fn record(&self, written: &ast::Name, target: impl FnOnce() -> Target) {
-        self.program.record_name(|| NameUse::new(written.span(self.source), target()));
+        self.program
+            .record_name(|| NameUse::new(written.span(self.source), target()));
     }
 
     fn record_def(&self, written: &ast::Name, def: Option<DefRef>) {
@@ -272,7 +339,8 @@ impl Resolver<'_> {
     }
 
     fn record_declaration(&self, written: &ast::Name, target: Target) {
-        self.program.record_name(|| NameUse::new(written.span(self.source), target).declaring());
+        self.program
+            .record_name(|| NameUse::new(written.span(self.source), target).declaring());
     }
 
     fn push(&mut self, expr: Expr, span: TextSpan) -> ExprId {
@@ -302,7 +370,8 @@ impl Resolver<'_> {
         }
         let (span, first) = (self.span(span), self.span(first_span));
         let text = self.program.names.text(name);
-        self.report.push(|_| diagnostics::declared_twice(span, first, text));
+        self.report
+            .push(|_| diagnostics::declared_twice(span, first, text));
     }
 
     fn expr_or_error(&mut self, expr: Option<ast::Expr>, span: TextSpan) -> ExprId {

@@ -1,4 +1,5 @@
-//! JSON schema of the parameters of a file. Editors use it to check and complete JSON parameter files.
+//! JSON schema of the parameters of a file. Editors use it to check and complete JSON parameter
+//! files.
 
 use kit_lang::SourceId;
 use kit_lang::ast::{AstNode as _, Decl};
@@ -34,11 +35,21 @@ pub fn parameter_schema(sources: &mut Sources, root: SourceId) -> Result<Value, 
     // The reference to the schema in a parameter file.
     properties.insert(SCHEMA_KEY.to_owned(), json!({ "type": "string" }));
     for def in &program.module(0).defs {
-        let DefKind::Param { ty, default, refinement } = &def.kind else { continue };
+        let DefKind::Param {
+            ty,
+            default,
+            refinement,
+        } = &def.kind
+        else {
+            continue;
+        };
         let name = program.names.text(def.name);
         let mut schema = of_type(&program, ty);
-        let mut description: Vec<String> =
-            docs.iter().filter(|(known, _)| known == name).map(|(_, doc)| doc.clone()).collect();
+        let mut description: Vec<String> = docs
+            .iter()
+            .filter(|(known, _)| known == name)
+            .map(|(_, doc)| doc.clone())
+            .collect();
         if let Some(refinement) = refinement {
             refine(&program, refinement, ty, &mut schema);
             description.extend(message(&program, refinement));
@@ -86,7 +97,11 @@ fn of_type(program: &Program, ty: &Ty) -> Map<String, Value> {
     object(match ty {
         Ty::Alias(def) => {
             let mut schema = of_type(program, program.alias_target(*def));
-            if let DefKind::Type { ty, refinement: Some(refinement) } = &program.def(*def).kind {
+            if let DefKind::Type {
+                ty,
+                refinement: Some(refinement),
+            } = &program.def(*def).kind
+            {
                 refine(program, refinement, ty, &mut schema);
                 if let Some(message) = message(program, refinement) {
                     schema.insert("description".to_owned(), json!(message));
@@ -97,7 +112,9 @@ fn of_type(program: &Program, ty: &Ty) -> Map<String, Value> {
         Ty::Bool => json!({ "type": "boolean" }),
         Ty::Int => json!({ "type": "integer" }),
         Ty::Str | Ty::Script => json!({ "type": "string" }),
-        Ty::Ip => json!({ "type": "string", "anyOf": [{ "format": "ipv4" }, { "format": "ipv6" }] }),
+        Ty::Ip => {
+            json!({ "type": "string", "anyOf": [{ "format": "ipv4" }, { "format": "ipv6" }] })
+        }
         Ty::Cidr => text("^[0-9a-fA-F:.]+/[0-9]{1,3}$"),
         Ty::Bytes => text("^-?[0-9]+(B|KiB|MiB|GiB|TiB)$"),
         Ty::Duration => text("^-?[0-9]+(ms|s|min|h|d)$"),
@@ -132,11 +149,16 @@ fn of_type(program: &Program, ty: &Ty) -> Map<String, Value> {
                     if let Some(refinement) = &field.refinement {
                         refine(program, refinement, &field.ty, &mut schema);
                     }
-                    (program.names.text(field.name).to_owned(), Value::Object(schema))
+                    (
+                        program.names.text(field.name).to_owned(),
+                        Value::Object(schema),
+                    )
                 })
                 .collect();
-            let required: Vec<&str> =
-                settable().filter(|field| !field.may_be_absent()).map(|field| program.names.text(field.name)).collect();
+            let required: Vec<&str> = settable()
+                .filter(|field| !field.may_be_absent())
+                .map(|field| program.names.text(field.name))
+                .collect();
             let mut schema = json!({ "type": "object", "properties": properties, "additionalProperties": false });
             if !required.is_empty() {
                 schema["required"] = json!(required);
@@ -165,7 +187,9 @@ fn refine(program: &Program, refinement: &Refinement, ty: &Ty, schema: &mut Map<
 /// Recursion is limited by the parser.
 fn bounds(program: &Program, module: u16, condition: ExprId, schema: &mut Map<String, Value>) {
     let at = |expr: ExprId| program.expr(module, expr);
-    let Expr::Binary { op, left, right } = at(condition) else { return };
+    let Expr::Binary { op, left, right } = at(condition) else {
+        return;
+    };
     let mut bound = |name: &str, expr: ExprId| {
         if let Some(number) = int(at(expr)) {
             schema.insert(name.to_owned(), json!(number));
@@ -176,7 +200,15 @@ fn bounds(program: &Program, module: u16, condition: ExprId, schema: &mut Map<St
             bounds(program, module, *left, schema);
             bounds(program, module, *right, schema);
         }
-        (BinaryOp::In, Expr::Local(_), Expr::Binary { op: BinaryOp::Range, left, right }) => {
+        (
+            BinaryOp::In,
+            Expr::Local(_),
+            Expr::Binary {
+                op: BinaryOp::Range,
+                left,
+                right,
+            },
+        ) => {
             bound("minimum", *left);
             bound("maximum", *right);
         }
@@ -212,9 +244,14 @@ fn literal(program: &Program, expr: ExprId) -> Option<Value> {
         Expr::Ip(ip) => json!(ip.to_string()),
         Expr::Cidr(net) => json!(net.to_string()),
         Expr::Bytes(bytes) => json!(kit_graph::format_bytes(u64::try_from(*bytes).ok()?)),
-        Expr::Duration(duration_ms) => json!(kit_graph::format_duration(u64::try_from(*duration_ms).ok()?)),
+        Expr::Duration(duration_ms) => json!(kit_graph::format_duration(
+            u64::try_from(*duration_ms).ok()?
+        )),
         Expr::Percent(percent) => json!(format!("{percent}%")),
-        Expr::Unary { op: UnaryOp::Negate, operand } => json!(int(program.expr(0, *operand))?.checked_neg()?),
+        Expr::Unary {
+            op: UnaryOp::Negate,
+            operand,
+        } => json!(int(program.expr(0, *operand))?.checked_neg()?),
         Expr::List(items) => Value::Array(
             items
                 .iter()
@@ -228,9 +265,10 @@ fn literal(program: &Program, expr: ExprId) -> Option<Value> {
             items
                 .iter()
                 .map(|item| match item {
-                    Item::Field { name, value, .. } => {
-                        Some((program.names.text(*name).to_owned(), literal(program, *value)?))
-                    }
+                    Item::Field { name, value, .. } => Some((
+                        program.names.text(*name).to_owned(),
+                        literal(program, *value)?,
+                    )),
                     _ => None,
                 })
                 .collect::<Option<_>>()?,

@@ -32,9 +32,14 @@ impl Snapshot {
         if let Some(asked_at) = &self.asked_at {
             all.insert("asked_at".to_owned(), asked_at.as_str().into());
         }
-        let mut lines: Vec<String> = all.iter().map(|(key, value)| line(key, &value.to_string())).collect();
+        let mut lines: Vec<String> = all
+            .iter()
+            .map(|(key, value)| line(key, &value.to_string()))
+            .collect();
         lines.extend(
-            self.answers.iter().map(|(key, value)| line(key, &serde_json::to_string(value).unwrap_or_default())),
+            self.answers
+                .iter()
+                .map(|(key, value)| line(key, &serde_json::to_string(value).unwrap_or_default())),
         );
         format!("{{\n{}\n}}\n", lines.join(",\n"))
     }
@@ -47,29 +52,55 @@ impl Snapshot {
         sources: &Sources,
         source: SourceId,
     ) -> Result<(Self, BTreeMap<String, Answer>), Vec<Diagnostic>> {
-        let by = sources.get(source).map_or("", |source| source.name.as_str());
+        let by = sources
+            .get(source)
+            .map_or("", |source| source.name.as_str());
         let mut snapshot = Self::default();
         let mut answers = BTreeMap::new();
-        let (found, mut errors) = entries(sources, source, "{\"version\": 1, \"aws.region\": \"eu-west-1\"}");
-        for Entry { key, name, value, span, parts } in found {
+        let (found, mut errors) = entries(
+            sources,
+            source,
+            "{\"version\": 1, \"aws.region\": \"eu-west-1\"}",
+        );
+        for Entry {
+            key,
+            name,
+            value,
+            span,
+            parts,
+        } in found
+        {
             let Some(value) = value else { continue };
             if key.contains('.') {
                 snapshot.answers.insert(key.clone(), value.clone());
                 let value = ParamValue::Data(value);
-                answers.insert(key, Answer { value, by: by.to_owned(), span: Some(span), parts });
+                answers.insert(
+                    key,
+                    Answer {
+                        value,
+                        by: by.to_owned(),
+                        span: Some(span),
+                        parts,
+                    },
+                );
                 continue;
             }
             match (key.as_str(), value) {
                 ("version", Value::Int(VERSION)) => {}
-                ("version", _) => {
-                    errors.push(invalid(span, &format!("expected version {VERSION} of the snapshot format")))
-                }
+                ("version", _) => errors.push(invalid(
+                    span,
+                    &format!("expected version {VERSION} of the snapshot format"),
+                )),
                 ("asked_at", Value::String(text)) => snapshot.asked_at = Some(text),
                 ("asked_at", _) => errors.push(invalid(span, "`asked_at`: expected a string")),
                 _ => errors.push(invalid(name, &format!("`{key}` is not a data source"))),
             }
         }
-        if errors.is_empty() { Ok((snapshot, answers)) } else { Err(errors) }
+        if errors.is_empty() {
+            Ok((snapshot, answers))
+        } else {
+            Err(errors)
+        }
     }
 }
 

@@ -49,8 +49,14 @@ impl Sources {
 
     /// Replaces a whole text by `*`.
     pub fn hide_all(&mut self, id: SourceId) {
-        let end = self.get(id).map_or(0, |source| u32::try_from(source.text.len()).unwrap_or(u32::MAX));
-        self.hide(Span { source: id, start: 0, end });
+        let end = self.get(id).map_or(0, |source| {
+            u32::try_from(source.text.len()).unwrap_or(u32::MAX)
+        });
+        self.hide(Span {
+            source: id,
+            start: 0,
+            end,
+        });
     }
 
     /// Replaces a part of a text by `*`, for secrets. Line breaks stay, so positions do not change.
@@ -65,19 +71,30 @@ impl Sources {
             by_source.entry(span.source).or_default().push(span);
         }
         for (id, spans) in by_source {
-            let Some(source) = self.all.get_mut(id.0 as usize) else { continue };
-            let part = |span: &Span| span.start as usize..(span.end as usize).min(source.text.len());
-            let parts: Vec<_> = spans.iter().map(part).filter(|part| source.text.get(part.clone()).is_some()).collect();
+            let Some(source) = self.all.get_mut(id.0 as usize) else {
+                continue;
+            };
+            let part =
+                |span: &Span| span.start as usize..(span.end as usize).min(source.text.len());
+            let parts: Vec<_> = spans
+                .iter()
+                .map(part)
+                .filter(|part| source.text.get(part.clone()).is_some())
+                .collect();
             let mut bytes = std::mem::take(&mut source.text).into_bytes();
             for part in parts {
-                bytes[part].iter_mut().filter(|byte| **byte != b'\n').for_each(|byte| *byte = b'*');
+                bytes[part]
+                    .iter_mut()
+                    .filter(|byte| **byte != b'\n')
+                    .for_each(|byte| *byte = b'*');
             }
             // Only whole characters are replaced, so this is valid UTF-8.
             source.text = String::from_utf8(bytes).unwrap_or_default();
         }
     }
 
-    /// Sets the file of `use "path"` in the text `user`. None if it cannot be loaded, which the loader reports.
+    /// Sets the file of `use "path"` in the text `user`. None if it cannot be loaded, which the
+    /// loader reports.
     pub fn link(&mut self, user: SourceId, path: impl Into<String>, target: Option<SourceId>) {
         self.links.insert((user, path.into()), target);
     }
@@ -90,16 +107,24 @@ impl Sources {
 
     /// Returns the syntax tree of a text, and keeps it for the compiler.
     pub fn parse(&mut self, id: SourceId) -> Parse {
-        let text = self.all.get(id.0 as usize).map_or("", |source| source.text.as_str());
-        self.parsed.entry(id).or_insert_with(|| kit_lang::parse(text)).clone()
+        let text = self
+            .all
+            .get(id.0 as usize)
+            .map_or("", |source| source.text.as_str());
+        self.parsed
+            .entry(id)
+            .or_insert_with(|| kit_lang::parse(text))
+            .clone()
     }
 
-    /// Sets the syntax tree of a text, for editors that reparse only changes. It must be equal to the result of [`kit_lang::parse`].
+    /// Sets the syntax tree of a text, for editors that reparse only changes. It must be equal to
+    /// the result of [`kit_lang::parse`].
     pub fn set_parsed(&mut self, id: SourceId, parsed: Parse) {
         self.parsed.insert(id, parsed);
     }
 
-    /// Returns the syntax tree of a text and frees it, because it is much larger than the text. Trees of the standard library are kept.
+    /// Returns the syntax tree of a text and frees it, because it is much larger than the text.
+    /// Trees of the standard library are kept.
     pub(crate) fn take_parsed(&mut self, id: SourceId) -> Parse {
         let parsed = self.parse(id);
         if !self.standard.values().any(|standard| *standard == id) {

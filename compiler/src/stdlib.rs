@@ -19,7 +19,10 @@ impl Module {
     /// The syntax tree. It is parsed once in a process.
     pub(crate) fn parsed(&self) -> Parse {
         static TREES: [OnceLock<Parse>; MODULES.len()] = [const { OnceLock::new() }; MODULES.len()];
-        let tree = MODULES.iter().zip(&TREES).find(|(module, _)| module.path == self.path);
+        let tree = MODULES
+            .iter()
+            .zip(&TREES)
+            .find(|(module, _)| module.path == self.path);
         tree.map_or_else(
             || kit_lang::parse(self.text),
             |(_, tree)| tree.get_or_init(|| kit_lang::parse(self.text)).clone(),

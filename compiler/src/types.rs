@@ -5,10 +5,12 @@ use std::rc::Rc;
 use crate::hir::Program;
 pub(crate) use crate::hir::{FieldTy, Lit, RecordTy, Ty};
 
-/// The maximum number of literals in an inferred union. A type with more becomes a plain string or integer.
+/// The maximum number of literals in an inferred union. A type with more becomes a plain string or
+/// integer.
 const MAX_INFERRED_ALTERNATIVES: usize = 16;
 
-/// The maximum number of parts of a type, including nested ones. The size can double with each nesting level.
+/// The maximum number of parts of a type, including nested ones. The size can double with each
+/// nesting level.
 pub(crate) const MAX_TYPE_PARTS: usize = 10_000;
 
 impl Program {
@@ -20,9 +22,16 @@ impl Program {
                 return;
             }
             match program.strip(ty) {
-                Ty::List(inner) | Ty::Map(inner) | Ty::Opt(inner) | Ty::Secret(inner) => count(program, inner, parts),
-                Ty::Union(alternatives) => alternatives.iter().for_each(|one| count(program, one, parts)),
-                Ty::Record(record) => record.fields.iter().for_each(|field| count(program, &field.ty, parts)),
+                Ty::List(inner) | Ty::Map(inner) | Ty::Opt(inner) | Ty::Secret(inner) => {
+                    count(program, inner, parts)
+                }
+                Ty::Union(alternatives) => alternatives
+                    .iter()
+                    .for_each(|one| count(program, one, parts)),
+                Ty::Record(record) => record
+                    .fields
+                    .iter()
+                    .for_each(|field| count(program, &field.ty, parts)),
                 _ => {}
             }
         }
@@ -63,24 +72,31 @@ impl Program {
             (Ty::List(a), Ty::List(b)) | (Ty::Map(a), Ty::Map(b)) => self.fits(a, b),
             (Ty::Secret(a), Ty::Secret(b)) => self.fits(a, b),
             (Ty::Record(a), Ty::Record(b)) => {
-                a.fields.iter().all(|field| b.field(field.name).is_some_and(|wanted| self.fits(&field.ty, &wanted.ty)))
-                    && b.fields.iter().all(|wanted| a.field(wanted.name).is_some() || wanted.may_be_absent())
+                a.fields.iter().all(|field| {
+                    b.field(field.name)
+                        .is_some_and(|wanted| self.fits(&field.ty, &wanted.ty))
+                }) && b
+                    .fields
+                    .iter()
+                    .all(|wanted| a.field(wanted.name).is_some() || wanted.may_be_absent())
             }
-            (Ty::Record(a), Ty::Map(wanted)) => a.fields.iter().all(|field| self.fits(&field.ty, wanted)),
+            (Ty::Record(a), Ty::Map(wanted)) => {
+                a.fields.iter().all(|field| self.fits(&field.ty, wanted))
+            }
             (Ty::Record(a), Ty::Config(def)) => {
                 let schema = self.schema(*def);
                 a.fields.iter().all(|field| {
-                    schema
-                        .field(field.name)
-                        .is_some_and(|wanted| !wanted.is_runtime && self.fits(&field.ty, &wanted.ty))
+                    schema.field(field.name).is_some_and(|wanted| {
+                        !wanted.is_runtime && self.fits(&field.ty, &wanted.ty)
+                    })
                 })
             }
             (a, b) => a == b,
         }
     }
 
-    /// True if a value of type `from` must be converted to `to`: a record can become a map, a resource configuration, or a record with more
-    /// fields.
+    /// True if a value of type `from` must be converted to `to`: a record can become a map, a
+    /// resource configuration, or a record with more fields.
     pub(crate) fn is_less(&self, from: &Ty, to: &Ty) -> bool {
         if from == to {
             return false;
@@ -89,9 +105,14 @@ impl Program {
             (Ty::Record(_), Ty::Map(_) | Ty::Config(_)) => true,
             (Ty::Record(a), Ty::Record(b)) => {
                 a.fields.len() != b.fields.len()
-                    || a.fields.iter().zip(&b.fields).any(|(a, b)| a.name != b.name || self.is_less(&a.ty, &b.ty))
+                    || a.fields
+                        .iter()
+                        .zip(&b.fields)
+                        .any(|(a, b)| a.name != b.name || self.is_less(&a.ty, &b.ty))
             }
-            (Ty::List(a), Ty::List(b)) | (Ty::Map(a), Ty::Map(b)) | (Ty::Opt(a), Ty::Opt(b)) => self.is_less(a, b),
+            (Ty::List(a), Ty::List(b)) | (Ty::Map(a), Ty::Map(b)) | (Ty::Opt(a), Ty::Opt(b)) => {
+                self.is_less(a, b)
+            }
             (a, Ty::Opt(b)) => self.is_less(a, b),
             _ => false,
         }
@@ -107,7 +128,11 @@ impl Program {
             (Ty::Opt(x), Ty::Opt(y)) => return self.join(x, y).map(|ty| Ty::Opt(Rc::new(ty))),
             _ => {}
         }
-        if a != b && matches!((a, b), (Ty::Alias(_), _) | (_, Ty::Alias(_))) && self.fits(a, b) && self.fits(b, a) {
+        if a != b
+            && matches!((a, b), (Ty::Alias(_), _) | (_, Ty::Alias(_)))
+            && self.fits(a, b)
+            && self.fits(b, a)
+        {
             // A named type may have conditions, which the other value does not have.
             return self.join(self.strip(a), self.strip(b));
         }
@@ -118,7 +143,9 @@ impl Program {
             return Some(a.clone());
         }
         match (a, b) {
-            (Ty::Opt(x), y) | (y, Ty::Opt(x)) => return self.join(x, y).map(|ty| Ty::Opt(Rc::new(ty))),
+            (Ty::Opt(x), y) | (y, Ty::Opt(x)) => {
+                return self.join(x, y).map(|ty| Ty::Opt(Rc::new(ty)));
+            }
             (Ty::List(x), Ty::List(y)) => return self.join(x, y).map(|ty| Ty::List(Rc::new(ty))),
             (Ty::Map(x), Ty::Map(y)) => return self.join(x, y).map(|ty| Ty::Map(Rc::new(ty))),
             (Ty::Record(x), Ty::Record(y)) => return self.join_records(x, y),
@@ -133,7 +160,10 @@ impl Program {
         }
         let scalar = |ty: &Ty| self.is_scalar(ty);
         let first = widen(alternatives.first()?);
-        if !alternatives.iter().all(|one| scalar(one) && widen(one) == first) {
+        if !alternatives
+            .iter()
+            .all(|one| scalar(one) && widen(one) == first)
+        {
             return None;
         }
         if alternatives.len() > MAX_INFERRED_ALTERNATIVES {
@@ -150,9 +180,16 @@ impl Program {
         }
         let joined = |field: &FieldTy| {
             let other = b.field(field.name)?;
-            Some(FieldTy { ty: self.join(&field.ty, &other.ty)?, ..field.clone() })
+            Some(FieldTy {
+                ty: self.join(&field.ty, &other.ty)?,
+                ..field.clone()
+            })
         };
-        let fields = a.fields.iter().map(joined).collect::<Option<Vec<FieldTy>>>()?;
+        let fields = a
+            .fields
+            .iter()
+            .map(joined)
+            .collect::<Option<Vec<FieldTy>>>()?;
         Some(Ty::Record(Rc::new(RecordTy { fields })))
     }
 
@@ -169,7 +206,10 @@ impl Program {
         match self.strip(ty) {
             Ty::Secret(_) => true,
             Ty::List(inner) | Ty::Map(inner) | Ty::Opt(inner) => self.holds_secret(inner),
-            Ty::Record(record) => record.fields.iter().any(|field| self.holds_secret(&field.ty)),
+            Ty::Record(record) => record
+                .fields
+                .iter()
+                .any(|field| self.holds_secret(&field.ty)),
             Ty::Union(alternatives) => alternatives.iter().any(|one| self.holds_secret(one)),
             _ => false,
         }
@@ -187,8 +227,13 @@ impl Program {
             Ty::Map(of) => Ty::Map(inner(of)),
             Ty::Opt(of) => Ty::Opt(inner(of)),
             Ty::Record(record) => {
-                let public_field = |field: &FieldTy| FieldTy { ty: self.without_secrets(&field.ty), ..field.clone() };
-                Ty::Record(Rc::new(RecordTy { fields: record.fields.iter().map(public_field).collect() }))
+                let public_field = |field: &FieldTy| FieldTy {
+                    ty: self.without_secrets(&field.ty),
+                    ..field.clone()
+                };
+                Ty::Record(Rc::new(RecordTy {
+                    fields: record.fields.iter().map(public_field).collect(),
+                }))
             }
             other => other.clone(),
         }
@@ -199,7 +244,10 @@ impl Program {
         match self.strip(ty) {
             Ty::Secret(inner) => !matches!(self.strip(inner), Ty::Error) && !self.is_scalar(inner),
             Ty::List(inner) | Ty::Map(inner) | Ty::Opt(inner) => self.secret_of_many(inner),
-            Ty::Record(record) => record.fields.iter().any(|field| self.secret_of_many(&field.ty)),
+            Ty::Record(record) => record
+                .fields
+                .iter()
+                .any(|field| self.secret_of_many(&field.ty)),
             _ => false,
         }
     }
@@ -222,8 +270,10 @@ impl Program {
             }
             (Ty::List(x), Ty::List(y)) | (Ty::Map(x), Ty::Map(y)) => self.comparable(x, y),
             (Ty::Record(x), Ty::Record(y)) if x.fields.len() == y.fields.len() => {
-                let same =
-                    |field: &FieldTy| y.field(field.name).is_some_and(|other| self.comparable(&field.ty, &other.ty));
+                let same = |field: &FieldTy| {
+                    y.field(field.name)
+                        .is_some_and(|other| self.comparable(&field.ty, &other.ty))
+                };
                 x.fields.iter().all(same)
             }
             // Defaults are added when the instance is created.
@@ -232,7 +282,8 @@ impl Program {
         }
     }
 
-    /// True if a value of this type must be converted or checked: there may be a default, a condition or a resource configuration.
+    /// True if a value of this type must be converted or checked: there may be a default, a
+    /// condition or a resource configuration.
     pub(crate) fn needs_coercion(&self, ty: &Ty) -> bool {
         match ty {
             Ty::Alias(_) | Ty::Record(_) | Ty::Config(_) => true,
@@ -360,8 +411,13 @@ pub(crate) fn general(ty: &Ty) -> Ty {
         Ty::Map(of) => Ty::Map(inner(of)),
         Ty::Opt(of) => Ty::Opt(inner(of)),
         Ty::Record(record) => {
-            let fields = record.fields.iter().map(|field| FieldTy { ty: general(&field.ty), ..field.clone() });
-            Ty::Record(Rc::new(RecordTy { fields: fields.collect() }))
+            let fields = record.fields.iter().map(|field| FieldTy {
+                ty: general(&field.ty),
+                ..field.clone()
+            });
+            Ty::Record(Rc::new(RecordTy {
+                fields: fields.collect(),
+            }))
         }
         other => base(other),
     }

@@ -13,7 +13,8 @@ use crate::hir::{DefKind, DefRef, Expr, ExprId, Program};
 use crate::names::Name;
 
 /// A map in source order.
-pub(crate) type ValueMap = IndexMap<Rc<str>, Value, std::hash::BuildHasherDefault<rustc_hash::FxHasher>>;
+pub(crate) type ValueMap =
+    IndexMap<Rc<str>, Value, std::hash::BuildHasherDefault<rustc_hash::FxHasher>>;
 
 /// A value and its origin.
 #[derive(Clone, Debug)]
@@ -49,7 +50,11 @@ pub(crate) enum OriginKind {
 
 impl Origin {
     pub(crate) fn expr(module: u16, expr: ExprId) -> Self {
-        Self { kind: OriginKind::Expr, module, index: expr.0 }
+        Self {
+            kind: OriginKind::Expr,
+            module,
+            index: expr.0,
+        }
     }
 }
 
@@ -170,16 +175,26 @@ impl PartialEq for Data {
             (Self::Ip(a), Self::Ip(b)) => a == b,
             (Self::Cidr(a), Self::Cidr(b)) => a == b,
             (Self::Range(a, b), Self::Range(c, d)) => (a, b) == (c, d) || (a > b && c > d),
-            (Self::Range(first, last), Self::List(items)) | (Self::List(items), Self::Range(first, last)) => {
-                let length = last.checked_sub(*first).and_then(|n| n.checked_add(1)).map_or(0, |n| n.max(0));
+            (Self::Range(first, last), Self::List(items))
+            | (Self::List(items), Self::Range(first, last)) => {
+                let length = last
+                    .checked_sub(*first)
+                    .and_then(|n| n.checked_add(1))
+                    .map_or(0, |n| n.max(0));
                 i64::try_from(items.len()).is_ok_and(|n| n == length)
-                    && items.iter().zip(*first..=*last).all(|(item, n)| item.data == Self::Int(n))
+                    && items
+                        .iter()
+                        .zip(*first..=*last)
+                        .all(|(item, n)| item.data == Self::Int(n))
             }
             (Self::List(a), Self::List(b)) => a == b,
             (Self::Map(a), Self::Map(b)) => a == b,
             (Self::Record(a), Self::Record(b)) => {
                 a.len() == b.len()
-                    && a.iter().all(|(name, value)| b.iter().any(|(other, found)| other == name && found == value))
+                    && a.iter().all(|(name, value)| {
+                        b.iter()
+                            .any(|(other, found)| other == name && found == value)
+                    })
             }
             (Self::Config(a), Self::Config(b)) => a == b,
             (Self::Script(a), Self::Script(b)) => a == b,
@@ -220,7 +235,9 @@ impl Value {
                 Data::Config(config) => all(&mut config.fields.iter()),
                 // In the graph, it is a list.
                 Data::Range(first, last) if first <= last => {
-                    *parts = parts.saturating_add(usize::try_from(last.abs_diff(*first)).unwrap_or(usize::MAX));
+                    *parts = parts.saturating_add(
+                        usize::try_from(last.abs_diff(*first)).unwrap_or(usize::MAX),
+                    );
                 }
                 _ => {}
             }
@@ -237,10 +254,16 @@ impl Value {
             Data::List(items) => items.iter().find_map(Value::first_unresolved),
             Data::Map(entries) => entries.values().find_map(Value::first_unresolved),
             Data::Script(script) => script.variables.values().find_map(Value::first_unresolved),
-            Data::Record(fields) => fields.iter().find_map(|(_, value)| value.first_unresolved()),
-            // Missing fields of a configuration are checked when the resource is created. Runtime fields are always missing.
+            Data::Record(fields) => fields
+                .iter()
+                .find_map(|(_, value)| value.first_unresolved()),
+            // Missing fields of a configuration are checked when the resource is created. Runtime
+            // fields are always missing.
             Data::Config(config) => {
-                let set_fields = config.fields.iter().filter(|field| !matches!(field.data, Data::Missing));
+                let set_fields = config
+                    .fields
+                    .iter()
+                    .filter(|field| !matches!(field.data, Data::Missing));
                 set_fields.filter_map(Value::first_unresolved).next()
             }
             Data::Runtime(runtime) => match &**runtime {

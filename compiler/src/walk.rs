@@ -14,20 +14,28 @@ pub(crate) fn parts_of_expr(program: &Program, module: u16, expr: ExprId, parts:
         Expr::CallFn { args, .. } | Expr::Meta(_, Some(args)) => parts.extend(args.iter()),
         Expr::Unary { operand, .. } => parts.push(*operand),
         Expr::Binary { left, right, .. } => parts.extend([*left, *right]),
-        Expr::If { condition, then, otherwise } => parts.extend([*condition, *then, *otherwise]),
+        Expr::If {
+            condition,
+            then,
+            otherwise,
+        } => parts.extend([*condition, *then, *otherwise]),
         Expr::Match { value, arms } => {
             parts.push(*value);
             parts.extend(arms.iter().map(|arm| arm.value));
         }
-        Expr::Interpolation(pieces) => parts.extend(pieces.iter().filter_map(|piece| match piece {
-            Piece::Value(value) => Some(*value),
-            Piece::Text(_) => None,
-        })),
+        Expr::Interpolation(pieces) => {
+            parts.extend(pieces.iter().filter_map(|piece| match piece {
+                Piece::Value(value) => Some(*value),
+                Piece::Text(_) => None,
+            }))
+        }
         Expr::With { base, items } => {
             parts.push(*base);
             each_of(items, parts);
         }
-        Expr::Record(items) | Expr::Construct { items, .. } | Expr::List(items) => each_of(items, parts),
+        Expr::Record(items) | Expr::Construct { items, .. } | Expr::List(items) => {
+            each_of(items, parts)
+        }
         _ => {}
     }
 }

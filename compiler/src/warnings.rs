@@ -31,12 +31,15 @@ const WARNINGS: [Code; 7] = [
 /// The start of the name of a remote module. Its warnings are not reported.
 const REMOTE: &str = "https://";
 
-/// Reports the warnings of a program. With errors, names could seem unused, so only the warnings about strings are reported.
+/// Reports the warnings of a program. With errors, names could seem unused, so only the warnings
+/// about strings are reported.
 pub(crate) fn find(program: &Program, sources: &Sources, report: &mut Report) {
     let has_errors = report.has_errors();
     let variables = scripts::Variables::new(program);
     for (index, module) in program.modules.iter().enumerate() {
-        let Some(source) = sources.get(module.source) else { continue };
+        let Some(source) = sources.get(module.source) else {
+            continue;
+        };
         if module.is_std || source.name.starts_with(REMOTE) {
             continue;
         }
@@ -44,12 +47,18 @@ pub(crate) fn find(program: &Program, sources: &Sources, report: &mut Report) {
         if has_errors {
             continue;
         }
-        let is_module = module.source != program.module(0).source || program.module(0).is_for_others();
+        let is_module =
+            module.source != program.module(0).source || program.module(0).is_for_others();
         unused::find(program, module, &source.text, !is_module, report);
         let number = u16::try_from(index).unwrap_or(u16::MAX);
         conditions::find(program, number, report);
         scripts::find(program, number, &variables, report);
-        report.extend(module.tests.iter().filter_map(|test| idle_test(program, number, test)));
+        report.extend(
+            module
+                .tests
+                .iter()
+                .filter_map(|test| idle_test(program, number, test)),
+        );
     }
     if has_errors {
         allow(program, report);
@@ -69,7 +78,9 @@ mod tests {
 
     #[test]
     fn too_many_warnings_are_not_errors() {
-        let unused: String = (0..200).map(|number| format!("let unused_{number} = 1\n")).collect();
+        let unused: String = (0..200)
+            .map(|number| format!("let unused_{number} = 1\n"))
+            .collect();
         let mut sources = Sources::new();
         let cluster = "use std/sim\ncluster { name = \"demo\", provider = sim.Provider {} }\n";
         let root = sources.add("many.kit", format!("{cluster}{unused}"));
@@ -79,14 +90,24 @@ mod tests {
 
     #[test]
     fn standard_library_has_no_warnings() {
-        let uses: String = crate::stdlib::MODULES.iter().map(|module| format!("use {}\n", module.path)).collect();
+        let uses: String = crate::stdlib::MODULES
+            .iter()
+            .map(|module| format!("use {}\n", module.path))
+            .collect();
         let mut sources = Sources::new();
         let root = sources.add("all.kit", uses);
         let mut report = Report::default();
         let (program, _) = load(&mut sources, root, &mut report);
         let mut report = Report::default();
-        for (index, module) in program.modules.iter().enumerate().filter(|(_, module)| module.is_std) {
-            let text = sources.get(module.source).map_or("", |source| source.text.as_str());
+        for (index, module) in program
+            .modules
+            .iter()
+            .enumerate()
+            .filter(|(_, module)| module.is_std)
+        {
+            let text = sources
+                .get(module.source)
+                .map_or("", |source| source.text.as_str());
             unused::find(&program, module, text, false, &mut report);
             conditions::find(&program, u16::try_from(index).unwrap(), &mut report);
         }

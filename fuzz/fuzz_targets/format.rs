@@ -1,4 +1,5 @@
-//! Formats random input. Asserts that a second run changes nothing, and that only whitespace and commas change.
+//! Formats random input. Asserts that a second run changes nothing, and that only whitespace and
+//! commas change.
 #![no_main]
 
 use kit_lang::{NodeOrToken, SourceId, SyntaxKind, decode, format, parse};
@@ -10,7 +11,10 @@ fn kept(text: &str) -> Vec<(SyntaxKind, String)> {
         .syntax()
         .descendants_with_tokens()
         .filter_map(NodeOrToken::into_token)
-        .filter(|token| token.kind().is_comment() || !token.kind().is_trivia() && token.kind() != SyntaxKind::COMMA)
+        .filter(|token| {
+            token.kind().is_comment()
+                || !token.kind().is_trivia() && token.kind() != SyntaxKind::COMMA
+        })
         .map(|token| (token.kind(), token.text().trim_end().to_owned()))
         .collect()
 }

@@ -1,5 +1,5 @@
-//! Parses random input as a lock file. Asserts that valid files read back, and that errors have a reason and a valid
-//! offset.
+//! Parses random input as a lock file. Asserts that valid files read back, and that errors have a
+//! reason and a valid offset.
 #![no_main]
 
 use kit_loader::Lock;
@@ -12,6 +12,9 @@ fuzz_target!(|bytes: &[u8]| {
             let again = Lock::parse(text.as_bytes()).expect("a written lock file is valid");
             assert_eq!((again.to_text(), &again), (text, &lock));
         }
-        Err(error) => assert!(!error.reason.is_empty() && error.at <= bytes.len(), "{error:?}"),
+        Err(error) => assert!(
+            !error.reason.is_empty() && error.at <= bytes.len(),
+            "{error:?}"
+        ),
     }
 });

@@ -1,5 +1,5 @@
-//! Reads random input as a parameter file, in Kit's syntax and as JSON. Asserts that each diagnostic has a message and
-//! a valid span.
+//! Reads random input as a parameter file, in Kit's syntax and as JSON. Asserts that each
+//! diagnostic has a message and a valid span.
 #![no_main]
 
 use kit_compiler::{Inputs, Sources, check_with, compile};
@@ -31,13 +31,21 @@ fuzz_target!(|bytes: &[u8]| {
                 inputs.params_in_kit(&mut sources, source, true);
                 Vec::new()
             }
-            false => inputs.params_file(&sources, source, true).err().unwrap_or_default(),
+            false => inputs
+                .params_file(&sources, source, true)
+                .err()
+                .unwrap_or_default(),
         };
         let mut found = errors;
         found.extend(check_with(&mut sources, root, &inputs).diagnostics);
         for one in found {
-            let length = sources.get(one.span.source).map_or(0, |source| source.text.len());
-            assert!(one.span.end as usize <= length && !one.message.is_empty(), "{one:?}");
+            let length = sources
+                .get(one.span.source)
+                .map_or(0, |source| source.text.len());
+            assert!(
+                one.span.end as usize <= length && !one.message.is_empty(),
+                "{one:?}"
+            );
         }
         let _ = compile(&mut sources, root, &inputs);
     }

@@ -1,5 +1,5 @@
-//! Parses random input. Asserts that the tree has the text of the input, and that each diagnostic has a message and
-//! valid spans.
+//! Parses random input. Asserts that the tree has the text of the input, and that each diagnostic
+//! has a message and valid spans.
 #![no_main]
 
 use kit_lang::{MAX_DIAGNOSTICS, SourceId, decode, parse};
@@ -14,7 +14,12 @@ fuzz_target!(|bytes: &[u8]| {
     assert!(diagnostics.len() <= MAX_DIAGNOSTICS);
     for found in diagnostics {
         assert!(!found.message.is_empty() && found.code.info().is_some());
-        let places = [(found.span.start, found.span.end)].into_iter().chain(found.labels.iter().map(|label| (label.span.start, label.span.end)));
+        let places = [(found.span.start, found.span.end)].into_iter().chain(
+            found
+                .labels
+                .iter()
+                .map(|label| (label.span.start, label.span.end)),
+        );
         for (start, end) in places {
             assert!(text.get(start as usize..end as usize).is_some());
         }

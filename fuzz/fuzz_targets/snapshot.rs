@@ -1,5 +1,5 @@
-//! Reads random input as a snapshot. Asserts that a valid one reads back with the same graph, and that errors have a
-//! span in the file. Compilation with a snapshot must not ask for lookups.
+//! Reads random input as a snapshot. Asserts that a valid one reads back with the same graph, and
+//! that errors have a span in the file. Compilation with a snapshot must not ask for lookups.
 #![no_main]
 
 use kit_compiler::{Inputs, Snapshot, Sources, Step, check_with, compile};
@@ -33,25 +33,41 @@ fuzz_target!(|bytes: &[u8]| {
     let (text, _) = decode(bytes, sources.next_id());
     let source = sources.add("snapshot.json", text);
     let mut inputs = Inputs::new();
-    let length = |sources: &Sources, source| sources.get(source).map_or(0, |source| source.text.len());
+    let length =
+        |sources: &Sources, source| sources.get(source).map_or(0, |source| source.text.len());
     if let Err(errors) = inputs.snapshot(&sources, source) {
-        let in_it = |span: kit_lang::Span| span.source == source && span.end as usize <= length(&sources, source);
-        assert!(!errors.is_empty() && errors.iter().all(|one| in_it(one.span)), "{errors:?}");
+        let in_it = |span: kit_lang::Span| {
+            span.source == source && span.end as usize <= length(&sources, source)
+        };
+        assert!(
+            !errors.is_empty() && errors.iter().all(|one| in_it(one.span)),
+            "{errors:?}"
+        );
         return;
     }
     for found in check_with(&mut sources, root, &inputs).diagnostics {
-        assert!(found.span.end as usize <= length(&sources, found.span.source), "{found:?}");
+        assert!(
+            found.span.end as usize <= length(&sources, found.span.source),
+            "{found:?}"
+        );
     }
     match compile(&mut sources, root, &inputs) {
         Step::Need(asked) => panic!("a compilation with a snapshot asked for lookups: {asked:?}"),
         Step::Failed(found) => assert!(found.has_errors()),
         Step::Done(compiled) => {
             // The used entries, written as a snapshot and read back, give the same graph.
-            let snapshot = Snapshot { asked_at: None, answers: compiled.graph.lookups.clone() };
+            let snapshot = Snapshot {
+                asked_at: None,
+                answers: compiled.graph.lookups.clone(),
+            };
             let source = sources.add("again.json", snapshot.to_text());
             let mut again = Inputs::new();
-            again.snapshot(&sources, source).expect("a written snapshot is valid");
-            let Step::Done(other) = compile(&mut sources, root, &again) else { panic!("the second compilation fails") };
+            again
+                .snapshot(&sources, source)
+                .expect("a written snapshot is valid");
+            let Step::Done(other) = compile(&mut sources, root, &again) else {
+                panic!("the second compilation fails")
+            };
             assert_eq!(other.graph.hash, compiled.graph.hash);
         }
     }

@@ -15,7 +15,10 @@ fn main() -> std::io::Result<()> {
     let lines = LineIndex::new(&text);
     for found in parsed.diagnostics(SourceId(0)) {
         let place = lines.position(&text, found.span.start);
-        println!("{}:{} {} {}", place.line, place.column, found.code, found.message);
+        println!(
+            "{}:{} {} {}",
+            place.line, place.column, found.code, found.message
+        );
         for label in found.labels {
             let place = lines.position(&text, label.span.start);
             println!("  {}:{} {}", place.line, place.column, label.message);

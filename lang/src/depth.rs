@@ -1,6 +1,7 @@
 //! The depth of brackets, checked before the grammar reads the text: the grammar recurses.
 
-/// The maximum number of nested brackets. The grammar and later passes recurse, so this limits their stack.
+/// The maximum number of nested brackets. The grammar and later passes recurse, so this limits
+/// their stack.
 pub const MAX_DEPTH: usize = 64;
 
 /// A string in `frames`; other frames are opening brackets. `$` is an interpolation.
@@ -11,7 +12,8 @@ pub(crate) fn first_too_deep(text: &str) -> Option<usize> {
     open_brackets(text).err()
 }
 
-/// The number of brackets that are open at the end, or the position of the first one that is too deep.
+/// The number of brackets that are open at the end, or the position of the first one that is too
+/// deep.
 pub(crate) fn open_brackets(text: &str) -> Result<usize, usize> {
     let bytes = text.as_bytes();
     let mut frames: Vec<u8> = Vec::new();
@@ -41,13 +43,17 @@ pub(crate) fn open_brackets(text: &str) -> Result<usize, usize> {
         angles = if byte == b'<' { angles + 1 } else { 0 };
         match byte {
             b'#' => {
-                at = text[at..].find('\n').map_or(bytes.len(), |length| at + length);
+                at = text[at..]
+                    .find('\n')
+                    .map_or(bytes.len(), |length| at + length);
                 continue;
             }
             b'"' if bytes[at..].starts_with(b"\"\"\"") => {
                 // Without its end, a string over several lines ends on its line.
                 let end = text[at + 3..].find("\"\"\"").map(|length| at + length + 6);
-                at = end.or_else(|| Some(at + text[at..].find('\n')?)).unwrap_or(bytes.len());
+                at = end
+                    .or_else(|| Some(at + text[at..].find('\n')?))
+                    .unwrap_or(bytes.len());
                 continue;
             }
             b'"' | b'(' | b'[' | b'{' => frames.push(byte),

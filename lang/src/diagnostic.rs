@@ -3,8 +3,8 @@
 use crate::codes::CODES;
 use crate::source::Span;
 
-/// Maximum number of diagnostics that are kept for one file. The others are only counted, so that invalid files are not
-/// slower than valid ones.
+/// Maximum number of diagnostics that are kept for one file. The others are only counted, so that
+/// invalid files are not slower than valid ones.
 pub const MAX_DIAGNOSTICS: usize = 100;
 
 /// A stable code, such as `KIT1005`.
@@ -111,18 +111,32 @@ impl Diagnostic {
     /// Creates an error.
     pub fn error(code: Code, span: Span, message: impl Into<String>) -> Diagnostic {
         let message = message.into();
-        Diagnostic { code, severity: Severity::Error, message, span, labels: Vec::new(), help: None, fix: None }
+        Diagnostic {
+            code,
+            severity: Severity::Error,
+            message,
+            span,
+            labels: Vec::new(),
+            help: None,
+            fix: None,
+        }
     }
 
     /// Creates a warning.
     pub fn warning(code: Code, span: Span, message: impl Into<String>) -> Diagnostic {
-        Diagnostic { severity: Severity::Warning, ..Diagnostic::error(code, span, message) }
+        Diagnostic {
+            severity: Severity::Warning,
+            ..Diagnostic::error(code, span, message)
+        }
     }
 
     /// Adds an additional position.
     #[must_use]
     pub fn with_label(mut self, span: Span, message: impl Into<String>) -> Diagnostic {
-        self.labels.push(Label { span, message: message.into() });
+        self.labels.push(Label {
+            span,
+            message: message.into(),
+        });
         self
     }
 
@@ -135,13 +149,25 @@ impl Diagnostic {
 
     /// Adds a fix that replaces the text at `span`. Its title is the advice, if there is one.
     #[must_use]
-    pub fn with_fix(mut self, span: Span, replacement: impl Into<String>, safe: bool) -> Diagnostic {
+    pub fn with_fix(
+        mut self,
+        span: Span,
+        replacement: impl Into<String>,
+        safe: bool,
+    ) -> Diagnostic {
         let replacement = replacement.into();
-        let title = self.help.clone().unwrap_or_else(|| match replacement.as_str() {
-            "" => "remove it".to_owned(),
-            text => format!("write `{text}`"),
-        });
-        self.fix = Some(Box::new(Fix { title, edits: vec![Edit { span, replacement }], safe }));
+        let title = self
+            .help
+            .clone()
+            .unwrap_or_else(|| match replacement.as_str() {
+                "" => "remove it".to_owned(),
+                text => format!("write `{text}`"),
+            });
+        self.fix = Some(Box::new(Fix {
+            title,
+            edits: vec![Edit { span, replacement }],
+            safe,
+        }));
         self
     }
 }
@@ -172,11 +198,16 @@ impl DiagnosticSink {
         }
     }
 
-    /// Replaces the last kept warning by an error if the collection is full, so that at least one error is kept.
-    /// Returns its index. Returns `None` if there is no warning, or if the new diagnostic is a warning.
+    /// Replaces the last kept warning by an error if the collection is full, so that at least one
+    /// error is kept. Returns its index. Returns `None` if there is no warning, or if the new
+    /// diagnostic is a warning.
     pub fn replace_warning(&mut self, diagnostic: Diagnostic) -> Option<usize> {
         let is_warning = |one: &Diagnostic| one.severity != Severity::Error;
-        let at = self.kept.iter().rposition(is_warning).filter(|_| !is_warning(&diagnostic))?;
+        let at = self
+            .kept
+            .iter()
+            .rposition(is_warning)
+            .filter(|_| !is_warning(&diagnostic))?;
         self.errors += 1;
         self.kept[at] = diagnostic;
         Some(at)
@@ -198,10 +229,12 @@ impl DiagnosticSink {
 
     /// Removes the warnings for which `keep` returns false.
     pub fn retain_warnings(&mut self, mut keep: impl FnMut(&Diagnostic) -> bool) {
-        self.kept.retain(|diagnostic| diagnostic.severity == Severity::Error || keep(diagnostic));
+        self.kept
+            .retain(|diagnostic| diagnostic.severity == Severity::Error || keep(diagnostic));
     }
 
-    /// True if no more diagnostics are kept. Callers can then use `count_dropped` instead of creating messages.
+    /// True if no more diagnostics are kept. Callers can then use `count_dropped` instead of
+    /// creating messages.
     pub fn is_full(&self) -> bool {
         self.kept.len() >= MAX_DIAGNOSTICS
     }
@@ -229,7 +262,13 @@ impl DiagnosticSink {
 
     /// Returns the kept diagnostics by position.
     pub fn into_sorted(mut self) -> Vec<Diagnostic> {
-        self.kept.sort_by_key(|diagnostic| (diagnostic.span.source, diagnostic.span.start, diagnostic.span.end));
+        self.kept.sort_by_key(|diagnostic| {
+            (
+                diagnostic.span.source,
+                diagnostic.span.start,
+                diagnostic.span.end,
+            )
+        });
         self.kept
     }
 }

@@ -1,6 +1,7 @@
-//! Formatter. Line breaks of the author are kept; spaces are not. Items on one line stay on one line if there is room;
-//! if brackets contain a line break, each item gets its own line. Indentation is two spaces. The `=` of consecutive
-//! one-line fields are aligned. At most one blank line is kept. Comments keep their position.
+//! Formatter. Line breaks of the author are kept; spaces are not. Items on one line stay on one
+//! line if there is room; if brackets contain a line break, each item gets its own line.
+//! Indentation is two spaces. The `=` of consecutive one-line fields are aligned. At most one blank
+//! line is kept. Comments keep their position.
 
 mod rows;
 
@@ -47,7 +48,8 @@ struct Formatter<'text> {
     out: String,
     scratch: String,
     level: usize,
-    /// True if the current statement continues on another line, which is indented by one more level.
+    /// True if the current statement continues on another line, which is indented by one more
+    /// level.
     continued: bool,
     /// The `=` of the last field.
     equals: Option<Equals>,
@@ -85,8 +87,8 @@ fn kind_of(node: &GreenNodeData) -> SyntaxKind {
     Kit::kind_from_raw(node.kind())
 }
 
-/// Trivia between two parts of an item: the number of line breaks, and comments as start, end and whether a line break
-/// precedes them.
+/// Trivia between two parts of an item: the number of line breaks, and comments as start, end and
+/// whether a line break precedes them.
 #[derive(Default)]
 struct Gap {
     newlines: usize,
@@ -102,7 +104,10 @@ impl Gap {
 
 impl Formatter<'_> {
     fn file(&mut self, file: &GreenNodeData) {
-        let mut row = Row::new(Style { padded: false, commas: false });
+        let mut row = Row::new(Style {
+            padded: false,
+            commas: false,
+        });
         for child in children(file, 0) {
             self.row_child(&mut row, child);
         }
@@ -146,7 +151,10 @@ impl Formatter<'_> {
                 NodeOrToken::Token((kind, ..)) => *kind,
             };
             if parent == SyntaxKind::FIELD && kind == SyntaxKind::EQ && equals.is_none() {
-                equals = Some(Equals { at: self.out.len(), width: self.out[begin..].chars().count() });
+                equals = Some(Equals {
+                    at: self.out.len(),
+                    width: self.out[begin..].chars().count(),
+                });
             }
             if let Some(before) = before {
                 self.gap(parent, before, kind, &gap);
@@ -174,7 +182,9 @@ impl Formatter<'_> {
                 self.out.push_str(self.text[*at..*end].trim_end());
             }
             self.continue_line();
-        } else if gap.newlines > 0 && (keeps_line_break(before, after) || (parent, after) == CONDITION_OF_FOR) {
+        } else if gap.newlines > 0
+            && (keeps_line_break(before, after) || (parent, after) == CONDITION_OF_FOR)
+        {
             self.continue_line();
         } else if has_space(parent, before, after) {
             self.out.push(' ');
@@ -194,25 +204,29 @@ impl Formatter<'_> {
 /// Parent and token of the condition of a `for`. In a list, it can be on its own line.
 const CONDITION_OF_FOR: (SyntaxKind, SyntaxKind) = (SyntaxKind::FOR, SyntaxKind::IF_KW);
 
-/// True if a line break between these tokens is kept: before an operator or keyword that continues a line, and after
-/// one that needs a right side.
+/// True if a line break between these tokens is kept: before an operator or keyword that continues
+/// a line, and after one that needs a right side.
 fn keeps_line_break(before: SyntaxKind, after: SyntaxKind) -> bool {
     use SyntaxKind::*;
-    let begins =
-        |kind| precedence::of(kind).is_some() || matches!(kind, DOT | THEN_KW | ELSE_KW | WITH_KW | PIPE | REFINEMENT);
+    let begins = |kind| {
+        precedence::of(kind).is_some()
+            || matches!(kind, DOT | THEN_KW | ELSE_KW | WITH_KW | PIPE | REFINEMENT)
+    };
     let wants = |kind| precedence::of(kind).is_some() || matches!(kind, THEN_KW | ELSE_KW | PIPE);
     begins(after) || wants(before)
 }
 
 fn has_space(parent: SyntaxKind, before: SyntaxKind, after: SyntaxKind) -> bool {
     use SyntaxKind::*;
-    if matches!(after, COMMA | COLON | QUESTION | DOT | FN_PARAMS | ARG_LIST) || matches!(before, DOT | BANG) {
+    if matches!(after, COMMA | COLON | QUESTION | DOT | FN_PARAMS | ARG_LIST)
+        || matches!(before, DOT | BANG)
+    {
         return false;
     }
     match parent {
         BINARY_EXPR => before != RANGE && after != RANGE,
-        UNARY_EXPR | FIELD_EXPR | CALL_EXPR | INDEX_EXPR | PAREN_EXPR | TYPE_PATH | NAMED_TYPE | OPTIONAL_TYPE
-        | PAREN_TYPE => false,
+        UNARY_EXPR | FIELD_EXPR | CALL_EXPR | INDEX_EXPR | PAREN_EXPR | TYPE_PATH | NAMED_TYPE
+        | OPTIONAL_TYPE | PAREN_TYPE => false,
         _ => true,
     }
 }
@@ -232,10 +246,22 @@ mod tests {
 
     #[test]
     fn spaces() {
-        becomes("let a=1+2*-b.c( d,e )[ 0 ]..=4", "let a = 1 + 2 * -b.c(d, e)[0]..=4\n");
-        becomes("param  x :int=4   where it>3 else \"x\"", "param x: int = 4 where it > 3 else \"x\"\n");
-        becomes("type T=list< map<ref< aws.Machine>>>?|\"a\"", "type T = list<map<ref<aws.Machine>>>? | \"a\"\n");
-        becomes("fn f( a:int,b : ip ):int=a", "fn f(a: int, b: ip): int = a\n");
+        becomes(
+            "let a=1+2*-b.c( d,e )[ 0 ]..=4",
+            "let a = 1 + 2 * -b.c(d, e)[0]..=4\n",
+        );
+        becomes(
+            "param  x :int=4   where it>3 else \"x\"",
+            "param x: int = 4 where it > 3 else \"x\"\n",
+        );
+        becomes(
+            "type T=list< map<ref< aws.Machine>>>?|\"a\"",
+            "type T = list<map<ref<aws.Machine>>>? | \"a\"\n",
+        );
+        becomes(
+            "fn f( a:int,b : ip ):int=a",
+            "fn f(a: int, b: ip): int = a\n",
+        );
     }
 
     #[test]
@@ -252,7 +278,10 @@ mod tests {
             "let a = {\n x = 1 # so\n yyyy = 2\n\n z = 3\n wwwwww = 4\n # here\n v = 5\n}",
             "let a = {\n  x    = 1 # so\n  yyyy = 2\n\n  z      = 3\n  wwwwww = 4\n  # here\n  v = 5\n}\n",
         );
-        becomes("x = 1\nyyyy = 2\n\nz = 3\nww = 4\n", "x    = 1\nyyyy = 2\n\nz  = 3\nww = 4\n");
+        becomes(
+            "x = 1\nyyyy = 2\n\nz = 3\nww = 4\n",
+            "x    = 1\nyyyy = 2\n\nz  = 3\nww = 4\n",
+        );
     }
 
     #[test]
@@ -285,22 +314,34 @@ mod tests {
             "param a: int # one\n = b # two\n where it > 1 # three\n && it < 9 # four\n else \"x\"",
             "param a: int # one\n  = b # two\n  where it > 1 # three\n  && it < 9 # four\n  else \"x\"\n",
         );
-        becomes("let a = (b > 1 # so\n && c)", "let a = (b > 1 # so\n  && c)\n");
+        becomes(
+            "let a = (b > 1 # so\n && c)",
+            "let a = (b > 1 # so\n  && c)\n",
+        );
         becomes(
             "let x = f(a * b # one\n + 3 # two\n * 2 # three\n, 5)",
             "let x = f(\n  a * b # one\n    + 3 # two\n    * 2, # three\n  5,\n)\n",
         );
-        becomes("let a = match b {\n 1 => c, # one\n -1 => d }", "let a = match b {\n  1 => c, # one\n  -1 => d\n}\n");
+        becomes(
+            "let a = match b {\n 1 => c, # one\n -1 => d }",
+            "let a = match b {\n  1 => c, # one\n  -1 => d\n}\n",
+        );
     }
 
     #[test]
     fn arm_before_a_minus_keeps_its_comma() {
-        becomes("let a = match b {\n 1 => c,\n -1 => d }", "let a = match b {\n  1 => c,\n  -1 => d\n}\n");
+        becomes(
+            "let a = match b {\n 1 => c,\n -1 => d }",
+            "let a = match b {\n  1 => c,\n  -1 => d\n}\n",
+        );
     }
 
     #[test]
     fn crlf_and_byte_order_mark() {
-        becomes("\u{FEFF}let a = 1\r\n# c\r\nlet b = [\r\n2 ]\r\n", "let a = 1\n# c\nlet b = [\n  2,\n]\n");
+        becomes(
+            "\u{FEFF}let a = 1\r\n# c\r\nlet b = [\r\n2 ]\r\n",
+            "let a = 1\n# c\nlet b = [\n  2,\n]\n",
+        );
     }
 
     #[test]

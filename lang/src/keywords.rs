@@ -1,4 +1,5 @@
-//! Keywords of the language. The parser uses this table, and the keyword lists of the editors are tested against it.
+//! Keywords of the language. The parser uses this table, and the keyword lists of the editors are
+//! tested against it.
 
 use crate::syntax_kind::SyntaxKind;
 

@@ -24,7 +24,9 @@ mod wrap;
 
 pub use codes::CODES;
 pub use depth::MAX_DEPTH;
-pub use diagnostic::{Code, CodeInfo, Diagnostic, DiagnosticSink, Edit, Fix, Label, MAX_DIAGNOSTICS, Severity};
+pub use diagnostic::{
+    Code, CodeInfo, Diagnostic, DiagnosticSink, Edit, Fix, Label, MAX_DIAGNOSTICS, Severity,
+};
 pub use format::{format, format_parsed};
 pub use keywords::{KEYWORDS, Keyword, KeywordClass};
 pub use parse::{Parse, parse};

@@ -1,5 +1,5 @@
-//! Values of number and address literals. The grammar reads any text that begins with a digit as one token, so a wrong unit or address is
-//! one precise error.
+//! Values of number and address literals. The grammar reads any text that begins with a digit as
+//! one token, so a wrong unit or address is one precise error.
 
 use std::net::{IpAddr, Ipv4Addr};
 
@@ -74,7 +74,8 @@ impl LiteralValue {
     }
 }
 
-/// The reason why a text is not a literal. The command line reads its values (`--set size=10GB`) in the same way.
+/// The reason why a text is not a literal. The command line reads its values (`--set size=10GB`) in
+/// the same way.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LiteralProblem {
     /// Error code.
@@ -89,29 +90,55 @@ pub struct LiteralProblem {
 
 impl LiteralProblem {
     fn new(code: Code, message: String) -> LiteralProblem {
-        LiteralProblem { code, message, help: None, instead: None }
+        LiteralProblem {
+            code,
+            message,
+            help: None,
+            instead: None,
+        }
     }
 
     fn help(self, help: impl Into<String>) -> LiteralProblem {
-        LiteralProblem { help: Some(help.into()), ..self }
+        LiteralProblem {
+            help: Some(help.into()),
+            ..self
+        }
     }
 
     /// Suggests a literal that is certainly meant.
     fn instead(self, literal: String) -> LiteralProblem {
-        LiteralProblem { instead: Some((literal.clone(), true)), ..self.help(format!("use `{literal}`")) }
+        LiteralProblem {
+            instead: Some((literal.clone(), true)),
+            ..self.help(format!("use `{literal}`"))
+        }
     }
 }
 
 /// Units of sizes in bytes, the largest first.
-const BYTE_UNITS: [(&str, u64); 5] = [("TiB", 1 << 40), ("GiB", 1 << 30), ("MiB", 1 << 20), ("KiB", 1 << 10), ("B", 1)];
+const BYTE_UNITS: [(&str, u64); 5] = [
+    ("TiB", 1 << 40),
+    ("GiB", 1 << 30),
+    ("MiB", 1 << 20),
+    ("KiB", 1 << 10),
+    ("B", 1),
+];
 
 /// Units of durations in milliseconds, the largest first.
-const DURATION_UNITS: [(&str, u64); 5] =
-    [("d", 86_400_000), ("h", 3_600_000), ("min", 60_000), ("s", 1_000), ("ms", 1)];
+const DURATION_UNITS: [(&str, u64); 5] = [
+    ("d", 86_400_000),
+    ("h", 3_600_000),
+    ("min", 60_000),
+    ("s", 1_000),
+    ("ms", 1),
+];
 
 /// All units of numbers, as they are written.
 pub fn units() -> impl Iterator<Item = &'static str> {
-    BYTE_UNITS.iter().chain(&DURATION_UNITS).map(|(unit, _)| *unit).chain(["%"])
+    BYTE_UNITS
+        .iter()
+        .chain(&DURATION_UNITS)
+        .map(|(unit, _)| *unit)
+        .chain(["%"])
 }
 
 /// Reads a literal that begins with a digit, or an IPv6 address.
@@ -125,39 +152,68 @@ pub fn read(text: &str) -> Result<LiteralValue, LiteralProblem> {
         return address(text);
     }
     let range = |limit: &str| {
-        LiteralProblem::new(codes::NUMBER_RANGE, format!("`{text}` is too large; the maximum is {limit}"))
+        LiteralProblem::new(
+            codes::NUMBER_RANGE,
+            format!("`{text}` is too large; the maximum is {limit}"),
+        )
     };
     // The grammar passes at least one digit; the command line passes anything.
     let amount = match number.parse::<i64>() {
         Ok(amount) => amount.unsigned_abs(),
         Err(_) if digits > 0 => return Err(range("9223372036854775807")),
-        Err(_) => return Err(LiteralProblem::new(codes::BAD_NUMBER, format!("`{text}` is not a number"))),
+        Err(_) => {
+            return Err(LiteralProblem::new(
+                codes::BAD_NUMBER,
+                format!("`{text}` is not a number"),
+            ));
+        }
     };
-    let scaled = |size: u64| amount.checked_mul(size).filter(|total| i64::try_from(*total).is_ok());
+    let scaled = |size: u64| {
+        amount
+            .checked_mul(size)
+            .filter(|total| i64::try_from(*total).is_ok())
+    };
     if rest.is_empty() {
         return Ok(LiteralValue::Int(i64::try_from(amount).unwrap_or(i64::MAX)));
     }
     if rest == "%" {
-        return u32::try_from(amount).map(LiteralValue::Percent).map_err(|_| range("4294967295%"));
+        return u32::try_from(amount)
+            .map(LiteralValue::Percent)
+            .map_err(|_| range("4294967295%"));
     }
     if let Some((_, size)) = BYTE_UNITS.iter().find(|(unit, _)| *unit == rest) {
-        return scaled(*size).map(LiteralValue::Bytes).ok_or_else(|| range("8388607TiB"));
+        return scaled(*size)
+            .map(LiteralValue::Bytes)
+            .ok_or_else(|| range("8388607TiB"));
     }
     if let Some((_, length)) = DURATION_UNITS.iter().find(|(unit, _)| *unit == rest) {
-        return scaled(*length).map(LiteralValue::DurationMs).ok_or_else(|| range("106751991167d"));
+        return scaled(*length)
+            .map(LiteralValue::DurationMs)
+            .ok_or_else(|| range("106751991167d"));
     }
     Err(bad_unit(text, number, rest))
 }
 
 /// The error of a number with unknown letters behind it.
 fn bad_unit(text: &str, number: &str, unit: &str) -> LiteralProblem {
-    if unit.bytes().all(|byte| byte == b'_' || byte.is_ascii_digit()) {
-        let problem = LiteralProblem::new(codes::BAD_NUMBER, format!("`{text}`: `_` is not allowed in numbers"));
+    if unit
+        .bytes()
+        .all(|byte| byte == b'_' || byte.is_ascii_digit())
+    {
+        let problem = LiteralProblem::new(
+            codes::BAD_NUMBER,
+            format!("`{text}`: `_` is not allowed in numbers"),
+        );
         return problem.instead(text.replace('_', ""));
     }
-    let problem = LiteralProblem::new(codes::BAD_NUMBER, format!("`{text}`: unknown unit `{unit}`"));
+    let problem = LiteralProblem::new(
+        codes::BAD_NUMBER,
+        format!("`{text}`: unknown unit `{unit}`"),
+    );
     match canonical_unit(unit) {
-        _ if unit == "m" => problem.help(format!("use `{number}min` for minutes, or `{number}MiB` for bytes")),
+        _ if unit == "m" => problem.help(format!(
+            "use `{number}min` for minutes, or `{number}MiB` for bytes"
+        )),
         Some(unit) => problem.instead(format!("{number}{unit}")),
         None => problem.help("units are B, KiB, MiB, GiB, TiB; ms, s, min, h, d; and %"),
     }
@@ -166,10 +222,15 @@ fn bad_unit(text: &str, number: &str, unit: &str) -> LiteralProblem {
 /// The unit that a common other spelling means, such as `gb` or `seconds`.
 fn canonical_unit(unit: &str) -> Option<&'static str> {
     let lower = unit.to_ascii_lowercase();
-    let bytes = BYTE_UNITS.iter().map(|(unit, _)| *unit).filter(|unit| unit.len() == 3);
+    let bytes = BYTE_UNITS
+        .iter()
+        .map(|(unit, _)| *unit)
+        .filter(|unit| unit.len() == 3);
     let of_bytes = bytes.into_iter().find(|unit| {
         let letter = unit[..1].to_ascii_lowercase();
-        ["", "b", "i", "ib"].iter().any(|end| lower.strip_prefix(&letter) == Some(end))
+        ["", "b", "i", "ib"]
+            .iter()
+            .any(|end| lower.strip_prefix(&letter) == Some(end))
     });
     of_bytes.or(match lower.trim_end_matches('s') {
         "b" | "byte" => Some("B"),
@@ -190,18 +251,29 @@ fn address(text: &str) -> Result<LiteralValue, LiteralProblem> {
         Some((address, prefix)) => (address, Some(prefix)),
         None => (text, None),
     };
-    let Ok(ip) = address.parse::<IpAddr>() else { return Err(bad_address(text, address)) };
-    let Some(prefix) = prefix else { return Ok(LiteralValue::Ip(ip)) };
+    let Ok(ip) = address.parse::<IpAddr>() else {
+        return Err(bad_address(text, address));
+    };
+    let Some(prefix) = prefix else {
+        return Ok(LiteralValue::Ip(ip));
+    };
     let longest = if ip.is_ipv4() { 32 } else { 128 };
     let digits = prefix.len() <= 3 && prefix.bytes().all(|byte| byte.is_ascii_digit());
     let length = prefix.parse::<u8>().ok().filter(|_| digits);
     let Some(network) = length.and_then(|length| IpNet::new(ip, length).ok()) else {
-        let message = format!("`{text}`: the prefix length `/{prefix}` is not between /0 and /{longest}");
+        let message =
+            format!("`{text}`: the prefix length `/{prefix}` is not between /0 and /{longest}");
         let problem = LiteralProblem::new(codes::BAD_ADDRESS, message);
-        return Err(match prefix.parse().ok().and_then(|mask| ipnet::ip_mask_to_prefix(mask).ok()) {
-            Some(length) => problem.help(format!("use `{address}/{length}` for this netmask")),
-            None => problem,
-        });
+        return Err(
+            match prefix
+                .parse()
+                .ok()
+                .and_then(|mask| ipnet::ip_mask_to_prefix(mask).ok())
+            {
+                Some(length) => problem.help(format!("use `{address}/{length}` for this netmask")),
+                None => problem,
+            },
+        );
     };
     let trunc = network.trunc();
     if trunc == network {
@@ -209,14 +281,20 @@ fn address(text: &str) -> Result<LiteralValue, LiteralProblem> {
     }
     let problem = LiteralProblem::new(codes::HOST_BITS, format!("`{text}` has host bits set"));
     let help = format!("the network is `{trunc}`; the address is `{address}`");
-    Err(LiteralProblem { instead: Some((trunc.to_string(), false)), ..problem.help(help) })
+    Err(LiteralProblem {
+        instead: Some((trunc.to_string(), false)),
+        ..problem.help(help)
+    })
 }
 
 /// The error of a text that looks like an address or a fraction.
 fn bad_address(text: &str, address: &str) -> LiteralProblem {
     let parts: Vec<&str> = address.split('.').collect();
     if text == address && parts.len() == 2 && !address.contains(':') {
-        let problem = LiteralProblem::new(codes::BAD_NUMBER, format!("`{text}`: fractions are not supported"));
+        let problem = LiteralProblem::new(
+            codes::BAD_NUMBER,
+            format!("`{text}`: fractions are not supported"),
+        );
         return match whole_in_smaller_unit(parts[0], parts[1]) {
             Some(literal) => problem.instead(literal),
             None => problem.help("use a whole number, or a percentage such as `25%`"),
@@ -227,15 +305,27 @@ fn bad_address(text: &str, address: &str) -> LiteralProblem {
         return problem.help("a network is `10.0.0.0/16`; to divide, use `.div()`: `6.div(2)`");
     }
     let problem = LiteralProblem::new(codes::BAD_ADDRESS, format!("`{text}` is not an IP address"));
-    if let Some((host, _)) = address.split_once(':').filter(|(host, _)| host.parse::<Ipv4Addr>().is_ok()) {
+    if let Some((host, _)) = address
+        .split_once(':')
+        .filter(|(host, _)| host.parse::<Ipv4Addr>().is_ok())
+    {
         return problem.help(format!("an address has no port: `{host}`"));
     }
     // Some programs read a leading zero as octal.
-    let plain: Vec<&str> = parts.iter().map(|part| part.trim_start_matches('0')).collect();
-    let plain = plain.iter().map(|part| if part.is_empty() { "0" } else { part }).collect::<Vec<_>>().join(".");
+    let plain: Vec<&str> = parts
+        .iter()
+        .map(|part| part.trim_start_matches('0'))
+        .collect();
+    let plain = plain
+        .iter()
+        .map(|part| if part.is_empty() { "0" } else { part })
+        .collect::<Vec<_>>()
+        .join(".");
     match plain.parse::<Ipv4Addr>() {
         Ok(plain) => problem.help(format!("remove the leading zeros: `{plain}`")),
-        Err(_) => problem.help("an IPv4 address has four numbers from 0 to 255, such as `172.31.16.101`"),
+        Err(_) => {
+            problem.help("an IPv4 address has four numbers from 0 to 255, such as `172.31.16.101`")
+        }
     }
 }
 
@@ -243,11 +333,19 @@ fn bad_address(text: &str, address: &str) -> LiteralProblem {
 fn whole_in_smaller_unit(whole: &str, rest: &str) -> Option<String> {
     let (decimals, unit) = rest.split_at(rest.bytes().take_while(u8::is_ascii_digit).count());
     let scale = 10_u64.checked_pow(u32::try_from(decimals.len()).ok()?)?;
-    let units = [BYTE_UNITS, DURATION_UNITS].into_iter().find(|units| units.iter().any(|(name, _)| *name == unit))?;
+    let units = [BYTE_UNITS, DURATION_UNITS]
+        .into_iter()
+        .find(|units| units.iter().any(|(name, _)| *name == unit))?;
     let index = units.iter().position(|(name, _)| *name == unit)?;
     let scaled = decimals.parse::<u64>().ok()?.checked_mul(units[index].1)?;
-    let total = whole.parse::<u64>().ok()?.checked_mul(units[index].1)?.checked_add(scaled / scale)?;
-    let (name, smaller) = units[index + 1..].iter().find(|(_, smaller)| total % smaller == 0)?;
+    let total = whole
+        .parse::<u64>()
+        .ok()?
+        .checked_mul(units[index].1)?
+        .checked_add(scaled / scale)?;
+    let (name, smaller) = units[index + 1..]
+        .iter()
+        .find(|(_, smaller)| total % smaller == 0)?;
     (scaled % scale == 0).then(|| format!("{}{name}", total / smaller))
 }
 
@@ -262,9 +360,18 @@ mod tests {
         assert_eq!(read("250ms"), Ok(LiteralValue::DurationMs(250)));
         assert_eq!(read("2d"), Ok(LiteralValue::DurationMs(172_800_000)));
         assert_eq!(read("25%"), Ok(LiteralValue::Percent(25)));
-        assert_eq!(read("fd00::1"), Ok(LiteralValue::Ip("fd00::1".parse().unwrap())));
-        assert_eq!(read("fd00::/8"), Ok(LiteralValue::Cidr("fd00::/8".parse().unwrap())));
-        assert_eq!(read("10.0.0.0/16"), Ok(LiteralValue::Cidr("10.0.0.0/16".parse().unwrap())));
+        assert_eq!(
+            read("fd00::1"),
+            Ok(LiteralValue::Ip("fd00::1".parse().unwrap()))
+        );
+        assert_eq!(
+            read("fd00::/8"),
+            Ok(LiteralValue::Cidr("fd00::/8".parse().unwrap()))
+        );
+        assert_eq!(
+            read("10.0.0.0/16"),
+            Ok(LiteralValue::Cidr("10.0.0.0/16".parse().unwrap()))
+        );
     }
 
     #[test]
@@ -280,7 +387,11 @@ mod tests {
             ("10.0.0.1/16", "10.0.0.0/16"),
         ] {
             assert_eq!(
-                read(text).expect_err(text).instead.map(|(literal, _)| literal).as_deref(),
+                read(text)
+                    .expect_err(text)
+                    .instead
+                    .map(|(literal, _)| literal)
+                    .as_deref(),
                 Some(literal),
                 "{text}"
             );

@@ -1,4 +1,5 @@
-//! Unresolved merge conflicts. The grammar reads the first side of each conflict; its markers and other sides become comments.
+//! Unresolved merge conflicts. The grammar reads the first side of each conflict; its markers and
+//! other sides become comments.
 
 /// A text for the grammar, as long as the text of the file, and the positions of its conflicts.
 pub(crate) fn hide(text: &str) -> Option<(String, Vec<usize>)> {
@@ -19,7 +20,11 @@ pub(crate) fn hide(text: &str) -> Option<(String, Vec<usize>)> {
         is_other_side |= is_open && (line.trim_end() == "=======" || line.starts_with("||||||| "));
         if is_start || is_end || is_other_side {
             let length = line.trim_end_matches('\n').len();
-            hidden.extend(std::iter::once('#').chain(std::iter::repeat(' ')).take(length));
+            hidden.extend(
+                std::iter::once('#')
+                    .chain(std::iter::repeat(' '))
+                    .take(length),
+            );
             hidden.push_str(&line[length..]);
         } else {
             hidden.push_str(line);

@@ -63,8 +63,12 @@ impl Parse {
 
     /// The same errors, faster. `text` must be the text that was parsed.
     pub fn diagnostics_in(&self, text: &str, source: SourceId) -> Vec<Diagnostic> {
-        let mut all: Vec<Diagnostic> =
-            self.errors.kept.iter().map(|error| diagnostics::diagnostic(error, text, source)).collect();
+        let mut all: Vec<Diagnostic> = self
+            .errors
+            .kept
+            .iter()
+            .map(|error| diagnostics::diagnostic(error, text, source))
+            .collect();
         all.sort_by_key(|diagnostic| (diagnostic.span.start, diagnostic.span.end));
         all
     }
@@ -82,7 +86,9 @@ pub fn parse(text: &str) -> Parse {
         return refused(at);
     }
     // pest fails only if it runs out of stack, which the limit above prevents.
-    let Ok(pairs) = Grammar::parse(Rule::file, read) else { return refused(0) };
+    let Ok(pairs) = Grammar::parse(Rule::file, read) else {
+        return refused(0);
+    };
     let mut builder = TreeBuilder::new(read, text);
     for token in pairs.tokens() {
         let (rule, position, begins) = match token {
@@ -96,7 +102,9 @@ pub fn parse(text: &str) -> Parse {
         }
     }
     let (green, mut errors) = builder.finish();
-    conflicts.into_iter().for_each(|at| errors.push(Problem::MergeConflict, at, at + "<<<<<<<".len()));
+    conflicts
+        .into_iter()
+        .for_each(|at| errors.push(Problem::MergeConflict, at, at + "<<<<<<<".len()));
     Parse { green, errors }
 }
 

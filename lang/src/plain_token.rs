@@ -2,8 +2,8 @@
 
 use crate::syntax_kind::SyntaxKind;
 
-/// Returns the kind and length of the first token. The text must not be empty; the length is at least 1 and ends at a
-/// character boundary.
+/// Returns the kind and length of the first token. The text must not be empty; the length is at
+/// least 1 and ends at a character boundary.
 pub(crate) fn first(text: &str) -> (SyntaxKind, usize) {
     use SyntaxKind::*;
     let bytes = text.as_bytes();
@@ -11,7 +11,10 @@ pub(crate) fn first(text: &str) -> (SyntaxKind, usize) {
     let one = |kind| (kind, 1);
     let two = |kind| (kind, 2);
     match bytes.first().copied().unwrap_or_default() {
-        b' ' | b'\t' | b'\r' => (WHITESPACE, length(bytes, |byte| matches!(byte, b' ' | b'\t' | b'\r'))),
+        b' ' | b'\t' | b'\r' => (
+            WHITESPACE,
+            length(bytes, |byte| matches!(byte, b' ' | b'\t' | b'\r')),
+        ),
         b'\n' => one(NEWLINE),
         b'#' => {
             let end = text.find('\n').unwrap_or(text.len());
@@ -22,7 +25,10 @@ pub(crate) fn first(text: &str) -> (SyntaxKind, usize) {
         b'a'..=b'z' | b'A'..=b'Z' | b'_' => {
             let length = length(bytes, is_word_byte);
             let word = &text[..length];
-            (SyntaxKind::from_keyword(word).unwrap_or_else(|| name_kind(word)), length)
+            (
+                SyntaxKind::from_keyword(word).unwrap_or_else(|| name_kind(word)),
+                length,
+            )
         }
         b'0'..=b'9' => (BAD_LITERAL, length(bytes, is_word_byte)),
         b'{' => one(L_BRACE),
@@ -61,19 +67,31 @@ pub(crate) fn first(text: &str) -> (SyntaxKind, usize) {
     }
 }
 
-/// True if a name is a type name: its first letter is upper-case. A leading `_` makes it private to its file.
+/// True if a name is a type name: its first letter is upper-case. A leading `_` makes it private to
+/// its file.
 pub fn names_a_type(word: &str) -> bool {
-    word.trim_start_matches('_').starts_with(|first: char| first.is_ascii_uppercase())
+    word.trim_start_matches('_')
+        .starts_with(|first: char| first.is_ascii_uppercase())
 }
 
 pub(crate) fn name_kind(word: &str) -> SyntaxKind {
-    if names_a_type(word) { SyntaxKind::TYPE_IDENT } else { SyntaxKind::IDENT }
+    if names_a_type(word) {
+        SyntaxKind::TYPE_IDENT
+    } else {
+        SyntaxKind::IDENT
+    }
 }
 
 /// `## …` and `##` are documentation; `###…` is a normal comment.
 pub(crate) fn comment_kind(comment: &str) -> SyntaxKind {
-    let documents = comment.strip_prefix("##").is_some_and(|rest| !rest.starts_with('#'));
-    if documents { SyntaxKind::DOC_COMMENT } else { SyntaxKind::COMMENT }
+    let documents = comment
+        .strip_prefix("##")
+        .is_some_and(|rest| !rest.starts_with('#'));
+    if documents {
+        SyntaxKind::DOC_COMMENT
+    } else {
+        SyntaxKind::COMMENT
+    }
 }
 
 /// A letter, a digit or `_`.

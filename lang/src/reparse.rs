@@ -1,7 +1,9 @@
-//! Parses a text again after one change. Only one member or the declarations around the change are parsed; all other nodes are reused.
+//! Parses a text again after one change. Only one member or the declarations around the change are
+//! parsed; all other nodes are reused.
 //!
-//! The result equals that of `parse`: a declaration at the start of a line ends all open brackets above it, and errors of one declaration
-//! do not depend on others. Strings over several lines can contain such lines, so with them the whole text is parsed.
+//! The result equals that of `parse`: a declaration at the start of a line ends all open brackets
+//! above it, and errors of one declaration do not depend on others. Strings over several lines can
+//! contain such lines, so with them the whole text is parsed.
 
 use std::iter::successors;
 use std::ops::Range;
@@ -47,18 +49,26 @@ fn part(old: &Parse, old_text: &str, new_text: &str, change: Change) -> Option<P
         return None;
     }
     // Merge conflicts and comments of other languages can span declarations.
-    let is_special = |text: &str| ["<<<<<<< ", ">>>>>>> ", "/*", "<!--"].iter().any(|sign| text.contains(sign));
+    let is_special = |text: &str| {
+        ["<<<<<<< ", ">>>>>>> ", "/*", "<!--"]
+            .iter()
+            .any(|sign| text.contains(sign))
+    };
     if is_special(old_text) || is_special(new_text) {
         return None;
     }
-    member(old, old_text, new_text, change).or_else(|| declarations(old, old_text, new_text, change))
+    member(old, old_text, new_text, change)
+        .or_else(|| declarations(old, old_text, new_text, change))
 }
 
-/// Parses one member of a group again. The change must be in its braces, and it must have lines of its own and all errors of the text.
+/// Parses one member of a group again. The change must be in its braces, and it must have lines of
+/// its own and all errors of the text.
 fn member(old: &Parse, old_text: &str, new_text: &str, change: Change) -> Option<Parse> {
     let member = member_at(old, change.start)?;
-    let (block, range) =
-        (Range::<usize>::from(member.last_child()?.text_range()), Range::<usize>::from(member.text_range()));
+    let (block, range) = (
+        Range::<usize>::from(member.last_child()?.text_range()),
+        Range::<usize>::from(member.text_range()),
+    );
     let line = old_text[..range.start].trim_end_matches([' ', '\t']);
     if change.start <= block.start
         || change.old_end >= block.end
@@ -73,43 +83,70 @@ fn member(old: &Parse, old_text: &str, new_text: &str, change: Change) -> Option
     }
     let again = parse(&format!("{GROUP}{now}\n}}\n"));
     let new = member_at(&again, GROUP.len() + range.start - line.len())?;
-    if usize::from(new.text_range().end()) != GROUP.len() + now.len() || !has_all_errors(&again, &new) {
+    if usize::from(new.text_range().end()) != GROUP.len() + now.len()
+        || !has_all_errors(&again, &new)
+    {
         return None;
     }
-    let moved_errors = again.errors.kept.iter().map(|error| error.moved(GROUP.len(), line.len())).collect();
+    let moved_errors = again
+        .errors
+        .kept
+        .iter()
+        .map(|error| error.moved(GROUP.len(), line.len()))
+        .collect();
     Some(Parse {
         green: member.replace_with(new.green().into_owned()),
-        errors: SyntaxErrors { kept: moved_errors, ..again.errors },
+        errors: SyntaxErrors {
+            kept: moved_errors,
+            ..again.errors
+        },
     })
 }
 
 /// The member with the byte `at`, if it is directly in a group of the file.
 fn member_at(parsed: &Parse, at: usize) -> Option<SyntaxNode> {
     let path = [SyntaxKind::GROUP, SyntaxKind::BLOCK, SyntaxKind::MEMBER];
-    path.into_iter()
-        .try_fold(parsed.syntax(), |node, kind| child_at(&node, at)?.into_node().filter(|child| child.kind() == kind))
+    path.into_iter().try_fold(parsed.syntax(), |node, kind| {
+        child_at(&node, at)?
+            .into_node()
+            .filter(|child| child.kind() == kind)
+    })
 }
 
 fn child_at(node: &SyntaxNode, at: usize) -> Option<SyntaxElement> {
     node.child_or_token_at_range(TextRange::at(at.try_into().ok()?, 1.into()))
 }
 
-/// True if all errors of the text are in the block of a member. Open brackets and strings would hide others.
+/// True if all errors of the text are in the block of a member. Open brackets and strings would
+/// hide others.
 fn has_all_errors(parsed: &Parse, member: &SyntaxNode) -> bool {
-    let Some(block) = member.last_child().filter(|block| block.kind() == SyntaxKind::BLOCK) else { return false };
+    let Some(block) = member
+        .last_child()
+        .filter(|block| block.kind() == SyntaxKind::BLOCK)
+    else {
+        return false;
+    };
     let range = Range::<usize>::from(block.text_range());
     let is_inside = |error: &SyntaxError| {
-        range.start < error.start && error.end < range.end && !matches!(error.problem, Problem::Unclosed { .. })
+        range.start < error.start
+            && error.end < range.end
+            && !matches!(error.problem, Problem::Unclosed { .. })
     };
     let is_closed = |node: SyntaxNode| {
-        let last = node.children_with_tokens().skip(1).last().map(|last| last.kind());
+        let last = node
+            .children_with_tokens()
+            .skip(1)
+            .last()
+            .map(|last| last.kind());
         match node.kind() {
             SyntaxKind::STRING => last == Some(SyntaxKind::QUOTE),
             SyntaxKind::BLOCK => last == Some(SyntaxKind::R_BRACE),
             _ => true,
         }
     };
-    let group_end = member.parent().and_then(|group| group.last_child_or_token());
+    let group_end = member
+        .parent()
+        .and_then(|group| group.last_child_or_token());
     group_end.is_some_and(|last| last.kind() == SyntaxKind::R_BRACE)
         && member.descendants().all(is_closed)
         && !is_refused(&parsed.errors)
@@ -118,17 +155,24 @@ fn has_all_errors(parsed: &Parse, member: &SyntaxNode) -> bool {
 
 /// Parses the text again from the last declaration before the change to the first one after it.
 fn declarations(old: &Parse, old_text: &str, new_text: &str, change: Change) -> Option<Parse> {
-    let changed = child_at(&old.syntax(), change.start.min(old_text.len().checked_sub(1)?))?;
+    let changed = child_at(
+        &old.syntax(),
+        change.start.min(old_text.len().checked_sub(1)?),
+    )?;
     let declaration = |child: SyntaxElement| {
         let at = usize::from(child.as_node()?.text_range().start());
         is_declaration_at(old_text, at).then(|| (at, child.index()))
     };
-    let mut above = successors(Some(changed.clone()), SyntaxElement::prev_sibling_or_token).filter_map(declaration);
-    let mut below = successors(Some(changed), SyntaxElement::next_sibling_or_token).filter_map(declaration);
-    let (start, first) =
-        above.find(|(at, _)| *at < change.start && is_declaration_at(new_text, *at)).unwrap_or_default();
-    let (end, last) =
-        below.find(|(at, _)| *at > change.old_end).unwrap_or((old_text.len(), old.green.children().len()));
+    let mut above = successors(Some(changed.clone()), SyntaxElement::prev_sibling_or_token)
+        .filter_map(declaration);
+    let mut below =
+        successors(Some(changed), SyntaxElement::next_sibling_or_token).filter_map(declaration);
+    let (start, first) = above
+        .find(|(at, _)| *at < change.start && is_declaration_at(new_text, *at))
+        .unwrap_or_default();
+    let (end, last) = below
+        .find(|(at, _)| *at > change.old_end)
+        .unwrap_or((old_text.len(), old.green.children().len()));
     let new_end = end + change.new_end - change.old_end;
     let (before, now) = (old_text.get(start..end)?, new_text.get(start..new_end)?);
     // An open bracket makes those below it deeper. Without errors, none is open above.
@@ -142,7 +186,11 @@ fn declarations(old: &Parse, old_text: &str, new_text: &str, change: Change) -> 
     if is_refused(&again.errors) {
         return None;
     }
-    let mut children: Vec<_> = again.green.children().map(|child| child.to_owned()).collect();
+    let mut children: Vec<_> = again
+        .green
+        .children()
+        .map(|child| child.to_owned())
+        .collect();
     if !is_last {
         let mut at = 0;
         let behind = children.iter().position(|child| {
@@ -156,13 +204,29 @@ fn declarations(old: &Parse, old_text: &str, new_text: &str, change: Change) -> 
         children.truncate(behind);
     }
     let mut errors = SyntaxErrors::default();
-    errors.kept.extend(old.errors.kept.iter().filter(|error| error.start < start).cloned());
-    errors.kept.extend(again.errors.kept.iter().map(|error| error.moved(0, start)));
-    let after = old.errors.kept.iter().filter(|error| !is_last && error.start >= end);
-    errors.kept.extend(after.map(|error| error.moved(change.old_end, change.new_end)));
+    errors.kept.extend(
+        old.errors
+            .kept
+            .iter()
+            .filter(|error| error.start < start)
+            .cloned(),
+    );
+    errors
+        .kept
+        .extend(again.errors.kept.iter().map(|error| error.moved(0, start)));
+    let after = old
+        .errors
+        .kept
+        .iter()
+        .filter(|error| !is_last && error.start >= end);
+    errors
+        .kept
+        .extend(after.map(|error| error.moved(change.old_end, change.new_end)));
     errors.count = errors.kept.len();
-    (errors.count <= crate::MAX_DIAGNOSTICS)
-        .then(|| Parse { green: old.green.splice_children(first..last, children), errors })
+    (errors.count <= crate::MAX_DIAGNOSTICS).then(|| Parse {
+        green: old.green.splice_children(first..last, children),
+        errors,
+    })
 }
 
 /// True if some errors are not kept, or the text has no tree.
@@ -177,15 +241,19 @@ fn spans_lines(text: &str) -> bool {
 }
 
 fn is_declaration_at(text: &str, at: usize) -> bool {
-    (at == 0 || text.as_bytes().get(at - 1) == Some(&b'\n')) && text.get(at..).is_some_and(begins_declaration)
+    (at == 0 || text.as_bytes().get(at - 1) == Some(&b'\n'))
+        && text.get(at..).is_some_and(begins_declaration)
 }
 
-/// True if a line begins with a declaration that ends all open brackets above it: rule `declaration_start` of the grammar.
+/// True if a line begins with a declaration that ends all open brackets above it: rule
+/// `declaration_start` of the grammar.
 pub(crate) fn begins_declaration(line: &str) -> bool {
     if !line.starts_with(|first: char| first.is_ascii_lowercase()) {
         return false;
     }
-    let word_end = line.find(|one: char| !one.is_ascii_lowercase()).unwrap_or(line.len());
+    let word_end = line
+        .find(|one: char| !one.is_ascii_lowercase())
+        .unwrap_or(line.len());
     let (word, rest) = line.split_at(word_end);
     let name = rest.trim_start_matches([' ', '\t', '\r']);
     match word {
@@ -194,8 +262,11 @@ pub(crate) fn begins_declaration(line: &str) -> bool {
         "require" => false,
         _ => {
             name.len() < rest.len()
-                && name.starts_with(|one: char| one.is_ascii_alphabetic() || matches!(one, '_' | '"'))
-                && KEYWORDS.iter().any(|one| one.class == KeywordClass::Declaration && one.word == word)
+                && name
+                    .starts_with(|one: char| one.is_ascii_alphabetic() || matches!(one, '_' | '"'))
+                && KEYWORDS
+                    .iter()
+                    .any(|one| one.class == KeywordClass::Declaration && one.word == word)
         }
     }
 }

@@ -13,9 +13,10 @@ pub struct ScriptText {
 
 /// Extracts the script from the raw text between the quotes.
 ///
-/// Removes a line break directly after the opening quotes, the spaces before the closing quotes, and the common
-/// indentation of all lines. Blank lines become empty and do not count for the indentation, nor does text on the line
-/// of the opening quotes. Line ends become `\n`, also in files with `\r\n`. Nothing else changes.
+/// Removes a line break directly after the opening quotes, the spaces before the closing quotes,
+/// and the common indentation of all lines. Blank lines become empty and do not count for the
+/// indentation, nor does text on the line of the opening quotes. Line ends become `\n`, also in
+/// files with `\r\n`. Nothing else changes.
 pub fn read(raw: &str) -> ScriptText {
     let mut lines: Vec<&str> = raw.split('\n').collect();
     let last = lines.len() - 1;
@@ -23,7 +24,11 @@ pub fn read(raw: &str) -> ScriptText {
         *line = line.strip_suffix('\r').unwrap_or(line);
     }
     if last == 0 {
-        return ScriptText { text: raw.to_owned(), lines_before: 0, indent: 0 };
+        return ScriptText {
+            text: raw.to_owned(),
+            lines_before: 0,
+            indent: 0,
+        };
     }
     let below = is_blank(lines[0]);
     let indented = &lines[1..];
@@ -41,7 +46,11 @@ pub fn read(raw: &str) -> ScriptText {
             text.push_str(&line[indent..]);
         }
     }
-    ScriptText { text, lines_before: u32::from(below), indent }
+    ScriptText {
+        text,
+        lines_before: u32::from(below),
+        indent,
+    }
 }
 
 fn is_blank(line: &str) -> bool {
@@ -56,7 +65,11 @@ fn common_indent(lines: &[&str]) -> usize {
         common = Some(match common {
             None => own,
             Some(before) => {
-                let same = before.bytes().zip(own.bytes()).take_while(|(a, b)| a == b).count();
+                let same = before
+                    .bytes()
+                    .zip(own.bytes())
+                    .take_while(|(a, b)| a == b)
+                    .count();
                 &before[..same]
             }
         });
@@ -77,10 +90,16 @@ mod tests {
         assert_eq!(text("echo a"), "echo a");
         assert_eq!(text("  echo a  "), "  echo a  ");
         assert_eq!(text("\n  echo a\n  echo b\n"), "echo a\necho b\n");
-        assert_eq!(text("\n    if a; then\n      b\n    fi\n  "), "if a; then\n  b\nfi\n");
+        assert_eq!(
+            text("\n    if a; then\n      b\n    fi\n  "),
+            "if a; then\n  b\nfi\n"
+        );
         assert_eq!(text("\n  cat <<END\n  x\n  END\n"), "cat <<END\nx\nEND\n");
         assert_eq!(text("\n  a\n\n   \n  b"), "a\n\n\nb");
-        assert_eq!(text("echo a\n     echo b\n     echo c"), "echo a\necho b\necho c");
+        assert_eq!(
+            text("echo a\n     echo b\n     echo c"),
+            "echo a\necho b\necho c"
+        );
         assert_eq!(text("\n"), "");
         assert_eq!(text(""), "");
     }

@@ -5,7 +5,8 @@ use std::sync::OnceLock;
 use crate::codes;
 use crate::diagnostic::Diagnostic;
 
-/// Maximum size of a file in bytes. It is far above the size of real clusters, and positions are 32-bit offsets.
+/// Maximum size of a file in bytes. It is far above the size of real clusters, and positions are
+/// 32-bit offsets.
 pub const MAX_SOURCE_BYTES: usize = 64 * 1024 * 1024;
 
 /// Number of a source file, chosen by the caller that loads the files.
@@ -26,7 +27,11 @@ pub struct Span {
 impl Span {
     /// Converts a range of the syntax tree.
     pub fn new(source: SourceId, range: rowan::TextRange) -> Span {
-        Span { source, start: range.start().into(), end: range.end().into() }
+        Span {
+            source,
+            start: range.start().into(),
+            end: range.end().into(),
+        }
     }
 }
 
@@ -46,7 +51,12 @@ pub struct Source {
 impl Source {
     /// Creates a source file.
     pub fn new(id: SourceId, name: impl Into<String>, text: impl Into<String>) -> Source {
-        Source { id, name: name.into(), text: text.into(), lines: OnceLock::new() }
+        Source {
+            id,
+            name: name.into(),
+            text: text.into(),
+            lines: OnceLock::new(),
+        }
     }
 
     /// Returns the line index.
@@ -79,12 +89,17 @@ impl LineIndex {
     /// Computes the index of a text.
     pub fn new(text: &str) -> LineIndex {
         let mut starts = vec![0];
-        starts.extend(text.bytes().enumerate().filter(|(_, byte)| *byte == b'\n').map(|(at, _)| offset(at + 1)));
+        starts.extend(
+            text.bytes()
+                .enumerate()
+                .filter(|(_, byte)| *byte == b'\n')
+                .map(|(at, _)| offset(at + 1)),
+        );
         LineIndex { starts }
     }
 
-    /// Returns line and column of a byte offset. Offsets after the end count as the end, and offsets inside a character
-    /// as that character.
+    /// Returns line and column of a byte offset. Offsets after the end count as the end, and
+    /// offsets inside a character as that character.
     pub fn position(&self, text: &str, at: u32) -> LineColumn {
         let at = at.min(offset(text.len()));
         let line = self.starts.partition_point(|start| *start <= at).max(1);
@@ -95,7 +110,10 @@ impl LineIndex {
         if !text.is_char_boundary(at as usize) {
             column = column.saturating_sub(1);
         }
-        LineColumn { line: offset(line), column: offset(column + 1) }
+        LineColumn {
+            line: offset(line),
+            column: offset(column + 1),
+        }
     }
 
     /// Returns the number of lines. A text that ends with a newline has an empty last line.
@@ -107,7 +125,10 @@ impl LineIndex {
     pub fn line<'text>(&self, text: &'text str, line: u32) -> Option<&'text str> {
         let index = (line as usize).checked_sub(1)?;
         let start = *self.starts.get(index)? as usize;
-        let end = self.starts.get(index + 1).map_or(text.len(), |next| *next as usize - 1);
+        let end = self
+            .starts
+            .get(index + 1)
+            .map_or(text.len(), |next| *next as usize - 1);
         text.get(start..end)
     }
 }
@@ -117,26 +138,45 @@ fn offset(at: usize) -> u32 {
     u32::try_from(at).unwrap_or(u32::MAX)
 }
 
-/// Decodes the content of a file. Invalid UTF-8 gives one error at the first invalid byte, and is replaced by U+FFFD in
-/// the text, so that the rest can be parsed. A file over `MAX_SOURCE_BYTES` gives an error and an empty text.
+/// Decodes the content of a file. Invalid UTF-8 gives one error at the first invalid byte, and is
+/// replaced by U+FFFD in the text, so that the rest can be parsed. A file over `MAX_SOURCE_BYTES`
+/// gives an error and an empty text.
 pub fn decode(bytes: &[u8], source: SourceId) -> (String, Option<Diagnostic>) {
     if bytes.len() > MAX_SOURCE_BYTES {
-        let span = Span { source, start: 0, end: 0 };
-        let message = format!("the file has {} bytes; a Kit file has at most {MAX_SOURCE_BYTES}", bytes.len());
-        return (String::new(), Some(Diagnostic::error(codes::TOO_LARGE, span, message)));
+        let span = Span {
+            source,
+            start: 0,
+            end: 0,
+        };
+        let message = format!(
+            "the file has {} bytes; a Kit file has at most {MAX_SOURCE_BYTES}",
+            bytes.len()
+        );
+        return (
+            String::new(),
+            Some(Diagnostic::error(codes::TOO_LARGE, span, message)),
+        );
     }
     match std::str::from_utf8(bytes) {
         Ok(text) => (text.to_owned(), None),
         Err(error) => {
-            // The text before the invalid byte is unchanged, so the offset is also valid in the decoded text.
+            // The text before the invalid byte is unchanged, so the offset is also valid in the
+            // decoded text.
             let start = error.valid_up_to();
             let byte = bytes.get(start).copied().unwrap_or_default();
             let text = String::from_utf8_lossy(bytes).into_owned();
             let end = start + char::REPLACEMENT_CHARACTER.len_utf8();
-            let span = Span { source, start: offset(start), end: offset(end.min(text.len())) };
+            let span = Span {
+                source,
+                start: offset(start),
+                end: offset(end.min(text.len())),
+            };
             let message = format!("the file is not UTF-8: byte {byte:#04x} begins no character");
             let help = "save the file as UTF-8; letters with accents are two bytes there, not one";
-            (text, Some(Diagnostic::error(codes::NOT_UTF8, span, message).with_help(help)))
+            (
+                text,
+                Some(Diagnostic::error(codes::NOT_UTF8, span, message).with_help(help)),
+            )
         }
     }
 }
@@ -153,7 +193,10 @@ mod tests {
         assert_eq!(lines.position(text, 1), LineColumn { line: 1, column: 2 });
         assert_eq!(lines.position(text, 7), LineColumn { line: 2, column: 4 });
         assert_eq!(lines.position(text, 3), LineColumn { line: 2, column: 1 });
-        assert_eq!(lines.position(text, 9_999), LineColumn { line: 3, column: 1 });
+        assert_eq!(
+            lines.position(text, 9_999),
+            LineColumn { line: 3, column: 1 }
+        );
         assert_eq!(lines.line(text, 2), Some("éö = 1"));
         assert_eq!(lines.line(text, 4), None);
     }
@@ -162,7 +205,14 @@ mod tests {
     fn invalid_utf8_has_a_position() {
         let (text, found) = decode(b"name = \"caf\xe9\"\nx = 1", SourceId(3));
         let found = found.expect("an error");
-        assert_eq!(found.span, Span { source: SourceId(3), start: 11, end: 14 });
+        assert_eq!(
+            found.span,
+            Span {
+                source: SourceId(3),
+                start: 11,
+                end: 14
+            }
+        );
         assert!(text.ends_with("x = 1"));
         assert!(decode("grün".as_bytes(), SourceId(0)).1.is_none());
     }

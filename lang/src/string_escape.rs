@@ -11,7 +11,8 @@ pub struct BadEscape {
     pub length: usize,
 }
 
-/// Replaces escape sequences by their characters. Invalid ones stay unchanged; `bad_escapes` returns them.
+/// Replaces escape sequences by their characters. Invalid ones stay unchanged; `bad_escapes`
+/// returns them.
 pub fn unescape(text: &str) -> Cow<'_, str> {
     if !text.contains('\\') {
         return Cow::Borrowed(text);
@@ -98,7 +99,9 @@ fn scan<'text>(text: &'text str, mut each: impl FnMut(Piece<'text>)) {
 /// Reads `u{…}`. Returns the character and the length in bytes.
 fn unicode(text: &str) -> Option<(char, usize)> {
     let digits = text.strip_prefix("u{")?;
-    let end = digits.find('}').filter(|end| (1..=MAX_UNICODE_DIGITS).contains(end))?;
+    let end = digits
+        .find('}')
+        .filter(|end| (1..=MAX_UNICODE_DIGITS).contains(end))?;
     let number = u32::from_str_radix(&digits[..end], 16).ok()?;
     Some((char::from_u32(number)?, end + 3))
 }
@@ -118,7 +121,20 @@ mod tests {
     fn invalid_escapes_have_positions() {
         assert_eq!(
             bad_escapes(r"a\qb\u{110000}\"),
-            [BadEscape { start: 1, length: 2 }, BadEscape { start: 4, length: 2 }, BadEscape { start: 14, length: 1 },]
+            [
+                BadEscape {
+                    start: 1,
+                    length: 2
+                },
+                BadEscape {
+                    start: 4,
+                    length: 2
+                },
+                BadEscape {
+                    start: 14,
+                    length: 1
+                },
+            ]
         );
         assert_eq!(unescape(r"\u{e9}"), "é");
     }

@@ -91,10 +91,16 @@ impl SyntaxError {
         let moved = |at: usize| (at + to).saturating_sub(from);
         let problem = match &self.problem {
             Problem::Unclosed { end } => Problem::Unclosed { end: moved(*end) },
-            Problem::ChainedComparison { first } => Problem::ChainedComparison { first: moved(*first) },
+            Problem::ChainedComparison { first } => Problem::ChainedComparison {
+                first: moved(*first),
+            },
             other => other.clone(),
         };
-        SyntaxError { problem, start: moved(self.start), end: moved(self.end) }
+        SyntaxError {
+            problem,
+            start: moved(self.start),
+            end: moved(self.end),
+        }
     }
 }
 
@@ -109,7 +115,11 @@ impl SyntaxErrors {
     pub(crate) fn push(&mut self, problem: Problem, start: usize, end: usize) {
         self.count += 1;
         if self.kept.len() < MAX_DIAGNOSTICS {
-            self.kept.push(SyntaxError { problem, start, end });
+            self.kept.push(SyntaxError {
+                problem,
+                start,
+                end,
+            });
         }
     }
 }

@@ -1,5 +1,6 @@
-//! Builds the syntax tree from the events of the grammar: nests rows of operators by precedence, turns missing and unexpected parts into
-//! errors, and reads the text between captures as plain tokens.
+//! Builds the syntax tree from the events of the grammar: nests rows of operators by precedence,
+//! turns missing and unexpected parts into errors, and reads the text between captures as plain
+//! tokens.
 
 mod expressions;
 
@@ -15,7 +16,8 @@ use crate::syntax_error::{ErrorContext, Expected, Problem, SyntaxErrors};
 use crate::syntax_kind::SyntaxKind;
 use crate::{literal, plain_token, string_escape};
 
-/// The maximum height of a tree. A row of operators nests to the left, one level each, and code that reads the tree recurses.
+/// The maximum height of a tree. A row of operators nests to the left, one level each, and code
+/// that reads the tree recurses.
 pub(crate) const MAX_HEIGHT: u32 = 512;
 
 /// The meaning of a captured rule for the tree.
@@ -39,7 +41,8 @@ pub(crate) enum Part {
     Expr,
     /// A flat row of alternatives.
     Type,
-    /// A node around the operand before it, with a node for the suffix itself if there is a second kind.
+    /// A node around the operand before it, with a node for the suffix itself if there is a second
+    /// kind.
     Suffix(SyntaxKind, Option<SyntaxKind>),
     /// `{ … }` after a `for` or an `if` among elements.
     ElementBlock,
@@ -139,11 +142,13 @@ pub(crate) struct TreeBuilder<'text> {
     too_long: Option<usize>,
     line: Line,
     errors: SyntaxErrors,
-    /// The end of the line of the last error. Other errors on that line are probably its consequence.
+    /// The end of the line of the last error. Other errors on that line are probably its
+    /// consequence.
     reported_to: Option<usize>,
     /// True if brackets or quotes of this declaration are unbalanced, and that is reported.
     is_unbalanced: bool,
-    /// The first brace that was closed by one with another indentation: if one is missing, it is probably this one.
+    /// The first brace that was closed by one with another indentation: if one is missing, it is
+    /// probably this one.
     misaligned: Option<usize>,
 }
 
@@ -210,7 +215,14 @@ impl<'text> TreeBuilder<'text> {
             }
             Part::Type => {
                 let start_of_type = self.green.checkpoint();
-                self.push(FrameKind::Type { start: start_of_type, atom: start_of_type, is_union: false }, start);
+                self.push(
+                    FrameKind::Type {
+                        start: start_of_type,
+                        atom: start_of_type,
+                        is_union: false,
+                    },
+                    start,
+                );
             }
             Part::Suffix(outer, inner) => {
                 match self.expr() {
@@ -228,9 +240,14 @@ impl<'text> TreeBuilder<'text> {
             Part::ElementBlock => {
                 let condition = self.pending_if.take();
                 if let Some(condition) = &condition {
-                    self.green.start_node_at(condition.checkpoint, SyntaxKind::IF.into());
+                    self.green
+                        .start_node_at(condition.checkpoint, SyntaxKind::IF.into());
                 } else if !self.parent_is(SyntaxKind::FOR) {
-                    self.report(Problem::Unexpected(ErrorContext::AfterItem), start, start + 1);
+                    self.report(
+                        Problem::Unexpected(ErrorContext::AfterItem),
+                        start,
+                        start + 1,
+                    );
                 }
                 self.green.start_node(SyntaxKind::ELEMENT_BLOCK.into());
                 self.push(FrameKind::ElementBlock(condition.is_some()), start);
@@ -240,8 +257,20 @@ impl<'text> TreeBuilder<'text> {
             Part::MissingQuote => {
                 let opened = self.frames.last().map_or(start, |frame| frame.start);
                 let is_script = self.parent_is(SyntaxKind::SCRIPT);
-                let problem = if is_script { Problem::UnterminatedScript } else { Problem::UnterminatedString };
-                self.report(problem, opened, if is_script { opened + "sh\"\"\"".len() } else { start });
+                let problem = if is_script {
+                    Problem::UnterminatedScript
+                } else {
+                    Problem::UnterminatedString
+                };
+                self.report(
+                    problem,
+                    opened,
+                    if is_script {
+                        opened + "sh\"\"\"".len()
+                    } else {
+                        start
+                    },
+                );
                 // The text may hold closing brackets.
                 self.is_unbalanced = true;
             }
@@ -276,7 +305,11 @@ impl<'text> TreeBuilder<'text> {
             }
             Part::MultilineString => {
                 let start = self.at;
-                self.report(Problem::MultilineString, start, end.min(start + "\"\"\"".len()));
+                self.report(
+                    Problem::MultilineString,
+                    start,
+                    end.min(start + "\"\"\"".len()),
+                );
                 self.token(SyntaxKind::BAD_LITERAL, end);
                 self.green.finish_node();
                 self.raise(1);
@@ -286,10 +319,15 @@ impl<'text> TreeBuilder<'text> {
                 let start = self.frames.last().map_or(end, |frame| frame.start);
                 self.plain_tokens(end);
                 self.close_frame();
-                let first = start + (self.text[start..end].len() - self.text[start..end].trim_start().len());
+                let first = start
+                    + (self.text[start..end].len() - self.text[start..end].trim_start().len());
                 let follows_bracket = place == ErrorContext::BelowDeclaration && self.is_unbalanced;
                 if !follows_bracket {
-                    self.report(Problem::Unexpected(place), first, token_end(self.text, first).min(end));
+                    self.report(
+                        Problem::Unexpected(place),
+                        first,
+                        token_end(self.text, first).min(end),
+                    );
                 }
             }
             Part::Expr => {
@@ -312,12 +350,18 @@ impl<'text> TreeBuilder<'text> {
             return;
         }
         // A comment of another language may span lines. The limit keeps the time linear.
-        let comment =
-            [("/*", "*/"), ("<!--", "-->")].into_iter().find(|(open, _)| self.text[start..].starts_with(open));
-        let close = comment.filter(|_| self.errors.count < MAX_DIAGNOSTICS).map(|(_, close)| close);
+        let comment = [("/*", "*/"), ("<!--", "-->")]
+            .into_iter()
+            .find(|(open, _)| self.text[start..].starts_with(open));
+        let close = comment
+            .filter(|_| self.errors.count < MAX_DIAGNOSTICS)
+            .map(|(_, close)| close);
         let last = close.and_then(|close| Some(start + self.text[start..].find(close)?));
         let rest = &self.text.as_bytes()[last.unwrap_or(start.max(end.saturating_sub(1)))..];
-        let length = rest.iter().position(|byte| *byte == b'\n').unwrap_or(rest.len());
+        let length = rest
+            .iter()
+            .position(|byte| *byte == b'\n')
+            .unwrap_or(rest.len());
         self.reported_to = Some(self.text.len() - rest.len() + length);
         self.errors.push(problem, start, end);
     }
@@ -328,7 +372,9 @@ impl<'text> TreeBuilder<'text> {
                 expr.after_dot = false;
                 self.finish_field_access();
             }
-            Some(expr) if expected == Expected::Value && expr.expects_operand => self.operand_begins(),
+            Some(expr) if expected == Expected::Value && expr.expects_operand => {
+                self.operand_begins()
+            }
             _ => {}
         }
         self.expected(expected);
@@ -337,7 +383,8 @@ impl<'text> TreeBuilder<'text> {
     /// Reports a part that is missing after the last token.
     fn expected(&mut self, expected: Expected) {
         let end = self.last.1;
-        let start = end + self.text[end..].len() - self.text[end..].trim_start_matches([' ', '\t']).len();
+        let start =
+            end + self.text[end..].len() - self.text[end..].trim_start_matches([' ', '\t']).len();
         match token_end(self.text, start) {
             // At the end of the line.
             found if found == start => self.report(Problem::Expected(expected), end, end),
@@ -346,31 +393,67 @@ impl<'text> TreeBuilder<'text> {
     }
 
     fn missing_close(&mut self) {
-        let Some(bracket) = self.brackets.pop() else { return };
+        let Some(bracket) = self.brackets.pop() else {
+            return;
+        };
         let end = self.last.1;
         if self.is_unbalanced || self.reported_to.is_some_and(|reported| end <= reported) {
             return;
         }
-        let opened = self.misaligned.take().filter(|_| self.text[bracket.at..].starts_with('{')).unwrap_or(bracket.at);
-        let length = if self.text[opened..].starts_with("${") { 2 } else { 1 };
-        self.errors.push(Problem::Unclosed { end }, opened, opened + length);
+        let opened = self
+            .misaligned
+            .take()
+            .filter(|_| self.text[bracket.at..].starts_with('{'))
+            .unwrap_or(bracket.at);
+        let length = if self.text[opened..].starts_with("${") {
+            2
+        } else {
+            1
+        };
+        self.errors
+            .push(Problem::Unclosed { end }, opened, opened + length);
         self.is_unbalanced = true;
     }
 
     /// Types, roles and components have upper-case names, values have lower-case names.
     fn check_name(&mut self, kind: SyntaxKind, end: usize) {
         use SyntaxKind::*;
-        let Some(Frame { kind: FrameKind::Node(declaration), .. }) = self.frames.last() else { return };
+        let Some(Frame {
+            kind: FrameKind::Node(declaration),
+            ..
+        }) = self.frames.last()
+        else {
+            return;
+        };
         let declaration = *declaration;
         let (start, word) = (self.at, &self.text[self.at..end]);
-        let upper = matches!(declaration, TYPE_DECL | COMPONENT | EXTERN_RESOURCE | EXTERN_ROLE);
+        let upper = matches!(
+            declaration,
+            TYPE_DECL | COMPONENT | EXTERN_RESOURCE | EXTERN_ROLE
+        );
         let is_value = matches!(
             declaration,
-            PARAM | LET | FN | FN_PARAM | RESOURCE | GROUP | METADATA | OUTPUT | FIELD_DECL | MEMBER | FOR | USE
+            PARAM
+                | LET
+                | FN
+                | FN_PARAM
+                | RESOURCE
+                | GROUP
+                | METADATA
+                | OUTPUT
+                | FIELD_DECL
+                | MEMBER
+                | FOR
+                | USE
         );
-        let is_read = matches!(declaration, PARAM | LET | FN | FN_PARAM | RESOURCE | GROUP | FOR);
-        const RESERVED: [&str; 12] =
-            ["if", "then", "else", "in", "with", "where", "match", "for", "true", "false", "none", "it"];
+        let is_read = matches!(
+            declaration,
+            PARAM | LET | FN | FN_PARAM | RESOURCE | GROUP | FOR
+        );
+        const RESERVED: [&str; 12] = [
+            "if", "then", "else", "in", "with", "where", "match", "for", "true", "false", "none",
+            "it",
+        ];
         if word.contains('-') {
             self.report(Problem::DashedName, start, end);
         } else if is_read && RESERVED.contains(&word) {
@@ -385,7 +468,8 @@ impl<'text> TreeBuilder<'text> {
         let text = &self.text[self.at..end];
         for bad in string_escape::bad_escapes(text) {
             let start = self.at + bad.start;
-            self.errors.push(Problem::BadEscape, start, start + bad.length);
+            self.errors
+                .push(Problem::BadEscape, start, start + bad.length);
         }
     }
 
@@ -397,8 +481,16 @@ impl<'text> TreeBuilder<'text> {
         }
         self.green.token(kind.into(), &self.original[self.at..end]);
         match kind {
-            SyntaxKind::NEWLINE => self.line = Line { start: end, indent: 0, has_token: false },
-            SyntaxKind::WHITESPACE if self.at == self.line.start => self.line.indent = end - self.at,
+            SyntaxKind::NEWLINE => {
+                self.line = Line {
+                    start: end,
+                    indent: 0,
+                    has_token: false,
+                }
+            }
+            SyntaxKind::WHITESPACE if self.at == self.line.start => {
+                self.line.indent = end - self.at
+            }
             _ if kind.is_trivia() => {}
             _ => {
                 self.line.has_token = true;
@@ -456,14 +548,19 @@ impl<'text> TreeBuilder<'text> {
             // Brackets in unexpected text are balanced.
             Some(FrameKind::Unexpected) => {}
             _ if matches!(kind, L_BRACE | L_PAREN | L_BRACKET | INTERPOLATION_START) => {
-                self.brackets.push(Bracket { at: self.at, line: self.line });
+                self.brackets.push(Bracket {
+                    at: self.at,
+                    line: self.line,
+                });
             }
             _ if matches!(kind, R_BRACE | R_PAREN | R_BRACKET) => self.close_bracket(kind),
             _ => {}
         }
         match self.frames.last_mut().map(|frame| &mut frame.kind) {
             Some(FrameKind::Expr(_)) => self.operator(kind, self.at, end),
-            Some(FrameKind::Type { start, is_union, .. }) if kind == PIPE => {
+            Some(FrameKind::Type {
+                start, is_union, ..
+            }) if kind == PIPE => {
                 if !std::mem::replace(is_union, true) {
                     self.green.start_node_at(*start, UNION_TYPE.into());
                 }
@@ -477,7 +574,9 @@ impl<'text> TreeBuilder<'text> {
                 self.raise(height + 1);
             }
             // `sh` and the quotes after it are one token.
-            Some(FrameKind::Node(SCRIPT)) if kind == IDENT => self.token(SCRIPT_START, end + "\"\"\"".len()),
+            Some(FrameKind::Node(SCRIPT)) if kind == IDENT => {
+                self.token(SCRIPT_START, end + "\"\"\"".len())
+            }
             // The name of a field may look like a keyword.
             Some(FrameKind::Node(FIELD)) if kind.is_word() => self.name(end),
             Some(FrameKind::Node(TYPE_PATH | NAMED_TYPE | NAME_EXPR)) if kind.is_word() => {
@@ -488,7 +587,9 @@ impl<'text> TreeBuilder<'text> {
     }
 
     fn close_bracket(&mut self, kind: SyntaxKind) {
-        let Some(bracket) = self.brackets.pop() else { return };
+        let Some(bracket) = self.brackets.pop() else {
+            return;
+        };
         let begins_line = !self.line.has_token && bracket.line.start < self.line.start;
         if kind == SyntaxKind::R_BRACE && begins_line && bracket.line.indent != self.line.indent {
             self.misaligned.get_or_insert(bracket.at);
@@ -531,7 +632,8 @@ impl<'text> TreeBuilder<'text> {
         let kind = match literal::read(&self.text[start..end]) {
             Ok(value) => value.kind(),
             Err(problem) => {
-                self.errors.push(Problem::Literal(Box::new(problem)), start, end);
+                self.errors
+                    .push(Problem::Literal(Box::new(problem)), start, end);
                 SyntaxKind::BAD_LITERAL
             }
         };
@@ -543,7 +645,11 @@ impl<'text> TreeBuilder<'text> {
     // ---- Frames
 
     fn push(&mut self, kind: FrameKind, start: usize) {
-        self.frames.push(Frame { kind, height: 0, start });
+        self.frames.push(Frame {
+            kind,
+            height: 0,
+            start,
+        });
     }
 
     fn open(&mut self, kind: SyntaxKind, start: usize) {
@@ -556,7 +662,9 @@ impl<'text> TreeBuilder<'text> {
     }
 
     fn close_frame(&mut self) {
-        let Some(frame) = self.frames.pop() else { return };
+        let Some(frame) = self.frames.pop() else {
+            return;
+        };
         let nodes = match &frame.kind {
             FrameKind::Node(_) | FrameKind::Unexpected => 1,
             FrameKind::Suffix(both) | FrameKind::ElementBlock(both) => 1 + u32::from(*both),
@@ -602,7 +710,8 @@ pub(crate) fn unparsed(text: &str, problem: Problem, at: usize) -> (GreenNode, S
     (green.finish(), errors)
 }
 
-/// The number of recent tokens, and of recent nodes, that are kept, so that equal ones share their memory.
+/// The number of recent tokens, and of recent nodes, that are kept, so that equal ones share their
+/// memory.
 const RECENT: usize = 1024;
 
 /// A place at which a node can be started later.
@@ -611,8 +720,8 @@ struct Checkpoint(usize);
 
 /// A tree whose nodes are started and finished in the order of the text.
 ///
-/// Unlike `rowan::GreenNodeBuilder`, it remembers only recent tokens and nodes, which is faster, and shares nodes of any size. The members
-/// of a large group repeat most of their fields.
+/// Unlike `rowan::GreenNodeBuilder`, it remembers only recent tokens and nodes, which is faster,
+/// and shares nodes of any size. The members of a large group repeat most of their fields.
 struct GreenBuilder {
     /// Open nodes, each with the place of its first child.
     parents: Vec<(rowan::SyntaxKind, Checkpoint)>,
@@ -626,7 +735,12 @@ struct GreenBuilder {
 
 impl GreenBuilder {
     fn new() -> Self {
-        Self { parents: Vec::new(), children: Vec::new(), tokens: vec![None; RECENT], nodes: vec![None; RECENT] }
+        Self {
+            parents: Vec::new(),
+            children: Vec::new(),
+            tokens: vec![None; RECENT],
+            nodes: vec![None; RECENT],
+        }
     }
 
     fn token(&mut self, kind: rowan::SyntaxKind, text: &str) {
@@ -647,13 +761,16 @@ impl GreenBuilder {
         self.start_node_at(self.checkpoint(), kind);
     }
 
-    /// Starts a node that contains everything after `checkpoint`, which must be in the current node.
+    /// Starts a node that contains everything after `checkpoint`, which must be in the current
+    /// node.
     fn start_node_at(&mut self, checkpoint: Checkpoint, kind: rowan::SyntaxKind) {
         self.parents.push((kind, checkpoint));
     }
 
     fn finish_node(&mut self) {
-        let Some((kind, Checkpoint(first))) = self.parents.pop() else { unreachable!("a node is open") };
+        let Some((kind, Checkpoint(first))) = self.parents.pop() else {
+            unreachable!("a node is open")
+        };
         let addresses = self.children[first..].iter().map(|child| match child {
             NodeOrToken::Node(node) => address(NodeOrToken::Node(node)),
             NodeOrToken::Token(token) => address(NodeOrToken::Token(token)),

@@ -1,9 +1,9 @@
-//! Breaks long lines: the outermost brackets that exceed the width get one item per line, and the outermost chain of
-//! operators is broken before each of them.
+//! Breaks long lines: the outermost brackets that exceed the width get one item per line, and the
+//! outermost chain of operators is broken before each of them.
 //!
-//! Only line breaks are inserted: after an opening bracket whose closing one is on the same line, so that there is no
-//! comment between them, or before an operator that can continue a line. The formatter then treats them like line
-//! breaks of the author.
+//! Only line breaks are inserted: after an opening bracket whose closing one is on the same line,
+//! so that there is no comment between them, or before an operator that can continue a line. The
+//! formatter then treats them like line breaks of the author.
 
 use rowan::{NodeOrToken, WalkEvent};
 
@@ -17,12 +17,13 @@ use crate::syntax_kind::{SyntaxKind, SyntaxNode};
 /// Maximum line length in characters. Two files fit next to each other on a screen.
 pub(crate) const MAX_WIDTH: usize = 120;
 
-/// Maximum number of passes over a file. Each pass breaks one level of brackets. If more are needed, the lines stay
-/// long.
+/// Maximum number of passes over a file. Each pass breaks one level of brackets. If more are
+/// needed, the lines stay long.
 const MAX_PASSES: u32 = 100;
 
-/// Formats a parsed text with this line length. Brackets that exceed it get one item per line, and chains of operators
-/// are broken. Lines without such positions, such as those with a long string, stay long.
+/// Formats a parsed text with this line length. Brackets that exceed it get one item per line, and
+/// chains of operators are broken. Lines without such positions, such as those with a long string,
+/// stay long.
 pub fn format_within(parsed: &Parse, text: &str, width: usize) -> Result<String, Vec<Diagnostic>> {
     if parsed.has_errors() {
         return Err(parsed.diagnostics(SourceId::default()));
@@ -33,7 +34,9 @@ pub fn format_within(parsed: &Parse, text: &str, width: usize) -> Result<String,
     }
     let mut out = as_written.clone();
     for _ in 0..MAX_PASSES {
-        let Some(broken) = broken(&parse(&out), &out, width) else { return Ok(out) };
+        let Some(broken) = broken(&parse(&out), &out, width) else {
+            return Ok(out);
+        };
         let parsed = parse(&broken);
         if parsed.has_errors() {
             return Ok(out);
@@ -51,7 +54,8 @@ pub fn format_within(parsed: &Parse, text: &str, width: usize) -> Result<String,
 struct Line {
     start: usize,
     end: usize,
-    /// Indentation in characters, if the line begins at a closing bracket that will be moved to a new line.
+    /// Indentation in characters, if the line begins at a closing bracket that will be moved to a
+    /// new line.
     indent: usize,
     is_broken: bool,
 }
@@ -65,7 +69,8 @@ impl Line {
     }
 }
 
-/// Returns the text with a line break in each long line that can be broken, or `None` if there is none.
+/// Returns the text with a line break in each long line that can be broken, or `None` if there is
+/// none.
 fn broken(parsed: &Parse, text: &str, width: usize) -> Option<String> {
     let positions = positions(parsed, text, width);
     let mut broken = String::with_capacity(text.len() + positions.len());
@@ -89,8 +94,13 @@ fn positions(parsed: &Parse, text: &str, width: usize) -> Vec<usize> {
     let syntax = parsed.syntax();
     let mut walk = syntax.preorder();
     while let Some(event) = walk.next() {
-        let WalkEvent::Enter(node) = event else { continue };
-        let (start, end) = (usize::from(node.text_range().start()), usize::from(node.text_range().end()));
+        let WalkEvent::Enter(node) = event else {
+            continue;
+        };
+        let (start, end) = (
+            usize::from(node.text_range().start()),
+            usize::from(node.text_range().end()),
+        );
         // The first long line that does not end before the node.
         let line = lines.partition_point(|line| line.end <= start);
         if lines.get(line).is_none_or(|line| line.start >= end) {
@@ -105,7 +115,9 @@ fn positions(parsed: &Parse, text: &str, width: usize) -> Vec<usize> {
             positions.extend(break_at(&breaks, text, width, &mut lines));
         }
         let line = lines.partition_point(|line| line.end <= start);
-        let Some(line) = lines.get_mut(line) else { continue };
+        let Some(line) = lines.get_mut(line) else {
+            continue;
+        };
         let is_whole = line.start <= start && end <= line.end;
         if !is_whole || !is_bracketed(node.kind()) {
             continue;
@@ -114,7 +126,8 @@ fn positions(parsed: &Parse, text: &str, width: usize) -> Vec<usize> {
             walk.skip_subtree();
         } else if let Some(bracket) = node.first_token().filter(|_| is_worth_breaking(&node)) {
             positions.push(bracket.text_range().end().into());
-            // The closing bracket begins a new line with the same indentation, which can be long too.
+            // The closing bracket begins a new line with the same indentation, which can be long
+            // too.
             line.indent = line.indent.max(indentation(&text[line.start..end]));
             line.start = end - 1;
             line.is_broken = !line.reaches(text, line.end, width + 1);
@@ -126,14 +139,22 @@ fn positions(parsed: &Parse, text: &str, width: usize) -> Vec<usize> {
     positions
 }
 
-/// Returns the break positions of a chain in long lines that it exceeds. Marks these lines as broken.
+/// Returns the break positions of a chain in long lines that it exceeds. Marks these lines as
+/// broken.
 fn break_at(breaks: &LineBreaks, text: &str, width: usize, lines: &mut [Line]) -> Vec<usize> {
     let mut broken = Vec::new();
     for position in &breaks.positions {
         let index = lines.partition_point(|line| line.end <= *position);
-        let Some(line) = lines.get(index).filter(|line| line.start <= *position && !line.is_broken) else { continue };
+        let Some(line) = lines
+            .get(index)
+            .filter(|line| line.start <= *position && !line.is_broken)
+        else {
+            continue;
+        };
         let is_first = text[line.start..*position].trim().is_empty();
-        let reached = text[line.start..breaks.end.min(line.end).max(line.start)].trim_end().len();
+        let reached = text[line.start..breaks.end.min(line.end).max(line.start)]
+            .trim_end()
+            .len();
         let reaches_beyond = line.reaches(text, line.start + reached, width + 1);
         if !is_first && reaches_beyond {
             broken.push(*position);
@@ -155,14 +176,22 @@ fn long_lines(parsed: &Parse, text: &str, width: usize) -> Vec<Line> {
     for line in text.split_inclusive('\n') {
         // A character has at least one byte.
         if line.len() > width {
-            lines.push(Line { start, end: start + line.trim_end().len(), indent: 0, is_broken: false });
+            lines.push(Line {
+                start,
+                end: start + line.trim_end().len(),
+                indent: 0,
+                is_broken: false,
+            });
         }
         start += line.len();
     }
     if lines.is_empty() {
         return lines;
     }
-    let tokens = parsed.syntax().descendants_with_tokens().filter_map(NodeOrToken::into_token);
+    let tokens = parsed
+        .syntax()
+        .descendants_with_tokens()
+        .filter_map(NodeOrToken::into_token);
     for comment in tokens.filter(|token| token.kind().is_comment()) {
         let at = usize::from(comment.text_range().start());
         let line = lines.partition_point(|line| line.end <= at);
@@ -184,7 +213,11 @@ fn is_worth_breaking(node: &SyntaxNode) -> bool {
     let items = node.children().count();
     match node.kind() {
         SyntaxKind::LIST_EXPR | SyntaxKind::ARG_LIST | SyntaxKind::FN_PARAMS => {
-            items > 1 || node.descendants().skip(1).any(|inner| is_bracketed(inner.kind()))
+            items > 1
+                || node
+                    .descendants()
+                    .skip(1)
+                    .any(|inner| is_bracketed(inner.kind()))
         }
         _ => items > 0,
     }
@@ -198,7 +231,9 @@ mod tests {
     fn long_lines_break_at_outermost_brackets() {
         let long = "a".repeat(50);
         becomes(
-            &format!("let x = {{ first = f(1, 2), second = [\"{long}\", \"{long}\"], third = {{ a = 1 }} }} # {long}"),
+            &format!(
+                "let x = {{ first = f(1, 2), second = [\"{long}\", \"{long}\"], third = {{ a = 1 }} }} # {long}"
+            ),
             &format!(
                 "let x = {{\n  first  = f(1, 2)\n  second = [\"{long}\", \"{long}\"]\n  third  = {{ a = 1 }}\n}} # {long}\n"
             ),
@@ -206,7 +241,9 @@ mod tests {
         // Then at inner ones if necessary.
         becomes(
             &format!("let x = {{ first = f(1, 2), second = [g(\"{long}\", \"{long}\"), 2] }}"),
-            &format!("let x = {{\n  first = f(1, 2)\n  second = [\n    g(\"{long}\", \"{long}\"),\n    2,\n  ]\n}}\n"),
+            &format!(
+                "let x = {{\n  first = f(1, 2)\n  second = [\n    g(\"{long}\", \"{long}\"),\n    2,\n  ]\n}}\n"
+            ),
         );
         becomes(
             &format!(
@@ -236,7 +273,9 @@ mod tests {
         // Then at inner ones if necessary.
         becomes(
             &format!("let x = {long} && {long} && {long} || f({long} + {long} * {long})"),
-            &format!("let x = {long}\n  && {long}\n  && {long}\n  || f(\n    {long}\n      + {long} * {long},\n  )\n"),
+            &format!(
+                "let x = {long}\n  && {long}\n  && {long}\n  || f(\n    {long}\n      + {long} * {long},\n  )\n"
+            ),
         );
         becomes(
             &format!("let x = f({long}, 2 - {long}, c) ?? {long}"),
@@ -275,7 +314,9 @@ mod tests {
         );
         becomes(
             &format!("param x: int = 4 where it > {long} && it < {long} else \"{long}\""),
-            &format!("param x: int = 4\n  where it > {long}\n  && it < {long}\n  else \"{long}\"\n"),
+            &format!(
+                "param x: int = 4\n  where it > {long}\n  && it < {long}\n  else \"{long}\"\n"
+            ),
         );
     }
 

@@ -1,8 +1,10 @@
-//! Properties for all texts: the tree has the text of the file, nothing panics, and the formatter only changes
-//! whitespace and commas.
+//! Properties for all texts: the tree has the text of the file, nothing panics, and the formatter
+//! only changes whitespace and commas.
 #![allow(clippy::disallowed_methods, clippy::unwrap_used)]
 
-use kit_lang::{NodeOrToken, Parse, SourceId, SyntaxKind, decode, format, format_parsed, format_within, parse};
+use kit_lang::{
+    NodeOrToken, Parse, SourceId, SyntaxKind, decode, format, format_parsed, format_within, parse,
+};
 use proptest::prelude::*;
 
 /// Parts of random texts that are similar to Kit.
@@ -131,11 +133,16 @@ fn damaged(file: impl Strategy<Value = &'static str>) -> impl Strategy<Value = S
 
 /// Returns the tokens without trivia and commas. Line breaks can replace commas.
 fn meaning(parsed: &Parse) -> Vec<(SyntaxKind, String)> {
-    tokens(parsed, |kind| !kind.is_trivia() && kind != SyntaxKind::COMMA)
+    tokens(parsed, |kind| {
+        !kind.is_trivia() && kind != SyntaxKind::COMMA
+    })
 }
 
 fn comments(parsed: &Parse) -> Vec<(SyntaxKind, String)> {
-    tokens(parsed, SyntaxKind::is_comment).into_iter().map(|(kind, text)| (kind, text.trim_end().to_owned())).collect()
+    tokens(parsed, SyntaxKind::is_comment)
+        .into_iter()
+        .map(|(kind, text)| (kind, text.trim_end().to_owned()))
+        .collect()
 }
 
 fn tokens(parsed: &Parse, wanted: impl Fn(SyntaxKind) -> bool) -> Vec<(SyntaxKind, String)> {
@@ -153,9 +160,15 @@ fn check_text(text: &str) {
     let parsed = parse(text);
     assert_eq!(parsed.syntax().text(), text);
     for found in parsed.diagnostics(SourceId(0)) {
-        assert!(found.span.start <= found.span.end && found.span.end as usize <= text.len(), "{found:?} in {text:?}");
+        assert!(
+            found.span.start <= found.span.end && found.span.end as usize <= text.len(),
+            "{found:?} in {text:?}"
+        );
         for place in [found.span.start, found.span.end] {
-            assert!(text.is_char_boundary(place as usize), "{found:?} in {text:?}");
+            assert!(
+                text.is_char_boundary(place as usize),
+                "{found:?} in {text:?}"
+            );
         }
     }
     // Parses the text only once, because these tests are slow.
@@ -178,11 +191,22 @@ fn check_text(text: &str) {
 fn check_format(parsed: &Parse, text: &str, width: usize) {
     let once = format_within(parsed, text, width).unwrap();
     let formatted = parse(&once);
-    let twice =
-        format_within(&formatted, &once, width).unwrap_or_else(|errors| panic!("{text:?} became {once:?}: {errors:?}"));
-    assert_eq!(once, twice, "formatting with {width} characters is not idempotent for {text:?}");
-    assert_eq!(meaning(parsed), meaning(&formatted), "within {width}, of {text:?}");
-    assert_eq!(comments(parsed), comments(&formatted), "within {width}, of {text:?}");
+    let twice = format_within(&formatted, &once, width)
+        .unwrap_or_else(|errors| panic!("{text:?} became {once:?}: {errors:?}"));
+    assert_eq!(
+        once, twice,
+        "formatting with {width} characters is not idempotent for {text:?}"
+    );
+    assert_eq!(
+        meaning(parsed),
+        meaning(&formatted),
+        "within {width}, of {text:?}"
+    );
+    assert_eq!(
+        comments(parsed),
+        comments(&formatted),
+        "within {width}, of {text:?}"
+    );
 }
 
 proptest! {
@@ -269,10 +293,20 @@ fn formatting_is_idempotent() {
 fn comments_between_tokens_are_kept() {
     let mut kept = 0;
     // Single declarations, because each position is tested with a new text.
-    for part in FILES.iter().flat_map(|file| file.split("\n\n")).filter(|part| format(part).is_ok()) {
-        let tokens = parse(part).syntax().descendants_with_tokens().filter_map(NodeOrToken::into_token);
+    for part in FILES
+        .iter()
+        .flat_map(|file| file.split("\n\n"))
+        .filter(|part| format(part).is_ok())
+    {
+        let tokens = parse(part)
+            .syntax()
+            .descendants_with_tokens()
+            .filter_map(NodeOrToken::into_token);
         // Every third token, which covers all kinds.
-        for at in tokens.map(|token| usize::from(token.text_range().end())).step_by(3) {
+        for at in tokens
+            .map(|token| usize::from(token.text_range().end()))
+            .step_by(3)
+        {
             for between in [" # so\n", "\n# so\n", " # so\n\n"] {
                 let text = format!("{}{between}{}", &part[..at], &part[at..]);
                 let parsed = parse(&text);

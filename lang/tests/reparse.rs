@@ -1,4 +1,5 @@
-//! After a change in one place, `reparse` gives the same tree and errors as `parse` of the whole text.
+//! After a change in one place, `reparse` gives the same tree and errors as `parse` of the whole
+//! text.
 
 use kit_lang::{Change, Parse, SourceId, SyntaxKind, parse, reparse};
 use proptest::prelude::*;
@@ -68,7 +69,11 @@ const PIECES: &[&str] = &[
 fn text() -> impl Strategy<Value = String> {
     let some = || proptest::collection::vec(0..DECLARATIONS.len(), 1..20);
     (some(), some()).prop_map(|(before, after)| {
-        let text = |all: Vec<usize>| all.into_iter().map(|one| DECLARATIONS[one]).collect::<String>();
+        let text = |all: Vec<usize>| {
+            all.into_iter()
+                .map(|one| DECLARATIONS[one])
+                .collect::<String>()
+        };
         text(before) + &"let filler = 1\n".repeat(400) + &text(after)
     })
 }
@@ -85,7 +90,11 @@ const MEMBERS: &[&str] = &[
 /// A group without errors, after a comment that is long enough that only a part is parsed again.
 fn group() -> impl Strategy<Value = String> {
     proptest::collection::vec(proptest::sample::select(MEMBERS), 1..4).prop_map(|members| {
-        format!("#{}\ngroup g: plain.Node {{\n{}}}\nlet a = 1\n", "-".repeat(COMMENT), members.concat())
+        format!(
+            "#{}\ngroup g: plain.Node {{\n{}}}\nlet a = 1\n",
+            "-".repeat(COMMENT),
+            members.concat()
+        )
     })
 }
 
@@ -96,7 +105,14 @@ type Edit = (prop::sample::Index, usize, &'static str);
 
 fn edits() -> impl Strategy<Value = Vec<Edit>> {
     let length = prop_oneof![Just(0), 0..8_usize];
-    proptest::collection::vec((any::<prop::sample::Index>(), length, proptest::sample::select(PIECES)), 1..6)
+    proptest::collection::vec(
+        (
+            any::<prop::sample::Index>(),
+            length,
+            proptest::sample::select(PIECES),
+        ),
+        1..6,
+    )
 }
 
 /// Applies the edits after the byte `from`, and compares both ways to parse after each.
@@ -107,18 +123,30 @@ fn compare(mut text: String, from: usize, edits: Vec<Edit>) -> Result<(), TestCa
         let old_end = boundary(&text, start + length).max(start);
         let mut new = text.clone();
         new.replace_range(start..old_end, piece);
-        let change = Change { start, old_end, new_end: start + piece.len() };
+        let change = Change {
+            start,
+            old_end,
+            new_end: start + piece.len(),
+        };
         let (again, whole) = (reparse(&parsed, &text, &new, change), parse(&new));
         let case = format!("{change:?} {piece:?} in\n{}", &text[from..]);
         prop_assert!(again.syntax().green() == whole.syntax().green(), "{}", case);
-        prop_assert_eq!(again.diagnostics(SourceId(0)), whole.diagnostics(SourceId(0)), "{}", case);
+        prop_assert_eq!(
+            again.diagnostics(SourceId(0)),
+            whole.diagnostics(SourceId(0)),
+            "{}",
+            case
+        );
         (text, parsed) = (new, again);
     }
     Ok(())
 }
 
 fn boundary(text: &str, at: usize) -> usize {
-    (0..=at.min(text.len())).rev().find(|at| text.is_char_boundary(*at)).unwrap_or(0)
+    (0..=at.min(text.len()))
+        .rev()
+        .find(|at| text.is_char_boundary(*at))
+        .unwrap_or(0)
 }
 
 proptest! {
@@ -142,12 +170,35 @@ proptest! {
 
 #[test]
 fn edit_in_a_member_reuses_the_others() {
-    let old = format!("#{}\ngroup g: plain.Node {{\n{}{}}}\n", "-".repeat(COMMENT), MEMBERS[0], MEMBERS[1]);
+    let old = format!(
+        "#{}\ngroup g: plain.Node {{\n{}{}}}\n",
+        "-".repeat(COMMENT),
+        MEMBERS[0],
+        MEMBERS[1]
+    );
     let (start, new) = (old.find("20GiB").unwrap(), old.replace("20GiB", "120GiB"));
     let before = parse(&old);
-    let after = reparse(&before, &old, &new, Change { start, old_end: start, new_end: start + 1 });
-    let first = |parsed: &Parse| parsed.syntax().descendants().find(|node| node.kind() == SyntaxKind::MEMBER).unwrap();
-    assert!(std::ptr::eq(&*first(&before).green(), &*first(&after).green()));
+    let after = reparse(
+        &before,
+        &old,
+        &new,
+        Change {
+            start,
+            old_end: start,
+            new_end: start + 1,
+        },
+    );
+    let first = |parsed: &Parse| {
+        parsed
+            .syntax()
+            .descendants()
+            .find(|node| node.kind() == SyntaxKind::MEMBER)
+            .unwrap()
+    };
+    assert!(std::ptr::eq(
+        &*first(&before).green(),
+        &*first(&after).green()
+    ));
 }
 
 #[test]
@@ -155,9 +206,30 @@ fn too_long_expression_refuses_the_whole_text() {
     let right = "let filler = 1\n".repeat(400) + "let x = 1\n";
     let long = right.replace("let x = 1", &format!("let x = 1{}", " + 1".repeat(600)));
     let (start, short_end, long_end) = (right.len() - 2, right.len() - 1, long.len() - 1);
-    let there = reparse(&parse(&right), &right, &long, Change { start, old_end: short_end, new_end: long_end });
-    assert_eq!(there.diagnostics(SourceId(0)), parse(&long).diagnostics(SourceId(0)));
-    let back = reparse(&there, &long, &right, Change { start, old_end: long_end, new_end: short_end });
+    let there = reparse(
+        &parse(&right),
+        &right,
+        &long,
+        Change {
+            start,
+            old_end: short_end,
+            new_end: long_end,
+        },
+    );
+    assert_eq!(
+        there.diagnostics(SourceId(0)),
+        parse(&long).diagnostics(SourceId(0))
+    );
+    let back = reparse(
+        &there,
+        &long,
+        &right,
+        Change {
+            start,
+            old_end: long_end,
+            new_end: short_end,
+        },
+    );
     assert!(!back.has_errors() && back.syntax().green() == parse(&right).syntax().green());
 }
 
@@ -165,5 +237,17 @@ fn too_long_expression_refuses_the_whole_text() {
 fn error_at_the_end_is_not_repeated() {
     let old = "let filler = 1\n".repeat(400) + "let x";
     let (new, end) = (old.clone() + " = 1", old.len());
-    assert!(!reparse(&parse(&old), &old, &new, Change { start: end, old_end: end, new_end: new.len() }).has_errors());
+    assert!(
+        !reparse(
+            &parse(&old),
+            &old,
+            &new,
+            Change {
+                start: end,
+                old_end: end,
+                new_end: new.len()
+            }
+        )
+        .has_errors()
+    );
 }

@@ -1,4 +1,5 @@
-//! The committed revision of a cluster, and the values that a change keeps from it: parameters, secrets and answers of data sources.
+//! The committed revision of a cluster, and the values that a change keeps from it: parameters,
+//! secrets and answers of data sources.
 
 use std::io::Write as _;
 
@@ -38,9 +39,13 @@ pub(crate) struct Committed {
 impl Committed {
     /// Decodes a stored revision.
     pub(crate) fn read(revision: &Revision) -> Result<Committed, Failure> {
-        let graph = Graph::from_bytes(&revision.bytes)
-            .map_err(|error| Failure::new(Code(kit_system::codes::STATE_UNREADABLE), error.to_string()))?;
-        Ok(Committed { revision: revision.spec.revision.clone(), graph })
+        let graph = Graph::from_bytes(&revision.bytes).map_err(|error| {
+            Failure::new(Code(kit_system::codes::STATE_UNREADABLE), error.to_string())
+        })?;
+        Ok(Committed {
+            revision: revision.spec.revision.clone(),
+            graph,
+        })
     }
 
     /// Returns the parameters that were given for this revision.
@@ -48,7 +53,11 @@ impl Committed {
         let from = ValueFrom::Revision(self.revision.clone());
         let recorded = self.graph.parameters().into_iter().flatten();
         recorded
-            .map(|(name, value)| ParameterSource { name: name.clone(), value: value.clone(), from: from.clone() })
+            .map(|(name, value)| ParameterSource {
+                name: name.clone(),
+                value: value.clone(),
+                from: from.clone(),
+            })
             .collect()
     }
 
@@ -91,14 +100,21 @@ pub(crate) enum ValueFrom {
 }
 
 impl ParameterSource {
-    /// Returns the parameter with its source. `committed` is the revision that values were kept from.
+    /// Returns the parameter with its source. `committed` is the revision that values were kept
+    /// from.
     pub(crate) fn new(parameter: ParameterValue, committed: Option<&Committed>) -> ParameterSource {
         let from = match (parameter.source, committed) {
             (None, _) => ValueFrom::Default,
-            (Some(InputSource::Revision), Some(committed)) => ValueFrom::Revision(committed.revision.clone()),
+            (Some(InputSource::Revision), Some(committed)) => {
+                ValueFrom::Revision(committed.revision.clone())
+            }
             (Some(_), _) => ValueFrom::Given,
         };
-        ParameterSource { name: parameter.name, value: parameter.value, from }
+        ParameterSource {
+            name: parameter.name,
+            value: parameter.value,
+            from,
+        }
     }
 }
 
@@ -109,8 +125,12 @@ impl CompiledForCluster {
         parameters: Vec<ParameterSource>,
         committed: Option<&Committed>,
     ) -> CompiledForCluster {
-        let explicit = parameters.iter().filter(|one| one.from != ValueFrom::Default);
-        let explicit: Properties = explicit.map(|one| (one.name.clone(), one.value.clone())).collect();
+        let explicit = parameters
+            .iter()
+            .filter(|one| one.from != ValueFrom::Default);
+        let explicit: Properties = explicit
+            .map(|one| (one.name.clone(), one.value.clone()))
+            .collect();
         CompiledForCluster {
             graph: graph.with_parameters(explicit),
             parameters,
@@ -121,18 +141,29 @@ impl CompiledForCluster {
 
     /// Returns true if this is the committed revision.
     pub(crate) fn is_committed(&self) -> bool {
-        self.kept_from.as_ref().is_some_and(|committed| committed.as_str() == self.graph.hash)
+        self.kept_from
+            .as_ref()
+            .is_some_and(|committed| committed.as_str() == self.graph.hash)
     }
 
-    /// Fails if the plan has another base than the revision that values were kept from: they would undo the changes in between.
+    /// Fails if the plan has another base than the revision that values were kept from: they would
+    /// undo the changes in between.
     pub(crate) fn check_base_revision(&self, planned: &DryRun) -> Result<(), Failure> {
-        let is_other = |base: &&RevisionId| self.kept_from.as_ref() != Some(base) && **base != planned.revision;
-        let Some(base) = planned.base.as_ref().filter(is_other) else { return Ok(()) };
+        let is_other = |base: &&RevisionId| {
+            self.kept_from.as_ref() != Some(base) && **base != planned.revision
+        };
+        let Some(base) = planned.base.as_ref().filter(is_other) else {
+            return Ok(());
+        };
         let why = match self.kept_from {
             Some(_) => format!("revision {} was committed in the meantime", base.short()),
-            None => format!("revision {} is committed, but was not available when this command began", base.short()),
+            None => format!(
+                "revision {} is committed, but was not available when this command began",
+                base.short()
+            ),
         };
-        Err(Failure::new(Code(kit_system::codes::BASE_MOVED), why).with_help("run the same command again"))
+        Err(Failure::new(Code(kit_system::codes::BASE_MOVED), why)
+            .with_help("run the same command again"))
     }
 
     /// Fails if `--unset` names a parameter that neither the file nor the committed revision has.
@@ -144,12 +175,26 @@ impl CompiledForCluster {
         let committed_values = committed.and_then(|committed| committed.graph.parameters());
         let known = |name: &String| {
             self.parameters.iter().any(|one| one.name == *name)
-                || committed_values.is_some_and(|committed_values| committed_values.contains_key(name))
+                || committed_values
+                    .is_some_and(|committed_values| committed_values.contains_key(name))
         };
-        let Some(name) = unset.iter().find(|name| !known(name)) else { return Ok(()) };
-        let names: Vec<&str> = committed_values.into_iter().flatten().map(|(name, _)| name.as_str()).collect();
-        let help = if names.is_empty() { "it has none".to_owned() } else { format!("it has {}", names.join(", ")) };
-        let why = format!("--unset {}: the committed revision has no such parameter", printable(name));
+        let Some(name) = unset.iter().find(|name| !known(name)) else {
+            return Ok(());
+        };
+        let names: Vec<&str> = committed_values
+            .into_iter()
+            .flatten()
+            .map(|(name, _)| name.as_str())
+            .collect();
+        let help = if names.is_empty() {
+            "it has none".to_owned()
+        } else {
+            format!("it has {}", names.join(", "))
+        };
+        let why = format!(
+            "--unset {}: the committed revision has no such parameter",
+            printable(name)
+        );
         Err(Failure::wrong_usage(codes::NOT_KEPT, why).with_help(help))
     }
 
@@ -164,7 +209,10 @@ impl CompiledForCluster {
     /// Returns a warning if the committed revision does not record its parameters.
     fn warning(&self) -> Option<String> {
         let revision = self.kept_from.as_ref().filter(|_| !self.records)?;
-        let defaults = self.parameters.iter().filter(|one| one.from == ValueFrom::Default);
+        let defaults = self
+            .parameters
+            .iter()
+            .filter(|one| one.from == ValueFrom::Default);
         let names: Vec<&str> = defaults.map(|one| one.name.as_str()).collect();
         (!names.is_empty()).then(|| {
             format!(

@@ -1,4 +1,5 @@
-//! Compiles a file for its cluster: with the committed parameters, secrets and answers of data sources.
+//! Compiles a file for its cluster: with the committed parameters, secrets and answers of data
+//! sources.
 
 use std::collections::BTreeMap;
 
@@ -30,8 +31,8 @@ pub(crate) struct NewAnswer {
 }
 
 impl Input {
-    /// Compiles the file for a change of its cluster. Values of the committed revision are kept, except as `keep` says. An unsupported
-    /// provider is reported first, before missing parameters.
+    /// Compiles the file for a change of its cluster. Values of the committed revision are kept,
+    /// except as `keep` says. An unsupported provider is reported first, before missing parameters.
     pub(crate) async fn for_cluster(
         &self,
         cluster_args: &ClusterArgs,
@@ -39,7 +40,9 @@ impl Input {
         console: &mut Console,
     ) -> Result<CompiledForCluster, Failure> {
         let mut findings = Findings::default();
-        let compiled = self.compile_for_cluster(cluster_args, keep, &mut findings).await;
+        let compiled = self
+            .compile_for_cluster(cluster_args, keep, &mut findings)
+            .await;
         if !findings.diagnostics.is_empty() {
             formats::show(&findings, console);
         }
@@ -47,12 +50,22 @@ impl Input {
     }
 
     /// Same as [`Self::for_cluster`], but prints nothing and returns none on errors.
-    pub(crate) async fn for_cluster_quietly(&self, cluster_args: &ClusterArgs) -> Option<CompiledForCluster> {
-        self.compile_for_cluster(cluster_args, &RefreshArgs::default(), &mut Findings::default()).await.ok().flatten()
+    pub(crate) async fn for_cluster_quietly(
+        &self,
+        cluster_args: &ClusterArgs,
+    ) -> Option<CompiledForCluster> {
+        self.compile_for_cluster(
+            cluster_args,
+            &RefreshArgs::default(),
+            &mut Findings::default(),
+        )
+        .await
+        .ok()
+        .flatten()
     }
 
-    /// Queries the data sources of [`Self::for_cluster`] again. Returns those whose answer differs from the committed one. A data source that does
-    /// not answer now is left out.
+    /// Queries the data sources of [`Self::for_cluster`] again. Returns those whose answer differs
+    /// from the committed one. A data source that does not answer now is left out.
     pub(crate) async fn new_answers(
         &self,
         cluster_args: &ClusterArgs,
@@ -62,14 +75,32 @@ impl Input {
         if keep.refresh || compiled.graph.lookups.keys().all(|key| !key.contains('.')) {
             return Vec::new();
         }
-        let keep = RefreshArgs { refresh: true, ..keep.clone() };
-        let Ok(Some(fresh)) = self.compile_for_cluster(cluster_args, &keep, &mut Findings::default()).await else {
+        let keep = RefreshArgs {
+            refresh: true,
+            ..keep.clone()
+        };
+        let Ok(Some(fresh)) = self
+            .compile_for_cluster(cluster_args, &keep, &mut Findings::default())
+            .await
+        else {
             return Vec::new();
         };
-        let committed = compiled.graph.lookups.iter().filter(|(key, _)| key.contains('.'));
+        let committed = compiled
+            .graph
+            .lookups
+            .iter()
+            .filter(|(key, _)| key.contains('.'));
         let differs = committed.filter_map(|(key, before)| {
-            let after = fresh.graph.lookups.get(key).filter(|after| *after != before)?;
-            Some(NewAnswer { data_source: format!("meta.{key}"), committed: before.clone(), now: after.clone() })
+            let after = fresh
+                .graph
+                .lookups
+                .get(key)
+                .filter(|after| *after != before)?;
+            Some(NewAnswer {
+                data_source: format!("meta.{key}"),
+                committed: before.clone(),
+                now: after.clone(),
+            })
         });
         differs.collect()
     }
@@ -83,40 +114,75 @@ impl Input {
         if let Some(provider) = self.provider() {
             cluster_args.check_provider(&provider).await?;
         }
-        let Some((root, mut inputs)) = self.read(findings) else { return Ok(None) };
+        let Some((root, mut inputs)) = self.read(findings) else {
+            return Ok(None);
+        };
         let mut resolver = DataSourceResolver::new(&self.file, cluster_args.clusters().directory);
-        let committed = cluster_args.committed(&identify(root, &inputs, &mut findings.sources, &mut resolver)).await?;
+        let committed = cluster_args
+            .committed(&identify(
+                root,
+                &inputs,
+                &mut findings.sources,
+                &mut resolver,
+            ))
+            .await?;
         let mut committed_names = BTreeMap::new();
         if let Some(committed) = &committed {
             if !keep.refresh {
                 resolver = resolver.keeping(committed.label(), committed.graph.lookups.clone());
             }
-            let parameters = committed.graph.parameters().filter(|_| !self.input_args.replaces_all());
-            for (name, value) in parameters.into_iter().flatten().filter(|(name, _)| !keep.unset.contains(name)) {
-                let text = inputs.add_committed(&mut findings.sources, &committed.label(), name, value.clone());
+            let parameters = committed
+                .graph
+                .parameters()
+                .filter(|_| !self.input_args.replaces_all());
+            for (name, value) in parameters
+                .into_iter()
+                .flatten()
+                .filter(|(name, _)| !keep.unset.contains(name))
+            {
+                let text = inputs.add_committed(
+                    &mut findings.sources,
+                    &committed.label(),
+                    name,
+                    value.clone(),
+                );
                 committed_names.extend(text.map(|text| (text, name)));
             }
         }
         let built = self.compile_with_lookups(root, inputs, findings, &mut resolver);
         for found in &mut findings.diagnostics {
-            let Some(name) = committed_names.get(&found.span.source) else { continue };
+            let Some(name) = committed_names.get(&found.span.source) else {
+                continue;
+            };
             found.help = Some(match found.help.take().filter(|_| found.span.start == 0) {
                 // The error is in the name: the file has no such parameter.
                 Some(help) => format!("add --unset {name} to drop the committed value; {help}"),
-                None => format!("add --set {name}=VALUE, or --unset {name} to use the file's default"),
+                None => {
+                    format!("add --set {name}=VALUE, or --unset {name} to use the file's default")
+                }
             });
         }
         let Some(built) = built else { return Ok(None) };
-        let parameters =
-            built.parameters.into_iter().map(|one| ParameterSource::new(one, committed.as_ref())).collect();
+        let parameters = built
+            .parameters
+            .into_iter()
+            .map(|one| ParameterSource::new(one, committed.as_ref()))
+            .collect();
         let mut compiled = CompiledForCluster::new(built.graph, parameters, committed.as_ref());
         compiled.check_unset_parameters(&keep.unset, committed.as_ref())?;
-        compiled.graph = cluster_args.with_fingerprints(compiled.graph, &built.secrets, committed.as_ref()).await?;
+        compiled.graph = cluster_args
+            .with_fingerprints(compiled.graph, &built.secrets, committed.as_ref())
+            .await?;
         Ok(Some(compiled))
     }
 
-    /// Returns the cluster that the file defines, as far as the given parameters determine it. Ignores other errors in the file.
-    pub(crate) fn cluster(&self, cluster_args: &ClusterArgs, console: &mut Console) -> Result<FileCluster, Failure> {
+    /// Returns the cluster that the file defines, as far as the given parameters determine it.
+    /// Ignores other errors in the file.
+    pub(crate) fn cluster(
+        &self,
+        cluster_args: &ClusterArgs,
+        console: &mut Console,
+    ) -> Result<FileCluster, Failure> {
         let mut findings = Findings::default();
         let Some(root) = load_program(&self.file, &mut findings) else {
             formats::show(&findings, console);
@@ -144,29 +210,56 @@ impl Input {
             _ => None,
         })?;
         let named = |field: &kit_lang::ast::Field| {
-            field.key().and_then(|key| key.plain_text()).is_some_and(|key| key == "provider")
+            field
+                .key()
+                .and_then(|key| key.plain_text())
+                .is_some_and(|key| key == "provider")
         };
-        let value = cluster.fields().find(named)?.value()?.syntax().text().to_string();
+        let value = cluster
+            .fields()
+            .find(named)?
+            .value()?
+            .syntax()
+            .text()
+            .to_string();
         let kind = value.split('{').next()?.trim().to_owned();
         let module = kind.strip_suffix(".Provider")?;
         kit_compiler::stdlib::module(&format!("std/{module}")).map(|_| kind)
     }
 }
 
-/// Returns the cluster that a file defines. Settings of the provider may need data sources; without answers only the name is returned.
-fn identify(root: SourceId, inputs: &Inputs, sources: &mut Sources, resolver: &mut DataSourceResolver) -> FileCluster {
+/// Returns the cluster that a file defines. Settings of the provider may need data sources; without
+/// answers only the name is returned.
+fn identify(
+    root: SourceId,
+    inputs: &Inputs,
+    sources: &mut Sources,
+    resolver: &mut DataSourceResolver,
+) -> FileCluster {
     let mut inputs = inputs.clone();
     let mut identity = kit_compiler::identify(sources, root, &inputs);
     for _ in 0..MAX_LOOKUP_ROUNDS {
-        let Some(answers) = Some(&identity.needed).filter(|needed| !needed.is_empty()) else { break };
-        let Ok(answers) = resolver.answer(answers) else { break };
+        let Some(answers) = Some(&identity.needed).filter(|needed| !needed.is_empty()) else {
+            break;
+        };
+        let Ok(answers) = resolver.answer(answers) else {
+            break;
+        };
         inputs.answer(answers);
         identity = kit_compiler::identify(sources, root, &inputs);
     }
-    let has_hosts =
-        identity.provider.as_ref().is_some_and(|provider| crate::providers::PROVIDERS.has_hosts(&provider.kind));
-    let graph = has_hosts.then(|| graph_quietly(root, inputs, sources, resolver)).flatten();
-    FileCluster { name: identity.name, provider: identity.provider, graph }
+    let has_hosts = identity
+        .provider
+        .as_ref()
+        .is_some_and(|provider| crate::providers::PROVIDERS.has_hosts(&provider.kind));
+    let graph = has_hosts
+        .then(|| graph_quietly(root, inputs, sources, resolver))
+        .flatten();
+    FileCluster {
+        name: identity.name,
+        provider: identity.provider,
+        graph,
+    }
 }
 
 /// Compiles a file without reporting its errors.

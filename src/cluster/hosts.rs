@@ -1,4 +1,5 @@
-//! Running machines of a cluster, and how to log in to them. A machine has no say in the login to another one.
+//! Running machines of a cluster, and how to log in to them. A machine has no say in the login to
+//! another one.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -40,7 +41,8 @@ pub(crate) enum Access {
 }
 
 impl Hosts {
-    /// Lists the machines, also while the Swarm has no leader. `user` overrides the SSH user. With `only`, the others are left out.
+    /// Lists the machines, also while the Swarm has no leader. `user` overrides the SSH user. With
+    /// `only`, the others are left out.
     pub(crate) async fn of(
         operator: &Operator,
         cluster_args: &ClusterArgs,
@@ -48,52 +50,83 @@ impl Hosts {
         only: Option<&str>,
     ) -> Result<Self, Failure> {
         let view = operator.view(None).await?;
-        let spec = view.committed().or(view.cached.as_ref().map(|(_, spec)| spec)).cloned();
+        let spec = view
+            .committed()
+            .or(view.cached.as_ref().map(|(_, spec)| spec))
+            .cloned();
         let spec = spec.ok_or_else(|| view.via.err().unwrap_or_else(|| operator.not_formed()));
         let silent = |why| Failure::new(Code(kit_system::codes::PROVIDER_SILENT), why);
         let inventory = view.inventory.map_err(silent)?;
         let engine = match &spec {
-            Ok(spec) if spec.provider.kind == "docker.Provider" => {
-                Some(match spec.provider.properties.get("host").and_then(|host| host.as_str()) {
+            Ok(spec) if spec.provider.kind == "docker.Provider" => Some(
+                match spec
+                    .provider
+                    .properties
+                    .get("host")
+                    .and_then(|host| host.as_str())
+                {
                     Some(host) => host.to_owned(),
                     None => format!("unix://{}", engine_of_this_machine()?.socket().display()),
-                })
-            }
+                },
+            ),
             Err(_)
-                if inventory.machines.iter().any(|it| operator.connection.login(&it.ownership.address).is_some()) =>
+                if inventory
+                    .machines
+                    .iter()
+                    .any(|it| operator.connection.login(&it.ownership.address).is_some()) =>
             {
                 None
             }
-            Err(why) if operator.connection.route() != Route::ProviderOnly => return Err(why.clone().into()),
+            Err(why) if operator.connection.route() != Route::ProviderOnly => {
+                return Err(why.clone().into());
+            }
             _ => None,
         };
         let mut running = Vec::new();
         // During an update, a slot has two machines. Commands reach the new one.
         let mut machines: Vec<&Machine> = inventory.machines.iter().collect();
-        machines.retain(|machine| only.is_none_or(|only| machine.ownership.address.as_str() == only));
+        machines
+            .retain(|machine| only.is_none_or(|only| machine.ownership.address.as_str() == only));
         machines.sort_by_key(|machine| std::cmp::Reverse(machine.ownership.generation));
         for machine in machines {
-            let (MachineState::Running, Some(ip)) = (machine.state, machine.ip) else { continue };
+            let (MachineState::Running, Some(ip)) = (machine.state, machine.ip) else {
+                continue;
+            };
             let address = machine.ownership.address.clone();
             let access = match engine.clone() {
-                Some(engine) => Access::Container { id: machine.id.to_string(), engine },
-                None if let Some(login) = found_login(operator, &inventory, machine, only.is_none()).await? => {
+                Some(engine) => Access::Container {
+                    id: machine.id.to_string(),
+                    engine,
+                },
+                None if let Some(login) =
+                    found_login(operator, &inventory, machine, only.is_none()).await? =>
+                {
                     Access::Ssh(login.with_user(user).map_err(OperatorError::from)?)
                 }
                 None => {
                     let is_via = operator.connection.manager() == Some(&address);
                     let hosts = spec.as_ref().ok().filter(|_| operator.has_hosts());
                     let member = hosts.and_then(|spec| spec.members.get(&address));
-                    let of_revision = member.map(|member| SshLogin::of_host(member, ip)).transpose();
+                    let of_revision = member
+                        .map(|member| SshLogin::of_host(member, ip))
+                        .transpose();
                     let of_revision = of_revision.map_err(OperatorError::from)?;
-                    Access::Ssh(match of_revision.or_else(|| operator.connection.login(&address)) {
-                        Some(login) => login.with_user(user).map_err(OperatorError::from)?,
-                        None => SshLogin::new(cluster_args.via(), is_via, ip, user)?,
-                    })
+                    Access::Ssh(
+                        match of_revision.or_else(|| operator.connection.login(&address)) {
+                            Some(login) => login.with_user(user).map_err(OperatorError::from)?,
+                            None => SshLogin::new(cluster_args.via(), is_via, ip, user)?,
+                        },
+                    )
                 }
             };
             let is_leader = view.leader.as_ref() == Some(&address);
-            running.push(Host { address, machine: machine.id.clone(), ip, is_leader, access });
+            running.push(Host {
+                address,
+                machine: machine.id.clone(),
+                ip,
+                is_leader,
+                access,
+            });
         }
         running.sort_by(|a, b| a.address.cmp(&b.address));
         running.dedup_by(|a, b| a.address == b.address);
@@ -101,14 +134,17 @@ impl Hosts {
     }
 }
 
-/// Returns the login that the provider shows, unless `--via` chooses the way. One that `is_for_others` is added to `known_hosts`.
+/// Returns the login that the provider shows, unless `--via` chooses the way. One that
+/// `is_for_others` is added to `known_hosts`.
 async fn found_login(
     operator: &Operator,
     inventory: &Inventory,
     machine: &Machine,
     is_for_others: bool,
 ) -> Result<Option<SshLogin>, Failure> {
-    if operator.connection.route() != Route::ProviderOnly && operator.connection.found_login().is_none() {
+    if operator.connection.route() != Route::ProviderOnly
+        && operator.connection.found_login().is_none()
+    {
         return Ok(None);
     }
 

@@ -11,18 +11,25 @@ use crate::output::console::Console;
 use crate::output::printable::printable_line;
 
 /// Updates the managers' permissions and prints the result on standard error.
-pub(crate) async fn update_permissions(operator: &Operator, spec: &Spec, console: &mut Console) -> Result<(), Failure> {
+pub(crate) async fn update_permissions(
+    operator: &Operator,
+    spec: &Spec,
+    console: &mut Console,
+) -> Result<(), Failure> {
     if let Some(line) = update_iam_policy(operator, spec).await {
         let _ = writeln!(console.err(), "{line}");
     }
     Ok(())
 }
 
-/// Adds missing permissions to the managers' role. Returns a line for the user, or none if there is nothing to report. An error is
-/// only a warning: the managers continue and report each denied request.
+/// Adds missing permissions to the managers' role. Returns a line for the user, or none if there is
+/// nothing to report. An error is only a warning: the managers continue and report each denied
+/// request.
 pub(crate) async fn update_iam_policy(operator: &Operator, spec: &Spec) -> Option<String> {
     match operator.update_iam_policy(spec).await {
-        Ok(whose) => whose.map(|whose| format!("{whose} has all permissions that the managers need")),
+        Ok(whose) => {
+            whose.map(|whose| format!("{whose} has all permissions that the managers need"))
+        }
         Err(error) => Some(format!(
             "warning: the managers may lack permissions: {}; `kitc aws iam FILE --of administrator` prints the policy to update them",
             printable_line(&error.message)
@@ -42,7 +49,10 @@ pub(crate) async fn warn_if_on_hold(
     let mut lines = Vec::new();
     if let Some(why) = paused {
         let command = complete("kitc resume");
-        lines.push(format!("the cluster is paused ({}): changes start after `{command}`", printable_line(why)));
+        lines.push(format!(
+            "the cluster is paused ({}): changes start after `{command}`",
+            printable_line(why)
+        ));
     }
     if let Some(why) = &report.controller_down {
         lines.push(match report.controllers_elsewhere {

@@ -1,4 +1,5 @@
-//! Connection through a manager: the one in `--via`, this machine if it is a manager, or one that the provider finds.
+//! Connection through a manager: the one in `--via`, this machine if it is a manager, or one that
+//! the provider finds.
 
 use std::cell::{OnceCell, RefCell};
 use std::fmt;
@@ -25,7 +26,9 @@ pub(crate) struct ThroughManager {
 
 impl fmt::Debug for ThroughManager {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("ThroughManager").field(&self.chosen.get().is_some()).finish()
+        f.debug_tuple("ThroughManager")
+            .field(&self.chosen.get().is_some())
+            .finish()
     }
 }
 
@@ -41,20 +44,30 @@ impl ThroughManager {
             return Ok(known.clone());
         }
         let found = match via {
-            Some(to) => Some(open(EngineLocation::Remote(Box::new(SshTunnel::open(to)?)), cluster, clusters).await?),
+            Some(to) => Some(
+                open(
+                    EngineLocation::Remote(Box::new(SshTunnel::open(to)?)),
+                    cluster,
+                    clusters,
+                )
+                .await?,
+            ),
             None => local_operator(cluster).await?,
         };
         Ok(self.chosen.get_or_init(|| found).clone())
     }
 
-    /// Returns the operator that works through a manager, if `operator` sees only the provider. If no manager answers, returns one that
-    /// sees only the provider, and reports the reason when it needs the Swarm.
+    /// Returns the operator that works through a manager, if `operator` sees only the provider. If
+    /// no manager answers, returns one that sees only the provider, and reports the reason when it
+    /// needs the Swarm.
     pub(crate) async fn find(&self, operator: Operator) -> Operator {
         if operator.connection.route() != Route::ProviderOnly {
             return operator;
         }
         let known = self.found.borrow().clone();
-        if let Some(known) = known.filter(|known| known.connection.cluster() == operator.connection.cluster()) {
+        if let Some(known) =
+            known.filter(|known| known.connection.cluster() == operator.connection.cluster())
+        {
             return known;
         }
         let found = operator.connect().await.ok().flatten().unwrap_or(operator);
@@ -63,8 +76,9 @@ impl ThroughManager {
     }
 }
 
-/// Returns the operator for this machine, if it is a manager. Machines that Kit created have a boot document; on others the Docker
-/// Engine is queried. Without a Swarm leader, the last state on the machine is used.
+/// Returns the operator for this machine, if it is a manager. Machines that Kit created have a boot
+/// document; on others the Docker Engine is queried. Without a Swarm leader, the last state on the
+/// machine is used.
 async fn local_operator(cluster: Option<&str>) -> Result<Option<Operator>, Failure> {
     let machine = ThisMachine::new(BOOT_DOCUMENT);
     // Only root can read the boot document. Other users of the engine continue below.
@@ -72,12 +86,21 @@ async fn local_operator(cluster: Option<&str>) -> Result<Option<Operator>, Failu
         let engine = engine_of_this_machine()?;
         let service = kit_agent::engine_of_this_machine();
         let (connection, _) =
-            Connection::of_this_machine(&machine, engine, service, MANAGER_DIRECTORY, &PROVIDERS).await?;
+            Connection::of_this_machine(&machine, engine, service, MANAGER_DIRECTORY, &PROVIDERS)
+                .await?;
         connection.must_be(cluster)?;
         return Ok(Some(Operator::new(connection)));
     }
-    let Some(engine) = local_engine() else { return Ok(None) };
-    match open(EngineLocation::Local(engine), cluster, Path::new(MANAGER_DIRECTORY)).await {
+    let Some(engine) = local_engine() else {
+        return Ok(None);
+    };
+    match open(
+        EngineLocation::Local(engine),
+        cluster,
+        Path::new(MANAGER_DIRECTORY),
+    )
+    .await
+    {
         Ok(operator) => Ok(Some(operator)),
         Err(error) if Path::new(BOOT_DOCUMENT).exists() => Err(error),
         Err(_) => Ok(None),
@@ -86,7 +109,9 @@ async fn local_operator(cluster: Option<&str>) -> Result<Option<Operator>, Failu
 
 /// Returns the Docker Engine of this machine, if its socket exists.
 fn local_engine() -> Option<Engine> {
-    engine_of_this_machine().ok().filter(|engine| engine.socket().exists())
+    engine_of_this_machine()
+        .ok()
+        .filter(|engine| engine.socket().exists())
 }
 
 /// Returns the Docker Engine of this machine, even if it is not running.
@@ -96,7 +121,11 @@ pub(crate) fn engine_of_this_machine() -> Result<Engine, Failure> {
         .map_err(|error| Failure::new(Code(kit_system::codes::NOT_A_MANAGER), error.to_string()))
 }
 
-async fn open(through: EngineLocation, cluster: Option<&str>, directory: &Path) -> Result<Operator, Failure> {
+async fn open(
+    through: EngineLocation,
+    cluster: Option<&str>,
+    directory: &Path,
+) -> Result<Operator, Failure> {
     let connection = Connection::to_manager(through, cluster, directory, &PROVIDERS).await?;
     Ok(Operator::new(connection))
 }

@@ -1,4 +1,5 @@
-//! Lazy definition of a subcommand's arguments. Defining those of all subcommands takes an eighth of the time of `kitc check`.
+//! Lazy definition of a subcommand's arguments. Defining those of all subcommands takes an eighth
+//! of the time of `kitc check`.
 
 use clap::error::Error;
 use clap::{ArgMatches, Args, Command, FromArgMatches};

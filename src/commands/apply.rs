@@ -1,4 +1,5 @@
-//! `kitc apply`: creates or changes a cluster and waits until it is up to date. With `--watch` it also runs controllers.
+//! `kitc apply`: creates or changes a cluster and waits until it is up to date. With `--watch` it
+//! also runs controllers.
 
 mod watch_exit;
 
@@ -13,7 +14,9 @@ use kit_controller::{ControllerExit, Hooks, IfRunning, ThisMachine};
 use kit_graph::Graph;
 use kit_lang::Code;
 use kit_model::{Address, Hook, Spec};
-use kit_operator::{Bootstrapped, Connection, ControllerSet, DryRun, Operator, Progress as _, Route};
+use kit_operator::{
+    Bootstrapped, Connection, ControllerSet, DryRun, Operator, Progress as _, Route,
+};
 use kit_provider::Revision;
 use kit_system::OperatorError;
 use kit_system::machine::BOOT_DOCUMENT;
@@ -81,7 +84,8 @@ pub(crate) struct Apply {
     #[arg(long, short)]
     yes: bool,
 
-    /// Allow the replacement of the only manager, which stops the Swarm for some minutes, and drains that may end a service permanently
+    /// Allow the replacement of the only manager, which stops the Swarm for some minutes, and
+    /// drains that may end a service permanently
     #[arg(long)]
     allow_outage: bool,
 
@@ -108,12 +112,19 @@ pub(crate) struct Apply {
     #[arg(long, conflicts_with = "watch")]
     no_follow: bool,
 
-    /// Fail if the cluster is not up to date after this time [default: 30min; longer with `start_timeout`]
+    /// Fail if the cluster is not up to date after this time [default: 30min; longer with
+    /// `start_timeout`]
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     timeout: Option<Duration>,
 
     /// Output format: human or json (one object per event)
-    #[arg(long, value_name = "FORMAT", value_enum, default_value_t, hide_possible_values = true)]
+    #[arg(
+        long,
+        value_name = "FORMAT",
+        value_enum,
+        default_value_t,
+        hide_possible_values = true
+    )]
     format: Format,
 
     #[command(flatten)]
@@ -149,43 +160,67 @@ impl Apply {
 
     /// Returns `--timeout`, or its default for `spec`.
     fn time_limit(&self, spec: &Spec) -> Duration {
-        self.timeout.unwrap_or_else(|| Duration::from_millis(spec.time_for_starts_ms(TIMEOUT_MS)))
+        self.timeout
+            .unwrap_or_else(|| Duration::from_millis(spec.time_for_starts_ms(TIMEOUT_MS)))
     }
 
     /// Applies the file, or runs the controller of this machine if no file is given.
     pub(crate) async fn run(self, console: &mut Console) -> Result<Exit, Failure> {
         self.log.start(console.color_err());
         let listener = self.listen.bind();
-        let Some(file) = self.file.clone() else { return self.watch_here(or_none(listener)).await };
+        let Some(file) = self.file.clone() else {
+            return self.watch_here(or_none(listener)).await;
+        };
         let listener = listener?;
         let input = Input::new(file, self.input_args.clone());
-        let compiled = input.for_cluster(&self.cluster_args, &self.keep, console).await?;
+        let compiled = input
+            .for_cluster(&self.cluster_args, &self.keep, console)
+            .await?;
         let revision = Revision::of(&compiled.graph)?;
         if let Some(pace) = self.pace {
             // Before the confirmation prompt.
             self.cluster_args.check_pace(&compiled.graph, pace)?;
         }
         match &self.controller {
-            Some(member) => self.run_controller(&compiled.graph, &revision, member, listener).await,
+            Some(member) => {
+                self.run_controller(&compiled.graph, &revision, member, listener)
+                    .await
+            }
             None => self.converge(&compiled, &revision, listener, console).await,
         }
     }
 
-    /// Returns whether the controllers of this process run hooks. Without a file, it is the service of a manager.
+    /// Returns whether the controllers of this process run hooks. Without a file, it is the service
+    /// of a manager.
     const fn hooks(&self) -> Hooks {
-        if self.run_hooks || self.file.is_none() { Hooks::Run } else { Hooks::Refuse }
+        if self.run_hooks || self.file.is_none() {
+            Hooks::Run
+        } else {
+            Hooks::Refuse
+        }
     }
 
     /// Shows the hooks of a simulated cluster, because its controllers run on this computer.
     fn show_hooks(&self, spec: &Spec, console: &mut Console) -> Result<(), Failure> {
-        let when =
-            if self.run_hooks { "runs on this computer" } else { "runs only with --run-hooks, on this computer" };
-        for group in spec.groups.values().filter(|_| kit_operator::is_simulated(&spec.provider.kind)) {
-            let Some(autoscale) = &group.autoscale else { continue };
+        let when = if self.run_hooks {
+            "runs on this computer"
+        } else {
+            "runs only with --run-hooks, on this computer"
+        };
+        for group in spec
+            .groups
+            .values()
+            .filter(|_| kit_operator::is_simulated(&spec.provider.kind))
+        {
+            let Some(autoscale) = &group.autoscale else {
+                continue;
+            };
             let hook = match &autoscale.hook {
                 Hook::Command(script) => {
-                    let variables =
-                        script.variables.iter().map(|(name, value)| format!("{name}={}", serde_json::json!(value)));
+                    let variables = script
+                        .variables
+                        .iter()
+                        .map(|(name, value)| format!("{name}={}", serde_json::json!(value)));
                     Vec::from_iter(variables.chain([script.text.trim().to_owned()])).join("; ")
                 }
                 Hook::Prometheus { url, query } => format!("query {url} for {query}"),
@@ -196,7 +231,8 @@ impl Apply {
         Ok(())
     }
 
-    /// Returns the operator for the cluster. Creates the cluster's state on this machine if it is missing.
+    /// Returns the operator for the cluster. Creates the cluster's state on this machine if it is
+    /// missing.
     async fn operator(&self, graph: &Graph) -> Result<Operator, Failure> {
         if let Some(pace) = self.pace {
             self.cluster_args.set_pace(graph, pace)?;
@@ -217,12 +253,19 @@ impl Apply {
         listener: Option<Listener>,
     ) -> Result<Exit, Failure> {
         let member = Address::from(member);
-        let leaders = revision.spec.manager_group().map(|group| group.members.clone()).unwrap_or_default();
+        let leaders = revision
+            .spec
+            .manager_group()
+            .map(|group| group.members.clone())
+            .unwrap_or_default();
         if !leaders.contains(&member) {
             let known: Vec<&str> = leaders.iter().map(Address::as_str).collect();
             return Err(Failure::new(
                 Code(kit_system::codes::NO_SUCH_MEMBER),
-                format!("{member} is not a manager of cluster {}", graph.cluster.name),
+                format!(
+                    "{member} is not a manager of cluster {}",
+                    graph.cluster.name
+                ),
             )
             .with_help(format!("the managers are {}", known.join(", "))));
         }
@@ -232,19 +275,27 @@ impl Apply {
         }
 
         if operator.connection.route() == Route::Simulated {
-            operator.connection.cache_first_revision(&member, revision).await?;
+            operator
+                .connection
+                .cache_first_revision(&member, revision)
+                .await?;
         }
-        self.run_one_controller(&operator, member, &revision.spec, listener).await
+        self.run_one_controller(&operator, member, &revision.spec, listener)
+            .await
     }
 
-    /// Runs the controller of this machine, which is a manager. It reads the cluster from the machine's boot document and the Swarm.
+    /// Runs the controller of this machine, which is a manager. It reads the cluster from the
+    /// machine's boot document and the Swarm.
     async fn watch_here(&self, listener: Option<Listener>) -> Result<Exit, Failure> {
         let machine = ThisMachine::new(BOOT_DOCUMENT);
         let member = machine.read_boot_document()?.address;
-        if let Some(other) = self.controller.as_ref().filter(|other| **other != member.as_str()) {
-            return Err(
-                runs_on_its_manager(&Address::from(other.as_str())).with_help(format!("this machine is {member}"))
-            );
+        if let Some(other) = self
+            .controller
+            .as_ref()
+            .filter(|other| **other != member.as_str())
+        {
+            return Err(runs_on_its_manager(&Address::from(other.as_str()))
+                .with_help(format!("this machine is {member}")));
         }
         let engine = remote::engine_of_this_machine()?;
 
@@ -265,7 +316,11 @@ impl Apply {
                 // A new machine has not joined the Swarm yet.
                 Err(error) if error.code == kit_system::codes::NO_MANAGER_ANSWERS => {
                     if !reported {
-                        let _ = writeln!(std::io::stderr(), "waiting for the Swarm: {}", error.in_one_line());
+                        let _ = writeln!(
+                            std::io::stderr(),
+                            "waiting for the Swarm: {}",
+                            error.in_one_line()
+                        );
                     }
                     reported = true;
                 }
@@ -277,11 +332,19 @@ impl Apply {
             }
         };
         let spec = Revision::of(&graph)?.spec;
-        let join_service = connection.prepare_controller(&machine, &graph, events(self.format)).await?;
+        let join_service = connection
+            .prepare_controller(&machine, &graph, events(self.format))
+            .await?;
         let join_service = tokio::spawn(join_service.run());
         let operator = Operator::new(connection);
-        let pruning = tokio::spawn(operator.clone().prune_hosts_while_leading(member.clone(), events(self.format)));
-        let ended = self.run_one_controller(&operator, member, &spec, listener).await;
+        let pruning = tokio::spawn(
+            operator
+                .clone()
+                .prune_hosts_while_leading(member.clone(), events(self.format)),
+        );
+        let ended = self
+            .run_one_controller(&operator, member, &spec, listener)
+            .await;
         join_service.abort();
         pruning.abort();
         ended
@@ -297,7 +360,13 @@ impl Apply {
     ) -> Result<Exit, Failure> {
         let events = events(self.format);
         let members = [member];
-        let mut hosted = ControllerSet::start(&operator.connection, &members, &events, IfRunning::Exit, self.hooks())?;
+        let mut hosted = ControllerSet::start(
+            &operator.connection,
+            &members,
+            &events,
+            IfRunning::Exit,
+            self.hooks(),
+        )?;
         let _serving = serve(listener, operator, spec, &members)?;
         tokio::select! {
             () = interrupt::received() => {
@@ -322,7 +391,8 @@ impl Apply {
         }
     }
 
-    /// Shows the plan, prompts, creates the cluster or commits the change, and waits until it is up to date.
+    /// Shows the plan, prompts, creates the cluster or commits the change, and waits until it is up
+    /// to date.
     async fn converge(
         &self,
         compiled: &CompiledForCluster,
@@ -331,14 +401,19 @@ impl Apply {
         console: &mut Console,
     ) -> Result<Exit, Failure> {
         let mut connected = None;
-        let exit = self.create_or_commit(compiled, revision, listener, &mut connected, console).await?;
+        let exit = self
+            .create_or_commit(compiled, revision, listener, &mut connected, console)
+            .await?;
         if let (Format::Human, Some(operator)) = (self.format, connected) {
             plan::write_outputs(&operator.outputs(&compiled.graph).await, console)?;
             if let Some(login) = operator.connection.found_login() {
                 login.add_to_known_hosts().await;
                 let url = login.url();
                 let host = url.trim_start_matches("ssh://");
-                writeln!(console.out(), "To use the Swarm:\n  ssh {host}\n  export DOCKER_HOST={url}")?;
+                writeln!(
+                    console.out(),
+                    "To use the Swarm:\n  ssh {host}\n  export DOCKER_HOST={url}"
+                )?;
             }
         }
         Ok(exit)
@@ -356,14 +431,17 @@ impl Apply {
         let begun = Instant::now();
         let graph = &compiled.graph;
         let evicted = self.evict.as_deref().map(Address::from);
-        evicted.iter().try_for_each(|address| kit_operator::check_eviction(&PROVIDERS, &revision.spec, address))?;
+        evicted.iter().try_for_each(|address| {
+            kit_operator::check_eviction(&PROVIDERS, &revision.spec, address)
+        })?;
 
         if let Some(operator) = self.cluster_args.find_operator(graph).await?
             && operator.connection.route() == Route::ProviderOnly
             && operator.is_formed().await?
             && !operator.is_destroyed(&revision.spec).await
         {
-            // Managers without a permission may be unable to restore their quorum, and then none of them answers.
+            // Managers without a permission may be unable to restore their quorum, and then none of
+            // them answers.
             if self.yes {
                 update_iam_policy(&operator, revision, &ProgressLine::new()).await;
             }
@@ -387,11 +465,17 @@ impl Apply {
         let changes = !planned.is_empty() || planned.base.as_ref() != Some(&revision.spec.revision);
         if let Some(address) = &evicted {
             let effect = "its node is removed at once, without a drain, and the workers' join token is rotated";
-            writeln!(console.err(), "warning: {} is evicted: {effect}", printable_line(address.as_str()))?;
+            writeln!(
+                console.err(),
+                "warning: {} is evicted: {effect}",
+                printable_line(address.as_str())
+            )?;
         }
         if changes || evicted.is_some() {
             let question = match &planned.paused {
-                Some(_) => "The cluster is paused: changes start after `kitc resume`. Commit them now?",
+                Some(_) => {
+                    "The cluster is paused: changes start after `kitc resume`. Commit them now?"
+                }
                 None => "Apply these changes?",
             };
             confirm::confirm(console, question, self.yes)?;
@@ -403,9 +487,19 @@ impl Apply {
         }
         let progress = Arc::new(ProgressLine::new());
         let events = events(self.format);
-        let mut members = revision.spec.manager_group().map(|group| group.members.clone()).unwrap_or_default();
+        let mut members = revision
+            .spec
+            .manager_group()
+            .map(|group| group.members.clone())
+            .unwrap_or_default();
         members.retain(|member| operator.connection.can_run_controller(member));
-        let mut hosted = ControllerSet::start(&operator.connection, &members, &events, IfRunning::Wait, self.hooks())?;
+        let mut hosted = ControllerSet::start(
+            &operator.connection,
+            &members,
+            &events,
+            IfRunning::Wait,
+            self.hooks(),
+        )?;
         let _serving = serve(listener, &operator, &revision.spec, &members)?;
         let mut restarts = planned.restarts;
         if operator.connection.route() == Route::ProviderOnly {
@@ -416,30 +510,50 @@ impl Apply {
             };
             match manager.inspect_err(|_| progress.finish())? {
                 Some(manager) => (operator, restarts) = (manager, false),
-                None => return self.wait_through_provider(&operator, revision, &progress, begun, console).await,
+                None => {
+                    return self
+                        .wait_through_provider(&operator, revision, &progress, begun, console)
+                        .await;
+                }
             }
         }
         *last_operator = Some(operator.clone());
         let work = pin!(async {
-            bootstrap_or_restart(&operator, revision, restarts, self.time_limit(&revision.spec), &progress).await?;
-            let cluster_state =
-                operator.cluster_state(&revision.spec, self.time_limit(&revision.spec), &*progress).await?;
+            bootstrap_or_restart(
+                &operator,
+                revision,
+                restarts,
+                self.time_limit(&revision.spec),
+                &progress,
+            )
+            .await?;
+            let cluster_state = operator
+                .cluster_state(&revision.spec, self.time_limit(&revision.spec), &*progress)
+                .await?;
             self.cluster_args.share_key(&operator).await?;
-            operator.store_secrets(&revision.spec, &self.cluster_args.secrets()).await?;
+            operator
+                .store_secrets(&revision.spec, &self.cluster_args.secrets())
+                .await?;
             if changes || self.yes {
                 update_iam_policy(&operator, revision, &progress).await;
             }
             if cluster_state.value.revision != revision.spec.revision {
-                // The plan was shown for this base. The commit fails if another revision was committed since.
+                // The plan was shown for this base. The commit fails if another revision was
+                // committed since.
                 let base = match &planned.base {
                     Some(base) => base.clone(),
-                    None if planned.restarts || operator.has_sent_first(&cluster_state.value.revision) => {
+                    None if planned.restarts
+                        || operator.has_sent_first(&cluster_state.value.revision) =>
+                    {
                         cluster_state.value.revision.clone()
                     }
                     None => revision.spec.revision.clone(),
                 };
                 let committed = if base == cluster_state.value.revision || planned.base.is_some() {
-                    operator.commit(&base, revision, &*progress).await.map(|_| ())
+                    operator
+                        .commit(&base, revision, &*progress)
+                        .await
+                        .map(|_| ())
                 } else {
                     Err(operator.formed_by_another(&cluster_state.value.revision))
                 };
@@ -456,8 +570,12 @@ impl Apply {
                 }
             } else {
                 operator.repair_revision(revision, &*progress).await?;
-                operator.remember(&cluster_state, Some(&revision.bytes)).await;
-                operator.update_resources(&revision.spec, &revision.spec, &*progress).await?;
+                operator
+                    .remember(&cluster_state, Some(&revision.bytes))
+                    .await;
+                operator
+                    .update_resources(&revision.spec, &revision.spec, &*progress)
+                    .await?;
             }
             if let Some(address) = &evicted {
                 operator.evict(&revision.spec, address, &*progress).await?;
@@ -465,16 +583,28 @@ impl Apply {
             if self.allow_outage && planned.may_end_services() {
                 operator.allow_ending_services(&revision.spec).await?;
             }
-            if self.allow_outage && revision.spec.manager_group().is_some_and(|group| group.count == 1) {
-                operator.carry_out_outage(&revision.spec, self.time_limit(&revision.spec), &*progress).await?;
+            if self.allow_outage
+                && revision
+                    .spec
+                    .manager_group()
+                    .is_some_and(|group| group.count == 1)
+            {
+                operator
+                    .carry_out_outage(&revision.spec, self.time_limit(&revision.spec), &*progress)
+                    .await?;
             }
             if self.no_follow {
                 return Ok(Arc::clone(&revision.spec));
             }
             match self.watch {
-                true => self.follow_commits(&operator, &revision.spec, &progress).await,
+                true => {
+                    self.follow_commits(&operator, &revision.spec, &progress)
+                        .await
+                }
                 false => {
-                    operator.follow(&revision.spec, self.time_limit(&revision.spec), &*progress).await?;
+                    operator
+                        .follow(&revision.spec, self.time_limit(&revision.spec), &*progress)
+                        .await?;
                     operator.prune_hosts(&|line| progress.step(line)).await?;
                     Ok(Arc::clone(&revision.spec))
                 }
@@ -499,12 +629,16 @@ impl Apply {
         if self.no_follow {
             hosted.stop().await;
             let cluster = operator.connection.cluster();
-            let message = format!("cluster {cluster} is running, and its controllers create the other machines");
+            let message = format!(
+                "cluster {cluster} is running, and its controllers create the other machines"
+            );
             self.print_result(&message, begun, console)?;
-            self.warn_without_controller(&operator, &revision.spec, console).await?;
+            self.warn_without_controller(&operator, &revision.spec, console)
+                .await?;
             return Ok(Exit::Success);
         }
-        self.summarize(&operator, &spec, begun.elapsed(), console).await?;
+        self.summarize(&operator, &spec, begun.elapsed(), console)
+            .await?;
         if self.watch && !self.others_run(&members, &operator, &spec).await? {
             let ended = tokio::select! {
                 ended = self.watch_on(&mut hosted, &operator) => ended,
@@ -517,7 +651,8 @@ impl Apply {
             return ended.map(|()| Exit::Success);
         }
         hosted.stop().await;
-        if self.watch && self.listen.is_wanted() && operator.connection.route() != Route::Simulated {
+        if self.watch && self.listen.is_wanted() && operator.connection.route() != Route::Simulated
+        {
             // The controllers run on the managers. This process only serves the status page.
             tokio::select! {
                 () = interrupt::received() => {}
@@ -528,11 +663,13 @@ impl Apply {
         if self.watch {
             return Err(nothing_to_watch());
         }
-        self.warn_without_controller(&operator, &spec, console).await?;
+        self.warn_without_controller(&operator, &spec, console)
+            .await?;
         Ok(Exit::Success)
     }
 
-    /// Waits until the cluster is up to date with its committed revision, which may change. Fails only if the cluster is destroyed.
+    /// Waits until the cluster is up to date with its committed revision, which may change. Fails
+    /// only if the cluster is destroyed.
     async fn follow_commits(
         &self,
         operator: &Operator,
@@ -541,7 +678,10 @@ impl Apply {
     ) -> Result<Arc<Spec>, OperatorError> {
         let mut spec = Arc::clone(spec);
         loop {
-            let error = match operator.follow(&spec, self.time_limit(&spec), progress).await {
+            let error = match operator
+                .follow(&spec, self.time_limit(&spec), progress)
+                .await
+            {
                 Ok(_) => return Ok(spec),
                 Err(error) if error.code == kit_system::codes::DESTROYED => return Err(error),
                 Err(error) => error,
@@ -556,8 +696,9 @@ impl Apply {
         }
     }
 
-    /// Creates or restarts a cluster of which `operator` sees only the provider, and connects to a manager. Returns none if this command
-    /// has created the Swarm and cannot log in: the managers need no help.
+    /// Creates or restarts a cluster of which `operator` sees only the provider, and connects to a
+    /// manager. Returns none if this command has created the Swarm and cannot log in: the managers
+    /// need no help.
     async fn start_in_cloud(
         &self,
         operator: &Operator,
@@ -565,8 +706,14 @@ impl Apply {
         restarts: bool,
         progress: &ProgressLine,
     ) -> Result<Option<Operator>, OperatorError> {
-        let started =
-            bootstrap_or_restart(operator, revision, restarts, self.time_limit(&revision.spec), progress).await?;
+        let started = bootstrap_or_restart(
+            operator,
+            revision,
+            restarts,
+            self.time_limit(&revision.spec),
+            progress,
+        )
+        .await?;
         // Docker does not answer for some seconds while the second manager joins.
         for _ in 0..CONNECT_ATTEMPTS {
             match operator.connect().await {
@@ -584,7 +731,8 @@ impl Apply {
         Err(operator.needs_a_manager(&revision.spec).await)
     }
 
-    /// Waits for a new cluster that this machine sees only through the provider's account. The managers create the other machines.
+    /// Waits for a new cluster that this machine sees only through the provider's account. The
+    /// managers create the other machines.
     async fn wait_through_provider(
         &self,
         operator: &Operator,
@@ -597,9 +745,13 @@ impl Apply {
         let follows = async {
             if self.no_follow {
                 operator.check_managers_have_revision(revision).await?;
-                return Ok(format!("cluster {cluster} is running, and its managers create the other machines"));
+                return Ok(format!(
+                    "cluster {cluster} is running, and its managers create the other machines"
+                ));
             }
-            operator.wait_through_provider(revision, self.time_limit(&revision.spec), progress).await?;
+            operator
+                .wait_through_provider(revision, self.time_limit(&revision.spec), progress)
+                .await?;
             // This machine cannot read the Swarm, so the message names no revision.
             Ok(format!(
                 "the managers of cluster {cluster} are ready and its machines are running ({:.1} s)\nWorkers and services may \
@@ -612,13 +764,21 @@ impl Apply {
             () = interrupt::received() => Err(interrupt::failure()),
         };
         progress.finish();
-        let message = format!("{}\nThis computer cannot log in to a manager; `kitc status` shows why", result?);
+        let message = format!(
+            "{}\nThis computer cannot log in to a manager; `kitc status` shows why",
+            result?
+        );
         self.print_result(&message, begun, console)?;
         Ok(Exit::Success)
     }
 
     /// Prints the result of a command that has no report of the cluster.
-    fn print_result(&self, message: &str, begun: Instant, console: &mut Console) -> Result<(), Failure> {
+    fn print_result(
+        &self,
+        message: &str,
+        begun: Instant,
+        console: &mut Console,
+    ) -> Result<(), Failure> {
         match self.format {
             Format::Human => writeln!(console.out(), "{message}")?,
             Format::Json => {
@@ -646,15 +806,17 @@ impl Apply {
         }
         match self.format {
             Format::Json => {
-                let line =
-                    serde_json::json!({ "kind": "summary", "took_ms": took.as_millis() as u64, "report": report });
+                let line = serde_json::json!({ "kind": "summary", "took_ms": took.as_millis() as u64, "report": report });
                 writeln!(console.out(), "{line}")?;
             }
             Format::Human => {
                 status::write(
                     &report,
                     false,
-                    &|command| self.cluster_args.complete(command, &report.cluster, self.file.as_deref()),
+                    &|command| {
+                        self.cluster_args
+                            .complete(command, &report.cluster, self.file.as_deref())
+                    },
                     console,
                 )?;
                 print_done(&report.cluster, spec, took, console)?;
@@ -663,11 +825,20 @@ impl Apply {
         console.flush()
     }
 
-    /// Returns true if other processes run the controllers of all `members`. The report may lack new controllers of this process.
-    async fn others_run(&self, members: &[Address], operator: &Operator, spec: &Spec) -> Result<bool, Failure> {
+    /// Returns true if other processes run the controllers of all `members`. The report may lack
+    /// new controllers of this process.
+    async fn others_run(
+        &self,
+        members: &[Address],
+        operator: &Operator,
+        spec: &Spec,
+    ) -> Result<bool, Failure> {
         let report = operator.report(Some(spec)).await?;
         let ours = std::process::id();
-        let others = report.controllers.iter().filter(|controller| controller.runs && controller.process != ours);
+        let others = report
+            .controllers
+            .iter()
+            .filter(|controller| controller.runs && controller.process != ours);
         let theirs: Vec<&Address> = others.map(|controller| &controller.member).collect();
         Ok(members.iter().all(|member| theirs.contains(&member)))
     }
@@ -683,18 +854,26 @@ impl Apply {
             return Ok(());
         }
         let report = operator.report(Some(spec)).await?;
-        let others =
-            report.controllers.iter().any(|controller| controller.runs && controller.process != std::process::id());
+        let others = report
+            .controllers
+            .iter()
+            .any(|controller| controller.runs && controller.process != std::process::id());
         if !others {
             // An error on standard error has nowhere to be reported.
-            let command = self.cluster_args.complete(notices::WATCH, &report.cluster, self.file.as_deref());
+            let command =
+                self.cluster_args
+                    .complete(notices::WATCH, &report.cluster, self.file.as_deref());
             let warning = notices::controller_down("stops with this process", &command);
             let _ = writeln!(console.err(), "warning: {warning}");
         }
         Ok(())
     }
 
-    async fn watch_on(&self, hosted: &mut ControllerSet, operator: &Operator) -> Result<(), Failure> {
+    async fn watch_on(
+        &self,
+        hosted: &mut ControllerSet,
+        operator: &Operator,
+    ) -> Result<(), Failure> {
         loop {
             tokio::select! {
                 () = tokio::time::sleep(HOST_EVERY) => host_committed(hosted, operator).await?,
@@ -717,9 +896,17 @@ async fn replaced() {
     }
 }
 
-fn print_done(cluster: &str, spec: &Spec, took: Duration, console: &mut Console) -> Result<(), Failure> {
+fn print_done(
+    cluster: &str,
+    spec: &Spec,
+    took: Duration,
+    console: &mut Console,
+) -> Result<(), Failure> {
     let (revision, seconds) = (spec.revision.short(), took.as_secs_f64());
-    Ok(writeln!(console.out(), "cluster {cluster} is up to date (revision {revision}, {seconds:.1} s)")?)
+    Ok(writeln!(
+        console.out(),
+        "cluster {cluster} is up to date (revision {revision}, {seconds:.1} s)"
+    )?)
 }
 
 /// Does `work`, and runs the controllers of managers that are committed during it.
@@ -736,13 +923,17 @@ async fn host_while<T>(
     }
 }
 
-async fn host_committed(hosted: &mut ControllerSet, operator: &Operator) -> Result<(), OperatorError> {
+async fn host_committed(
+    hosted: &mut ControllerSet,
+    operator: &Operator,
+) -> Result<(), OperatorError> {
     let mut members = operator.committed_managers().await;
     members.retain(|member| operator.connection.can_run_controller(member));
     hosted.host(&members)
 }
 
-/// Creates the cluster, or restarts a destroyed one on its volumes, up to the point where its leader continues.
+/// Creates the cluster, or restarts a destroyed one on its volumes, up to the point where its
+/// leader continues.
 async fn bootstrap_or_restart(
     operator: &Operator,
     revision: &Revision,
@@ -763,7 +954,8 @@ async fn update_iam_policy(operator: &Operator, revision: &Revision, progress: &
     }
 }
 
-/// Returns the listener, or none with a warning: a manager's controller must run without its status page too.
+/// Returns the listener, or none with a warning: a manager's controller must run without its status
+/// page too.
 fn or_none(listener: Result<Option<Listener>, Failure>) -> Option<Listener> {
     listener.unwrap_or_else(|failure| {
         let why = match failure {
@@ -771,13 +963,19 @@ fn or_none(listener: Result<Option<Listener>, Failure>) -> Option<Listener> {
             Failure::Reported | Failure::OutputClosed => String::new(),
         };
         // An error on standard error has nowhere to be reported.
-        let _ = writeln!(std::io::stderr(), "warning: the status page is not available: {why}");
+        let _ = writeln!(
+            std::io::stderr(),
+            "warning: the status page is not available: {why}"
+        );
         None
     })
 }
 
 fn nothing_to_watch() -> Failure {
-    Failure::new(Code(kit_system::codes::RUNS_ELSEWHERE), "other processes already run the controllers of all managers")
+    Failure::new(
+        Code(kit_system::codes::RUNS_ELSEWHERE),
+        "other processes already run the controllers of all managers",
+    )
 }
 
 fn runs_on_its_manager(member: &Address) -> Failure {

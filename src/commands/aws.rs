@@ -23,7 +23,8 @@ enum AwsCommand {
     Iam(iam::Iam),
     /// Adopt existing EC2 resources into a cluster
     Import(Box<import::Import>),
-    /// Print a CloudFormation template: the IAM role, the network, the managers' volumes and the first manager, which creates the rest
+    /// Print a CloudFormation template: the IAM role, the network, the managers' volumes and the
+    /// first manager, which creates the rest
     Export(export::CloudFormation),
 }
 

@@ -1,4 +1,5 @@
-//! `kitc boot`: boots a machine of a cluster, as its boot document describes. `kitc host`: answers requests on a host.
+//! `kitc boot`: boots a machine of a cluster, as its boot document describes. `kitc host`: answers
+//! requests on a host.
 
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
@@ -47,7 +48,8 @@ pub(crate) struct Boot {
     #[arg(value_name = "FILE", default_value = BOOT_DOCUMENT)]
     document: PathBuf,
 
-    /// Keep running after the boot and supervise the controller and the Docker Engine, which this command starts
+    /// Keep running after the boot and supervise the controller and the Docker Engine, which this
+    /// command starts
     #[arg(long, value_name = "COMMAND", num_args = 1.., allow_hyphen_values = true)]
     supervise: Option<Vec<String>>,
 
@@ -59,7 +61,8 @@ pub(crate) struct Boot {
     #[arg(long, hide = true, conflicts_with = "supervise")]
     last_error: bool,
 
-    /// Restart the Swarm from the Raft state on the volume, as its only manager, for `kitc recover --force-new-cluster`
+    /// Restart the Swarm from the Raft state on the volume, as its only manager, for
+    /// `kitc recover --force-new-cluster`
     #[arg(long, hide = true, conflicts_with = "supervise")]
     force_new_cluster: bool,
 
@@ -72,7 +75,13 @@ pub(crate) struct Boot {
     rebalance: bool,
 
     /// Output format: human or json (one object per line)
-    #[arg(long, value_name = "FORMAT", value_enum, default_value_t, hide_possible_values = true)]
+    #[arg(
+        long,
+        value_name = "FORMAT",
+        value_enum,
+        default_value_t,
+        hide_possible_values = true
+    )]
     format: Format,
 
     #[command(flatten)]
@@ -85,7 +94,10 @@ impl Boot {
         self.log.start(console.color_err());
         let paths = paths(self.document.clone())?;
         let directory = self.document.parent().unwrap_or(Path::new("."));
-        let events = BootEvents { shown: log::events(self.format), file: EventLog::in_directory(directory) };
+        let events = BootEvents {
+            shown: log::events(self.format),
+            file: EventLog::in_directory(directory),
+        };
         if let Some(engine) = self.supervise {
             let word = |path: &Path| path.display().to_string();
             let format = match self.format {
@@ -94,7 +106,13 @@ impl Boot {
             };
             let (program, document) = (word(&paths.program), word(&self.document));
             let boot = [&program, "boot", &document, "--format", format];
-            return supervise(engine, boot.map(str::to_owned).to_vec(), &self.document, events).await;
+            return supervise(
+                engine,
+                boot.map(str::to_owned).to_vec(),
+                &self.document,
+                events,
+            )
+            .await;
         }
         if self.service {
             kit_agent::run_service(&paths, Arc::new(events), interrupt::received()).await?;
@@ -104,7 +122,11 @@ impl Boot {
             match kit_agent::report_rebalance(&paths, &PROVIDERS).await? {}
         }
         if self.last_error {
-            writeln!(console.out(), "{}", serde_json::json!(kit_agent::last_boot_error(&paths)))?;
+            writeln!(
+                console.out(),
+                "{}",
+                serde_json::json!(kit_agent::last_boot_error(&paths))
+            )?;
             return Ok(Exit::Success);
         }
         if self.state {
@@ -113,12 +135,20 @@ impl Boot {
             return Ok(Exit::Success);
         }
 
-        let booted =
-            kit_agent::boot_machine(&paths, &PROVIDERS, self.force_new_cluster, &events, interrupt::received());
+        let booted = kit_agent::boot_machine(
+            &paths,
+            &PROVIDERS,
+            self.force_new_cluster,
+            &events,
+            interrupt::received(),
+        );
         if booted.await?.is_some() {
             return Ok(Exit::Success);
         }
-        let _ = writeln!(std::io::stderr(), "interrupted; run the same command again to continue");
+        let _ = writeln!(
+            std::io::stderr(),
+            "interrupted; run the same command again to continue"
+        );
         Ok(Exit::Problem)
     }
 }
@@ -163,7 +193,10 @@ async fn supervise(
         engine,
         boot,
         // The boot itself reports an unreadable document.
-        address: boot_document_at(document).ok().flatten().map(|document| document.address),
+        address: boot_document_at(document)
+            .ok()
+            .flatten()
+            .map(|document| document.address),
         events: Arc::new(events),
     };
 

@@ -62,14 +62,28 @@ pub(crate) struct Check {
 impl Check {
     /// Checks each file separately.
     pub(crate) fn run(self, console: &mut Console) -> Result<Exit, Failure> {
-        if self.fix && self.files.iter().any(|path| path == Path::new(files::STANDARD_INPUT)) {
-            return Err(Failure::wrong_usage(codes::NO_FILE_TO_FIX, "--fix cannot change standard input")
-                .with_help("save the text to a file first, or use --format json, which lists the fixes"));
+        if self.fix
+            && self
+                .files
+                .iter()
+                .any(|path| path == Path::new(files::STANDARD_INPUT))
+        {
+            return Err(Failure::wrong_usage(
+                codes::NO_FILE_TO_FIX,
+                "--fix cannot change standard input",
+            )
+            .with_help(
+                "save the text to a file first, or use --format json, which lists the fixes",
+            ));
         }
         let files = files_of(&self.files, |path| !is_of_parameters(path))?;
         let mut all: Vec<Findings> = Vec::with_capacity(files.len());
         for path in &files {
-            let mut findings = if self.fix { self.fixed(path, console)? } else { self.one(path) };
+            let mut findings = if self.fix {
+                self.fixed(path, console)?
+            } else {
+                self.one(path)
+            };
             self.reporting.judge(&mut findings);
             all.push(findings);
         }
@@ -90,8 +104,15 @@ impl Check {
         findings
     }
 
-    /// Checks a test file together with the file that it tests. Returns the source that the diagnostics refer to.
-    fn tests(&self, file: &Path, tests: &Path, text: Option<&str>, findings: &mut Findings) -> SourceId {
+    /// Checks a test file together with the file that it tests. Returns the source that the
+    /// diagnostics refer to.
+    fn tests(
+        &self,
+        file: &Path,
+        tests: &Path,
+        text: Option<&str>,
+        findings: &mut Findings,
+    ) -> SourceId {
         let (root, joined) = crate::input::load::load_tests(file, tests, text, findings);
         if let Some(joined) = joined {
             let found = kit_compiler::check(&mut findings.sources, root);
@@ -143,8 +164,11 @@ impl Check {
         let found = kit_compiler::check_with(&mut findings.sources, root, &inputs);
         let known = findings.diagnostics.len();
         let is_new = |one: &Diagnostic, before: &[Diagnostic]| !before.contains(one);
-        let new: Vec<Diagnostic> =
-            found.diagnostics.into_iter().filter(|one| is_new(one, &findings.diagnostics[..known])).collect();
+        let new: Vec<Diagnostic> = found
+            .diagnostics
+            .into_iter()
+            .filter(|one| is_new(one, &findings.diagnostics[..known]))
+            .collect();
         findings.diagnostics.extend(new);
         findings.omitted += found.omitted;
         if findings.has_errors() {
@@ -156,7 +180,9 @@ impl Check {
             Step::Done(_) | Step::Need(_) => {}
             Step::Failed(found) => {
                 let mut new = found.diagnostics;
-                new.retain(|one| one.code.as_str() != "KIT4001" && is_new(one, &findings.diagnostics));
+                new.retain(|one| {
+                    one.code.as_str() != "KIT4001" && is_new(one, &findings.diagnostics)
+                });
                 findings.diagnostics.extend(new);
                 findings.omitted += found.omitted;
             }
@@ -164,7 +190,8 @@ impl Check {
     }
 }
 
-/// Returns true for a file that contains only values. Only the file that takes these parameters can check them.
+/// Returns true for a file that contains only values. Only the file that takes these parameters can
+/// check them.
 fn is_of_parameters(path: &Path) -> bool {
     let mut sources = Sources::new();
     let (source, unreadable) = crate::input::load::load(path, &mut sources);
@@ -181,11 +208,24 @@ fn remove_duplicates(all: &mut [Findings]) {
         return;
     }
     let mut reported: BTreeSet<(String, u32, u32, &str, String)> = BTreeSet::new();
-    for Findings { sources, diagnostics, .. } in all {
+    for Findings {
+        sources,
+        diagnostics,
+        ..
+    } in all
+    {
         diagnostics.retain(|found| {
-            let Some(source) = sources.get(found.span.source) else { return true };
+            let Some(source) = sources.get(found.span.source) else {
+                return true;
+            };
             let location = (source.name.clone(), found.span.start, found.span.end);
-            reported.insert((location.0, location.1, location.2, found.code.as_str(), found.message.clone()))
+            reported.insert((
+                location.0,
+                location.1,
+                location.2,
+                found.code.as_str(),
+                found.message.clone(),
+            ))
         });
     }
 }

@@ -51,7 +51,10 @@ pub(crate) struct Commit {
 impl Commit {
     /// Shows the plan, prompts and commits the new revision.
     pub(crate) async fn run(self, console: &mut Console) -> Result<Exit, Failure> {
-        let compiled = self.input.for_cluster(&self.cluster_args, &self.keep, console).await?;
+        let compiled = self
+            .input
+            .for_cluster(&self.cluster_args, &self.keep, console)
+            .await?;
         let graph = &compiled.graph;
         let revision = Revision::of(graph)?;
         let operator = self.cluster_args.existing(graph).await?;
@@ -59,7 +62,10 @@ impl Commit {
         compiled.check_base_revision(&planned)?;
         plan::write(&planned, &compiled.parameters, console)?;
         compiled.warn(console);
-        let base = planned.base.clone().ok_or_else(|| Failure::from(operator.not_formed()))?;
+        let base = planned
+            .base
+            .clone()
+            .ok_or_else(|| Failure::from(operator.not_formed()))?;
         if let Some(wanted) = &self.base {
             self.same(wanted, &base)?;
         }
@@ -68,7 +74,11 @@ impl Commit {
             planned.check_services()?;
         }
         if base == revision.spec.revision {
-            writeln!(console.out(), "revision {} is already committed", base.short())?;
+            writeln!(
+                console.out(),
+                "revision {} is already committed",
+                base.short()
+            )?;
             if self.yes {
                 update_permissions(&operator, &revision.spec, console).await?;
             }
@@ -77,20 +87,41 @@ impl Commit {
         confirm::confirm(console, "Commit these changes?", self.yes)?;
         update_permissions(&operator, &revision.spec, console).await?;
         self.cluster_args.store_key(graph).await?;
-        operator.store_secrets(&revision.spec, &self.cluster_args.secrets()).await?;
-        let changed = operator.commit(&base, &revision, &ProgressLine::new()).await?;
+        operator
+            .store_secrets(&revision.spec, &self.cluster_args.secrets())
+            .await?;
+        let changed = operator
+            .commit(&base, &revision, &ProgressLine::new())
+            .await?;
         if planned.may_end_services() {
             operator.allow_ending_services(&revision.spec).await?;
         }
-        self.cluster_args.remember_file(&graph.cluster.name, self.input.file());
-        writeln!(console.out(), "committed revision {} (was {})", changed.now.value.revision.short(), base.short())?;
-        warn_if_on_hold(&operator, planned.paused.as_deref(), &self.cluster_args, console).await?;
+        self.cluster_args
+            .remember_file(&graph.cluster.name, self.input.file());
+        writeln!(
+            console.out(),
+            "committed revision {} (was {})",
+            changed.now.value.revision.short(),
+            base.short()
+        )?;
+        warn_if_on_hold(
+            &operator,
+            planned.paused.as_deref(),
+            &self.cluster_args,
+            console,
+        )
+        .await?;
         Ok(Exit::Success)
     }
 
     fn same(&self, wanted: &str, base: &RevisionId) -> Result<(), Failure> {
         let digits = wanted.strip_prefix("sha256:").unwrap_or(wanted);
-        if !digits.is_empty() && base.as_str().trim_start_matches("sha256:").starts_with(digits) {
+        if !digits.is_empty()
+            && base
+                .as_str()
+                .trim_start_matches("sha256:")
+                .starts_with(digits)
+        {
             return Ok(());
         }
         Err(Failure::new(

@@ -48,7 +48,8 @@ pub(crate) struct Compile {
     #[arg(long, conflicts_with = "pretty")]
     schema: bool,
 
-    /// Draw the graph for dot (Graphviz) or mermaid, without a network: data sources have placeholder values, unless --metadata gives them
+    /// Draw the graph for dot (Graphviz) or mermaid, without a network: data sources have
+    /// placeholder values, unless --metadata gives them
     #[arg(long, value_name = "FORMAT", value_enum, hide_possible_values = true, conflicts_with_all = ["pretty", "schema", "format", "deny"])]
     draw: Option<Language>,
 
@@ -60,27 +61,39 @@ impl Compile {
     /// Compiles the file and writes the graph or the schema.
     pub(crate) fn run(self, console: &mut Console) -> Result<Exit, Failure> {
         if let Some(format) = self.draw {
-            return Draw { input: self.input, format, output: self.output }.run(console);
+            return Draw {
+                input: self.input,
+                format,
+                output: self.output,
+            }
+            .run(console);
         }
         if self.output.is_none() && !self.reporting.is_for_people() {
-            let what = "--format writes diagnostics to standard output, where the graph would go too";
-            return Err(
-                Failure::wrong_usage(codes::OUTPUT_TWICE, what).with_help("add -o FILE to write the graph to a file")
-            );
+            let what =
+                "--format writes diagnostics to standard output, where the graph would go too";
+            return Err(Failure::wrong_usage(codes::OUTPUT_TWICE, what)
+                .with_help("add -o FILE to write the graph to a file"));
         }
         let mut findings = Findings::default();
-        let result = if self.schema { self.input.schema(&mut findings) } else { self.graph(&mut findings) };
+        let result = if self.schema {
+            self.input.schema(&mut findings)
+        } else {
+            self.graph(&mut findings)
+        };
         if let Some((_, root)) = result {
             self.reporting.add_warnings(root, &mut findings);
         }
         self.reporting.judge(&mut findings);
         // Success prints no summary for people.
         if !self.reporting.is_for_people() {
-            self.reporting.write(std::slice::from_ref(&findings), console)?;
+            self.reporting
+                .write(std::slice::from_ref(&findings), console)?;
         } else if !findings.diagnostics.is_empty() {
             formats::show(&findings, console);
         }
-        let Some((bytes, _)) = result.filter(|_| !findings.has_errors()) else { return Err(Failure::Reported) };
+        let Some((bytes, _)) = result.filter(|_| !findings.has_errors()) else {
+            return Err(Failure::Reported);
+        };
         match &self.output {
             Some(path) => files::write_atomically(path, &bytes)?,
             None => console.out().write_all(&bytes)?,
@@ -90,8 +103,14 @@ impl Compile {
 
     fn graph(&self, findings: &mut Findings) -> Option<(Vec<u8>, SourceId)> {
         let mut resolver = DataSourceResolver::new(&self.input.file, default_state_directory());
-        let Built { graph, bytes, root, .. } = self.input.compile(findings, &mut resolver)?;
-        let bytes = if self.pretty { graph.to_pretty_string().into_bytes() } else { bytes };
+        let Built {
+            graph, bytes, root, ..
+        } = self.input.compile(findings, &mut resolver)?;
+        let bytes = if self.pretty {
+            graph.to_pretty_string().into_bytes()
+        } else {
+            bytes
+        };
         // The process ends soon; freeing a large graph would only cost time.
         std::mem::forget(graph);
         Some((bytes, root))

@@ -46,15 +46,27 @@ impl Destroy {
         if let Some(other) = self.yes.as_ref().filter(|yes| *yes != name) {
             return Err(Failure::new(
                 Code(kit_system::codes::NOT_NAMED),
-                format!("the cluster is {name}, but --yes names {}", printable(other)),
+                format!(
+                    "the cluster is {name}, but --yes names {}",
+                    printable(other)
+                ),
             ));
         }
         let desired_revision = self.cluster.desired_revision(&operator, console).await?;
         let spec = &desired_revision.revision.spec;
-        let volumes: BTreeSet<VolumeId> = self.volumes.iter().map(|id| VolumeId::from(id.as_str())).collect();
+        let volumes: BTreeSet<VolumeId> = self
+            .volumes
+            .iter()
+            .map(|id| VolumeId::from(id.as_str()))
+            .collect();
         let planned = operator.plan_destruction(spec, &volumes).await?;
         write(name, &planned, &operator, console)?;
-        confirm::confirm_by_name(console, &format!("Destroy {}?", printable(name)), name, self.yes.as_deref())?;
+        confirm::confirm_by_name(
+            console,
+            &format!("Destroy {}?", printable(name)),
+            name,
+            self.yes.as_deref(),
+        )?;
         let progress = ProgressLine::new();
         let destroyed = interrupt::or_fail(operator.destroy(spec, &volumes, &progress)).await;
         progress.finish();
@@ -83,7 +95,12 @@ fn count(number: usize, what: &str) -> String {
 const MAX_LINES: usize = 40;
 
 /// Prints the plan: everything that is deleted, and the volumes that are kept.
-fn write(name: &str, planned: &DestroyPlan, operator: &Operator, console: &mut Console) -> Result<(), Failure> {
+fn write(
+    name: &str,
+    planned: &DestroyPlan,
+    operator: &Operator,
+    console: &mut Console,
+) -> Result<(), Failure> {
     let out = console.out();
     let summary = format!(
         "Destroy cluster {}: delete {}, {} and {}; keep {}",
@@ -94,14 +111,36 @@ fn write(name: &str, planned: &DestroyPlan, operator: &Operator, console: &mut C
         count(planned.kept.len(), "volume"),
     );
     writeln!(out, "{}", operator.translate(&summary))?;
-    let machines = planned.machines.iter().map(|(address, id)| format!("- {address:<16} machine {id}"));
-    let resources = planned.resources.iter().map(|address| format!("- {address:<16} resource"));
-    let retired = |id: &VolumeId| if planned.retired.contains(id) { " (no longer used)" } else { "" };
+    let machines = planned
+        .machines
+        .iter()
+        .map(|(address, id)| format!("- {address:<16} machine {id}"));
+    let resources = planned
+        .resources
+        .iter()
+        .map(|address| format!("- {address:<16} resource"));
+    let retired = |id: &VolumeId| {
+        if planned.retired.contains(id) {
+            " (no longer used)"
+        } else {
+            ""
+        }
+    };
     let removed = planned.removed.iter();
-    let removed = removed.map(|(address, id)| format!("- {address:<16} volume {id}{} WITH ALL ITS DATA", retired(id)));
+    let removed = removed.map(|(address, id)| {
+        format!(
+            "- {address:<16} volume {id}{} WITH ALL ITS DATA",
+            retired(id)
+        )
+    });
     let kept = planned.kept.iter();
-    let kept = kept.map(|(address, id)| format!("  {address:<16} volume {id}{} is kept", retired(id)));
-    let lines: Vec<String> = removed.chain(resources).chain(kept).chain(machines).collect();
+    let kept =
+        kept.map(|(address, id)| format!("  {address:<16} volume {id}{} is kept", retired(id)));
+    let lines: Vec<String> = removed
+        .chain(resources)
+        .chain(kept)
+        .chain(machines)
+        .collect();
     for line in lines.iter().take(MAX_LINES) {
         writeln!(out, "  {}", printable(&operator.translate(line)))?;
     }
@@ -109,17 +148,27 @@ fn write(name: &str, planned: &DestroyPlan, operator: &Operator, console: &mut C
         writeln!(out, "  and {} more", lines.len() - MAX_LINES)?;
     }
     if planned.kept.is_empty() && operator.connection.provider().permissions().is_some() {
-        writeln!(out, "No volume stays, so the managers' role is deleted too. A new cluster needs a new one.")?;
+        writeln!(
+            out,
+            "No volume stays, so the managers' role is deleted too. A new cluster needs a new one."
+        )?;
     }
     if !planned.snapshots.is_empty() {
-        writeln!(out, "Kit does not delete snapshots. These keep the data and the secrets of their volumes:")?;
+        writeln!(
+            out,
+            "Kit does not delete snapshots. These keep the data and the secrets of their volumes:"
+        )?;
     }
     for (address, snapshots) in &planned.snapshots {
         let ids = Vec::from_iter(snapshots.iter().map(SnapshotId::as_str)).join(", ");
         writeln!(out, "    {}", printable(&format!("{address:<16} {ids}")))?;
     }
     if let Some(why) = &planned.snapshots_unknown {
-        writeln!(out, "Kit does not delete snapshots, and cannot list them: {}", printable(why))?;
+        writeln!(
+            out,
+            "Kit does not delete snapshots, and cannot list them: {}",
+            printable(why)
+        )?;
     }
     Ok(())
 }

@@ -70,7 +70,11 @@ impl Doc {
             (None, true) => "Kit standard library".to_owned(),
             (None, false) => "Kit codes".to_owned(),
         };
-        let pages: Vec<codes::Page> = if self.codes { codes::all().collect() } else { Vec::new() };
+        let pages: Vec<codes::Page> = if self.codes {
+            codes::all().collect()
+        } else {
+            Vec::new()
+        };
         let html = page::html(&title, &modules, &pages);
         match &self.output {
             Some(path) => files::write_atomically(path, html.as_bytes())?,

@@ -14,11 +14,13 @@ use crate::output::printable::printable_line;
 
 /// Move the tasks of a node to other nodes, and give it no new ones
 #[derive(Debug, Args)]
-#[command(after_help = "Kit still repairs a drained node. Run `kitc pause` before you stop its machine or Docker.
+#[command(
+    after_help = "Kit still repairs a drained node. Run `kitc pause` before you stop its machine or Docker.
 
 Examples:
   kitc drain workers.3
-  kitc drain workers.3 --undo")]
+  kitc drain workers.3 --undo"
+)]
 pub(crate) struct Drain {
     /// Node to drain, such as workers.3
     #[arg(value_name = "ADDRESS")]
@@ -41,21 +43,35 @@ impl Drain {
     pub(crate) async fn run(self, console: &mut Console) -> Result<Exit, Failure> {
         let operator = self.cluster_args.operator().await?;
         let address = Address::from(self.address.as_str());
-        let wanted = if self.undo { Availability::Active } else { Availability::Drain };
+        let wanted = if self.undo {
+            Availability::Active
+        } else {
+            Availability::Drain
+        };
         let unplaced = operator
             .set_availability(&address, wanted, self.timeout)
             .await
             .map_err(|error| instead_of_file(error.into(), Some(&self.address)))?;
         for shortage in unplaced {
-            writeln!(console.err(), "warning: {}", printable_line(&shortage.to_string()))?;
+            writeln!(
+                console.err(),
+                "warning: {}",
+                printable_line(&shortage.to_string())
+            )?;
         }
         if self.undo {
             writeln!(console.out(), "{address} accepts tasks")?;
         } else {
             let quoted = shlex::try_quote(&self.address).unwrap_or_default();
-            let undo =
-                self.cluster_args.complete(&format!("kitc drain {quoted} --undo"), operator.connection.cluster(), None);
-            writeln!(console.out(), "{address} is drained; it accepts tasks again after `{undo}`")?;
+            let undo = self.cluster_args.complete(
+                &format!("kitc drain {quoted} --undo"),
+                operator.connection.cluster(),
+                None,
+            );
+            writeln!(
+                console.out(),
+                "{address} is drained; it accepts tasks again after `{undo}`"
+            )?;
         }
         Ok(Exit::Success)
     }

@@ -35,7 +35,13 @@ pub(crate) struct Events {
     last: Option<usize>,
 
     /// Output format: human or json (one object per line)
-    #[arg(long, value_name = "FORMAT", value_enum, default_value_t, hide_possible_values = true)]
+    #[arg(
+        long,
+        value_name = "FORMAT",
+        value_enum,
+        default_value_t,
+        hide_possible_values = true
+    )]
     format: Format,
 }
 
@@ -53,10 +59,17 @@ impl Events {
         let elsewhere = connection.route().reaches_other_machines();
         if connection.route() == Route::ProviderOnly {
             let why = "only the managers have the events, and this machine cannot reach one";
-            return Err(Failure::new(Code(kit_system::codes::NOT_REACHABLE), why.to_owned())
-                .with_help("`kitc status` shows why; --via ssh://USER@MANAGER chooses a manager"));
+            return Err(
+                Failure::new(Code(kit_system::codes::NOT_REACHABLE), why.to_owned()).with_help(
+                    "`kitc status` shows why; --via ssh://USER@MANAGER chooses a manager",
+                ),
+            );
         }
-        let brought = if elsewhere { Some(CopiedFiles::create().map_err(unreadable_events)?) } else { None };
+        let brought = if elsewhere {
+            Some(CopiedFiles::create().map_err(unreadable_events)?)
+        } else {
+            None
+        };
         let mut reader = match &brought {
             Some(brought) => EventReader::of(brought.members()),
             None => EventReader::new(connection.directory()),
@@ -103,7 +116,11 @@ impl Events {
             if !self.follow {
                 return Ok(Exit::Success);
             }
-            let pause = tokio::time::sleep(if elsewhere { REMOTE_POLL_INTERVAL } else { POLL_INTERVAL });
+            let pause = tokio::time::sleep(if elsewhere {
+                REMOTE_POLL_INTERVAL
+            } else {
+                POLL_INTERVAL
+            });
             if interrupt::or_fail(pause).await.is_err() {
                 return Ok(Exit::Success);
             }

@@ -1,4 +1,5 @@
-//! `kitc explain`: describes error codes and invariants, and shows where the values at an address come from.
+//! `kitc explain`: describes error codes and invariants, and shows where the values at an address
+//! come from.
 
 mod guarantees;
 
@@ -28,7 +29,8 @@ use crate::output::printable::printable;
   kitc explain machine_type cluster.kit   show a parameter and the values that depend on it
   kitc explain managers cluster.kit --set size=5")]
 pub(crate) struct Explain {
-    /// Code, such as KIT5002, an invariant, such as I21, or an address in FILE; without it, all codes are listed
+    /// Code, such as KIT5002, an invariant, such as I21, or an address in FILE; without it, all
+    /// codes are listed
     subject: Option<String>,
 
     /// File that contains the address
@@ -45,7 +47,9 @@ impl Explain {
         match (self.subject, self.file) {
             (None, _) => list(console),
             (Some(code), None) => page(&code, console),
-            (Some(address), Some(file)) => values(&address, Input::new(file, self.input_args), console),
+            (Some(address), Some(file)) => {
+                values(&address, Input::new(file, self.input_args), console)
+            }
         }
     }
 }
@@ -61,28 +65,53 @@ fn page(subject: &str, console: &mut Console) -> Result<Exit, Failure> {
     let number = format!("KIT{subject}");
     let named = |code: &str| code.eq_ignore_ascii_case(subject) || code == number;
     if let Some(info) = codes::all().find(|info| named(info.code)) {
-        console.out().write_all(info.page.trim_start_matches("# ").as_bytes())?;
+        console
+            .out()
+            .write_all(info.page.trim_start_matches("# ").as_bytes())?;
         return Ok(Exit::Success);
     }
     if let Some(section) = guarantees::section(subject) {
         let common = guarantees::common_assumptions();
-        writeln!(console.out(), "{}\n\nAll invariants also assume:\n\n{common}", section.trim_end())?;
+        writeln!(
+            console.out(),
+            "{}\n\nAll invariants also assume:\n\n{common}",
+            section.trim_end()
+        )?;
         return Ok(Exit::Success);
     }
     let subject_text = printable(subject);
-    if subject.strip_prefix(['I', 'i']).is_some_and(|number| number.parse::<u32>().is_ok()) {
-        let names: Vec<&str> = guarantees::sections().filter_map(|section| section.split(':').next()).collect();
-        let failure = Failure::new(codes::NOTHING_TO_EXPLAIN, format!("unknown invariant {subject_text}"));
+    if subject
+        .strip_prefix(['I', 'i'])
+        .is_some_and(|number| number.parse::<u32>().is_ok())
+    {
+        let names: Vec<&str> = guarantees::sections()
+            .filter_map(|section| section.split(':').next())
+            .collect();
+        let failure = Failure::new(
+            codes::NOTHING_TO_EXPLAIN,
+            format!("unknown invariant {subject_text}"),
+        );
         return Err(failure.with_help(format!("the invariants are {}", names.join(", "))));
     }
     let digits = subject.chars().all(|character| character.is_ascii_digit());
-    let is_code = digits || subject.get(..3).is_some_and(|start| start.eq_ignore_ascii_case("KIT"));
+    let is_code = digits
+        || subject
+            .get(..3)
+            .is_some_and(|start| start.eq_ignore_ascii_case("KIT"));
     Err(if is_code {
-        Failure::new(codes::NOTHING_TO_EXPLAIN, format!("unknown code {subject_text}"))
-            .with_help("`kitc explain` lists all codes")
+        Failure::new(
+            codes::NOTHING_TO_EXPLAIN,
+            format!("unknown code {subject_text}"),
+        )
+        .with_help("`kitc explain` lists all codes")
     } else {
-        Failure::new(codes::NOTHING_TO_EXPLAIN, format!("{subject_text} is not a code"))
-            .with_help(format!("if it is an address, add its file: kitc explain {subject_text} FILE"))
+        Failure::new(
+            codes::NOTHING_TO_EXPLAIN,
+            format!("{subject_text} is not a code"),
+        )
+        .with_help(format!(
+            "if it is an address, add its file: kitc explain {subject_text} FILE"
+        ))
     })
 }
 
@@ -97,41 +126,82 @@ fn values(address: &str, input: Input, console: &mut Console) -> Result<Exit, Fa
     let declared = input.declaration(address);
     if let Some(declared) = &declared {
         let location = format!("{}:{}:{}", declared.file, declared.line, declared.column);
-        writeln!(console.out(), "{}  declared at {location}", printable(&declared.text))?;
+        writeln!(
+            console.out(),
+            "{}  declared at {location}",
+            printable(&declared.text)
+        )?;
         found.extend(values_of(&graph, declared));
     }
     if found.is_empty() && declared.is_none() {
-        let mut known: Vec<&str> = graph.resources.iter().map(|resource| resource.address.as_str()).collect();
+        let mut known: Vec<&str> = graph
+            .resources
+            .iter()
+            .map(|resource| resource.address.as_str())
+            .collect();
         known.extend(graph.groups.iter().map(|group| group.name.as_str()));
         known.extend(graph.outputs.keys().map(String::as_str));
-        return Err(Failure::new(codes::NOTHING_TO_EXPLAIN, format!("the file has no address {}", printable(address)))
-            .with_help(
-                group_hint(&graph, address)
-                    .unwrap_or_else(|| format!("addresses begin with {}, cluster or outputs", known.join(", "))),
-            ));
+        return Err(Failure::new(
+            codes::NOTHING_TO_EXPLAIN,
+            format!("the file has no address {}", printable(address)),
+        )
+        .with_help(group_hint(&graph, address).unwrap_or_else(|| {
+            format!(
+                "addresses begin with {}, cluster or outputs",
+                known.join(", ")
+            )
+        })));
     }
-    let lines: Vec<(String, String)> =
-        found.iter().map(|one| (format!("{} = {}", one.address, shown(&one.value)), why(one, &origins))).collect();
-    let width = lines.iter().map(|(value, _)| value.chars().count()).filter(|width| *width <= MAX_ALIGNED).max();
+    let lines: Vec<(String, String)> = found
+        .iter()
+        .map(|one| {
+            (
+                format!("{} = {}", one.address, shown(&one.value)),
+                why(one, &origins),
+            )
+        })
+        .collect();
+    let width = lines
+        .iter()
+        .map(|(value, _)| value.chars().count())
+        .filter(|width| *width <= MAX_ALIGNED)
+        .max();
     for (value, why) in lines {
         let width = width.unwrap_or(0);
-        writeln!(console.out(), "{:width$}  {}", printable(&value), printable(&why))?;
+        writeln!(
+            console.out(),
+            "{:width$}  {}",
+            printable(&value),
+            printable(&why)
+        )?;
     }
     Ok(Exit::Success)
 }
 
 /// Returns a hint for an unknown address in a group. None if the address is not in a group.
 fn group_hint(graph: &Graph, address: &str) -> Option<String> {
-    let within = |name: &str| address.strip_prefix(name).filter(|rest| rest.starts_with(['.', '[']));
-    let (group, rest) = graph.groups.iter().find_map(|group| Some((group, within(&group.name)?)))?;
+    let within = |name: &str| {
+        address
+            .strip_prefix(name)
+            .filter(|rest| rest.starts_with(['.', '[']))
+    };
+    let (group, rest) = graph
+        .groups
+        .iter()
+        .find_map(|group| Some((group, within(&group.name)?)))?;
     let name = printable(&group.name);
     Some(match &group.population {
         Population::Members(members) => {
-            let rest = rest.strip_prefix(".members").unwrap_or(rest).trim_start_matches(['.', '[', '"']);
+            let rest = rest
+                .strip_prefix(".members")
+                .unwrap_or(rest)
+                .trim_start_matches(['.', '[', '"']);
             let id = rest.split(['.', '"', ']']).next().unwrap_or_default();
             let ids: Vec<&str> = members.iter().map(|member| member.id.as_str()).collect();
             if ids.contains(&id) {
-                return Some(format!("`kitc explain {name}.{id} FILE` shows all values of the member"));
+                return Some(format!(
+                    "`kitc explain {name}.{id} FILE` shows all values of the member"
+                ));
             }
             match (nearest(id, &ids), ids.split_last()) {
                 (_, Some((last, [first @ .., before]))) if ids.len() <= MAX_LISTED => {
@@ -151,13 +221,17 @@ fn group_hint(graph: &Graph, address: &str) -> Option<String> {
         Population::Count(count) => {
             format!("the machines of {name} are {name}.1 to {name}.{count}")
         }
-        Population::Range { max, .. } => format!("the machines of {name} are {name}.1 to at most {name}.{max}"),
+        Population::Range { max, .. } => {
+            format!("the machines of {name} are {name}.1 to at most {name}.{max}")
+        }
     })
 }
 
 /// Returns the most similar ID, if at most a third of the characters differ.
 fn nearest<'i>(written: &str, ids: &[&'i str]) -> Option<&'i str> {
-    let distances = ids.iter().map(|id| (strsim::damerau_levenshtein(written, id), *id));
+    let distances = ids
+        .iter()
+        .map(|id| (strsim::damerau_levenshtein(written, id), *id));
     let (distance, id) = distances.min_by_key(|(distance, _)| *distance)?;
     (distance <= written.chars().count() / 3).then_some(id)
 }
@@ -168,23 +242,40 @@ const MAX_LISTED: usize = 12;
 /// Returns the values that a member or slot inherits from the `machine` of its group.
 fn of_the_group(graph: &Graph, address: &str, own: &[Explained]) -> Vec<Explained> {
     // In a component, the name of a group begins with the address of the component.
-    let found = graph.groups.iter().find_map(|one| Some((one, address.strip_prefix(&one.name)?.strip_prefix('.')?)));
-    let Some((group, id)) = found else { return Vec::new() };
-    let id = id.strip_prefix("members[\"").and_then(|id| id.strip_suffix("\"]")).unwrap_or(id);
+    let found = graph
+        .groups
+        .iter()
+        .find_map(|one| Some((one, address.strip_prefix(&one.name)?.strip_prefix('.')?)));
+    let Some((group, id)) = found else {
+        return Vec::new();
+    };
+    let id = id
+        .strip_prefix("members[\"")
+        .and_then(|id| id.strip_suffix("\"]"))
+        .unwrap_or(id);
     let is_one = match &group.population {
         Population::Members(members) => members.iter().any(|member| member.id == id),
-        Population::Count(count) | Population::Range { max: count, .. } => {
-            id.parse::<u32>().is_ok_and(|slot| (1..=*count).contains(&slot))
-        }
+        Population::Count(count) | Population::Range { max: count, .. } => id
+            .parse::<u32>()
+            .is_ok_and(|slot| (1..=*count).contains(&slot)),
     };
     if !is_one {
         return Vec::new();
     }
-    let of_group = graph.explain(&format!("{}.machine", group.name)).into_iter();
+    let of_group = graph
+        .explain(&format!("{}.machine", group.name))
+        .into_iter();
     of_group
         .map(|one| {
-            let rest = one.address.strip_prefix(group.name.as_str()).unwrap_or_default().to_owned();
-            Explained { address: format!("{}.{id}{rest}", group.name), ..one }
+            let rest = one
+                .address
+                .strip_prefix(group.name.as_str())
+                .unwrap_or_default()
+                .to_owned();
+            Explained {
+                address: format!("{}.{id}{rest}", group.name),
+                ..one
+            }
         })
         .filter(|one| !own.iter().any(|own| own.address == one.address))
         .collect()
@@ -193,14 +284,24 @@ fn of_the_group(graph: &Graph, address: &str, own: &[Explained]) -> Vec<Explaine
 /// Returns the values of the graph that come from a declaration.
 fn values_of(graph: &Graph, declared: &Declared) -> Vec<Explained> {
     let comes_from = |one: &Explained| {
-        one.origin.as_ref().is_some_and(|origin| match &origin.kind {
-            OriginKind::Param(name) => declared.is_param && *name == declared.name,
-            _ => *origin.file == *declared.file && (declared.line..=declared.last_line).contains(&origin.line),
-        })
+        one.origin
+            .as_ref()
+            .is_some_and(|origin| match &origin.kind {
+                OriginKind::Param(name) => declared.is_param && *name == declared.name,
+                _ => {
+                    *origin.file == *declared.file
+                        && (declared.line..=declared.last_line).contains(&origin.line)
+                }
+            })
     };
     let roots = graph.resources.iter().map(|one| one.address.as_str());
-    let roots = roots.chain(graph.groups.iter().map(|one| one.name.as_str())).chain(["cluster", "outputs"]);
-    roots.flat_map(|root| graph.explain(root)).filter(comes_from).collect()
+    let roots = roots
+        .chain(graph.groups.iter().map(|one| one.name.as_str()))
+        .chain(["cluster", "outputs"]);
+    roots
+        .flat_map(|root| graph.explain(root))
+        .filter(comes_from)
+        .collect()
 }
 
 /// Maximum width of the first column. Longer values do not move the second column.
@@ -213,7 +314,9 @@ fn shown(value: &Value) -> String {
 }
 
 fn why(explained: &Explained, origins: &BTreeMap<String, AnswerOrigin>) -> String {
-    let Some(origin) = &explained.origin else { return String::new() };
+    let Some(origin) = &explained.origin else {
+        return String::new();
+    };
     let location = format!("{}:{}:{}", origin.file, origin.line, origin.column);
     match &origin.kind {
         OriginKind::Literal => format!("written at {location}"),
@@ -221,10 +324,12 @@ fn why(explained: &Explained, origins: &BTreeMap<String, AnswerOrigin>) -> Strin
         OriginKind::Default => format!("default at {location}"),
         OriginKind::Param(name) => format!("parameter {name}, set by {location}"),
         OriginKind::Lookup(key) => {
-            let answered = origins.get(key).map_or_else(String::new, |origins| match &origins.at {
-                Some(at) => format!(", answered by {} at {at}", origins.by),
-                None => format!(", answered by {}", origins.by),
-            });
+            let answered = origins
+                .get(key)
+                .map_or_else(String::new, |origins| match &origins.at {
+                    Some(at) => format!(", answered by {} at {at}", origins.by),
+                    None => format!(", answered by {}", origins.by),
+                });
             format!("data source meta.{key} at {location}{answered}")
         }
     }

@@ -43,7 +43,9 @@ pub(crate) struct Fmt {
 }
 
 fn lines(text: &str) -> Result<(usize, usize), String> {
-    let parsed = text.split_once(':').and_then(|(first, last)| Some((first.parse().ok()?, last.parse().ok()?)));
+    let parsed = text
+        .split_once(':')
+        .and_then(|(first, last)| Some((first.parse().ok()?, last.parse().ok()?)));
     parsed
         .filter(|(first, last)| (1..=*last).contains(first))
         .ok_or_else(|| "expected FIRST:LAST, such as 3:10".to_owned())
@@ -54,7 +56,10 @@ impl Fmt {
     pub(crate) fn run(self, console: &mut Console) -> Result<Exit, Failure> {
         let files = files_of(&self.files, |_| true)?;
         if self.lines.is_some() && files.len() > 1 {
-            return Err(Failure::wrong_usage(codes::BAD_LINES, "--lines works with one file only"));
+            return Err(Failure::wrong_usage(
+                codes::BAD_LINES,
+                "--lines works with one file only",
+            ));
         }
         let mut exit = Exit::Success;
         for path in &files {
@@ -105,16 +110,21 @@ impl Fmt {
     }
 }
 
-/// Returns `before` with the changes of `after` in the lines `first` to `last`. Each difference covers whole lines.
+/// Returns `before` with the changes of `after` in the lines `first` to `last`. Each difference
+/// covers whole lines.
 fn within((first, last): (usize, usize), before: &str, after: &str) -> Result<String, Failure> {
     let count = before.lines().count();
     if first > count.max(1) {
-        let what = format!("line {first} does not exist: the file has {}", formats::counted(count, "line"));
+        let what = format!(
+            "line {first} does not exist: the file has {}",
+            formats::counted(count, "line")
+        );
         return Err(Failure::new(codes::BAD_LINES, what));
     }
     let old: Vec<&str> = before.split_inclusive('\n').collect();
     let new: Vec<&str> = after.split_inclusive('\n').collect();
-    // Ignore differences of line ends: unchanged lines keep theirs, and changed lines get those of the file.
+    // Ignore differences of line ends: unchanged lines keep theirs, and changed lines get those of
+    // the file.
     let windows = old.first().is_some_and(|line| line.ends_with("\r\n"));
     let ends_alike: Vec<String> = old.iter().map(|line| line.replace("\r\n", "\n")).collect();
     let compared: Vec<&str> = ends_alike.iter().map(String::as_str).collect();
@@ -124,7 +134,13 @@ fn within((first, last): (usize, usize), before: &str, after: &str) -> Result<St
         // An insertion belongs to the line after it.
         let touched = was.start < last && was.end.max(was.start + 1) >= first;
         if touched && !matches!(operation, DiffOp::Equal { .. }) {
-            let ended = |line: &&str| if windows { line.replace('\n', "\r\n") } else { (*line).to_owned() };
+            let ended = |line: &&str| {
+                if windows {
+                    line.replace('\n', "\r\n")
+                } else {
+                    (*line).to_owned()
+                }
+            };
             text.extend(new[is].iter().map(ended));
         } else {
             text.extend(old[was].iter().copied());
@@ -133,8 +149,17 @@ fn within((first, last): (usize, usize), before: &str, after: &str) -> Result<St
     Ok(text)
 }
 
-fn write_difference(name: &str, before: &str, after: &str, console: &mut Console) -> Result<(), Failure> {
-    let (red, green, plain) = if console.color_out() { ("\x1b[31m", "\x1b[32m", "\x1b[0m") } else { ("", "", "") };
+fn write_difference(
+    name: &str,
+    before: &str,
+    after: &str,
+    console: &mut Console,
+) -> Result<(), Failure> {
+    let (red, green, plain) = if console.color_out() {
+        ("\x1b[31m", "\x1b[32m", "\x1b[0m")
+    } else {
+        ("", "", "")
+    };
     let difference = TextDiff::from_lines(before, after);
     let unified = difference
         .unified_diff()
@@ -162,8 +187,14 @@ mod tests {
         let before = "let a=1\r\n# b\r\nlet c=3\r\nlet d = 4\r\n";
         let after = kit_lang::format(before).unwrap();
         let within = |lines| within(lines, before, &after).unwrap();
-        assert_eq!(within((3, 3)), "let a=1\r\n# b\r\nlet c = 3\r\nlet d = 4\r\n");
+        assert_eq!(
+            within((3, 3)),
+            "let a=1\r\n# b\r\nlet c = 3\r\nlet d = 4\r\n"
+        );
         assert_eq!(within((2, 2)), before);
-        assert_eq!(within((1, 4)), "let a = 1\r\n# b\r\nlet c = 3\r\nlet d = 4\r\n");
+        assert_eq!(
+            within((1, 4)),
+            "let a = 1\r\n# b\r\nlet c = 3\r\nlet d = 4\r\n"
+        );
     }
 }

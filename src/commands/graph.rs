@@ -19,7 +19,13 @@ pub(crate) struct Draw {
     pub(super) input: Input,
 
     /// Output format: dot (Graphviz) or mermaid
-    #[arg(long, value_name = "FORMAT", value_enum, default_value_t, hide_possible_values = true)]
+    #[arg(
+        long,
+        value_name = "FORMAT",
+        value_enum,
+        default_value_t,
+        hide_possible_values = true
+    )]
     pub(super) format: Language,
 
     /// Write to this file instead of standard output

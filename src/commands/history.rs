@@ -23,7 +23,13 @@ pub(crate) struct History {
     cluster: AnyCluster,
 
     /// Output format: human or json
-    #[arg(long, value_name = "FORMAT", value_enum, default_value_t, hide_possible_values = true)]
+    #[arg(
+        long,
+        value_name = "FORMAT",
+        value_enum,
+        default_value_t,
+        hide_possible_values = true
+    )]
     format: Format,
 }
 
@@ -34,25 +40,51 @@ impl History {
         let history = operator.history(None).await?;
         match self.format {
             Format::Json => {
-                serde_json::to_writer_pretty(&mut *console.out(), &history).map_err(std::io::Error::from)?;
+                serde_json::to_writer_pretty(&mut *console.out(), &history)
+                    .map_err(std::io::Error::from)?;
                 writeln!(console.out())?;
             }
             Format::Human => {
                 for (index, entry) in history.iter().enumerate() {
                     let mark = if entry.current { "*" } else { " " };
-                    let groups: Vec<String> =
-                        entry.groups.iter().map(|(name, count)| format!("{name} {count}")).collect();
-                    let asks = if groups.is_empty() { "cannot be read".to_owned() } else { groups.join(", ") };
-                    let unknown_time = if index + 1 == history.len() { "initial" } else { "-" };
-                    let when = entry.at_wall_ms.map_or_else(|| unknown_time.to_owned(), date_and_minute);
-                    let by = entry.by.as_ref().map(|by| format!("  by {by}")).unwrap_or_default();
+                    let groups: Vec<String> = entry
+                        .groups
+                        .iter()
+                        .map(|(name, count)| format!("{name} {count}"))
+                        .collect();
+                    let asks = if groups.is_empty() {
+                        "cannot be read".to_owned()
+                    } else {
+                        groups.join(", ")
+                    };
+                    let unknown_time = if index + 1 == history.len() {
+                        "initial"
+                    } else {
+                        "-"
+                    };
+                    let when = entry
+                        .at_wall_ms
+                        .map_or_else(|| unknown_time.to_owned(), date_and_minute);
+                    let by = entry
+                        .by
+                        .as_ref()
+                        .map(|by| format!("  by {by}"))
+                        .unwrap_or_default();
                     let line = format!("{mark} {}  {when:<17}  {asks}{by}", entry.revision.short());
                     writeln!(console.out(), "{}", printable_line(&line))?;
                     for value in entry.changed.iter().take(MAX_CHANGES) {
                         writeln!(console.out(), "      {}", changed(value))?;
                     }
-                    if let Some(more) = entry.changed.len().checked_sub(MAX_CHANGES).filter(|more| *more > 0) {
-                        writeln!(console.out(), "      and {more} more (--format json lists all)")?;
+                    if let Some(more) = entry
+                        .changed
+                        .len()
+                        .checked_sub(MAX_CHANGES)
+                        .filter(|more| *more > 0)
+                    {
+                        writeln!(
+                            console.out(),
+                            "      and {more} more (--format json lists all)"
+                        )?;
                     }
                 }
             }

@@ -1,4 +1,5 @@
-//! `kitc import`: converts documents of other tools to cluster files, and takes over a running Swarm.
+//! `kitc import`: converts documents of other tools to cluster files, and takes over a running
+//! Swarm.
 
 mod infrakit;
 mod swarm;

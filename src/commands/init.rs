@@ -85,7 +85,11 @@ impl Init {
         if self.file.exists() && !is_output {
             return Err(exists(&self.file));
         }
-        let NewFile { text, findings, root } = match self.template {
+        let NewFile {
+            text,
+            findings,
+            root,
+        } = match self.template {
             Some(template) => self.new_file(template, self.name.as_deref()),
             None if std::io::stdin().is_terminal() => {
                 console.flush()?;
@@ -112,9 +116,12 @@ impl Init {
         }
         files::write_new(&self.file, text.as_bytes())?;
         let file_name = files::display_path(&self.file);
-        let options: String =
-            required_parameters(&findings.sources, root).iter().map(|name| format!(" --set {name}=…")).collect();
-        let file = shlex::try_quote(&file_name).map_or_else(|_| file_name.clone(), |quoted| quoted.into_owned());
+        let options: String = required_parameters(&findings.sources, root)
+            .iter()
+            .map(|name| format!(" --set {name}=…"))
+            .collect();
+        let file = shlex::try_quote(&file_name)
+            .map_or_else(|_| file_name.clone(), |quoted| quoted.into_owned());
         writeln!(
             console.out(),
             "created {file_name}. Next steps:\n  kitc check {file}\n  kitc simulate {file}{options}"
@@ -126,14 +133,26 @@ impl Init {
     fn new_file(&self, template: Template, name: Option<&str>) -> NewFile {
         let text = named(template.text(), name);
         let mut findings = Findings::default();
-        let root = findings.sources.add(files::display_path(&self.file), text.as_str());
+        let root = findings
+            .sources
+            .add(files::display_path(&self.file), text.as_str());
         let found = kit_compiler::check(&mut findings.sources, root);
         findings.diagnostics.extend(found.diagnostics);
-        NewFile { text, findings, root }
+        NewFile {
+            text,
+            findings,
+            root,
+        }
     }
 
-    /// Returns the template with a cluster name from a prompt. Prompts again if the name is invalid.
-    fn asked(&self, template: Template, input: &mut impl BufRead, console: &mut Console) -> Result<NewFile, Failure> {
+    /// Returns the template with a cluster name from a prompt. Prompts again if the name is
+    /// invalid.
+    fn asked(
+        &self,
+        template: Template,
+        input: &mut impl BufRead,
+        console: &mut Console,
+    ) -> Result<NewFile, Failure> {
         let question = "Cluster name (empty for the template's default): ";
         let mut new_file = self.new_file(template, self.name.as_deref());
         for _ in 0..MAX_PROMPTS {
@@ -164,32 +183,52 @@ struct NewFile {
 }
 
 /// Suggested fix for a missing template.
-const PASS_IT: &str = "add --template NAME: one-node, sim, docker, aws, ssh, zones, zookeeper or etcd";
+const PASS_IT: &str =
+    "add --template NAME: one-node, sim, docker, aws, ssh, zones, zookeeper or etcd";
 
 /// Maximum number of attempts to answer a prompt.
 const MAX_PROMPTS: u32 = 3;
 
 /// Sets the cluster name in a template: the default of its parameter `name`.
 fn named(template: &str, name: Option<&str>) -> String {
-    let Some(name) = name else { return template.to_owned() };
-    let escaped = name.replace('\\', "\\\\").replace('"', "\\\"").replace("${", "\\${");
-    let lines = template.split_inclusive('\n').map(|line| match line.strip_prefix("param name: string = \"") {
-        Some(rest) => match rest.split_once('"') {
-            Some((_, after)) => format!("param name: string = \"{escaped}\"{after}"),
+    let Some(name) = name else {
+        return template.to_owned();
+    };
+    let escaped = name
+        .replace('\\', "\\\\")
+        .replace('"', "\\\"")
+        .replace("${", "\\${");
+    let lines = template.split_inclusive('\n').map(|line| {
+        match line.strip_prefix("param name: string = \"") {
+            Some(rest) => match rest.split_once('"') {
+                Some((_, after)) => format!("param name: string = \"{escaped}\"{after}"),
+                None => line.to_owned(),
+            },
             None => line.to_owned(),
-        },
-        None => line.to_owned(),
+        }
     });
     lines.collect()
 }
 
-fn prompt_for_template(input: &mut impl BufRead, err: &mut impl Write) -> Result<Template, Failure> {
+fn prompt_for_template(
+    input: &mut impl BufRead,
+    err: &mut impl Write,
+) -> Result<Template, Failure> {
     let mut question = "Templates:\n".to_owned();
     let all = Template::value_variants();
     for (number, template) in all.iter().enumerate() {
-        let Some(value) = template.to_possible_value() else { continue };
-        let help = value.get_help().map(ToString::to_string).unwrap_or_default();
-        question.push_str(&format!("  {}  {:<10} {help}\n", number + 1, value.get_name()));
+        let Some(value) = template.to_possible_value() else {
+            continue;
+        };
+        let help = value
+            .get_help()
+            .map(ToString::to_string)
+            .unwrap_or_default();
+        question.push_str(&format!(
+            "  {}  {:<10} {help}\n",
+            number + 1,
+            value.get_name()
+        ));
     }
     question.push_str("Number or name: ");
     let mut none = String::new();
@@ -206,7 +245,10 @@ fn prompt_for_template(input: &mut impl BufRead, err: &mut impl Write) -> Result
 
 /// Returns the template that an answer selects by number or name.
 fn template_of(answer: &str) -> Option<Template> {
-    let by_number = answer.parse::<usize>().ok().and_then(|number| number.checked_sub(1));
+    let by_number = answer
+        .parse::<usize>()
+        .ok()
+        .and_then(|number| number.checked_sub(1));
     let numbered = by_number.and_then(|index| Template::value_variants().get(index).copied());
     numbered.or_else(|| Template::from_str(answer, true).ok())
 }
@@ -215,7 +257,9 @@ fn template_of(answer: &str) -> Option<Template> {
 fn required_parameters(sources: &Sources, root: SourceId) -> Vec<String> {
     let parsed = kit_lang::parse(sources.get(root).map_or("", |source| source.text.as_str()));
     let params = parsed.file().declarations().filter_map(|one| match one {
-        Decl::Param(param) if param.default().is_none() => param.name().map(|name| name.text().to_owned()),
+        Decl::Param(param) if param.default().is_none() => {
+            param.name().map(|name| name.text().to_owned())
+        }
         _ => None,
     });
     params.collect()
@@ -225,11 +269,17 @@ fn ask(input: &mut impl BufRead, err: &mut impl Write, question: &str) -> Result
     // An error on standard error has nowhere to be reported.
     let _ = write!(err, "{question}").and_then(|()| err.flush());
     let mut answer = String::new();
-    let read = input
-        .read_line(&mut answer)
-        .map_err(|error| Failure::new(codes::NO_TEMPLATE, format!("cannot read the answer: {error}")))?;
+    let read = input.read_line(&mut answer).map_err(|error| {
+        Failure::new(
+            codes::NO_TEMPLATE,
+            format!("cannot read the answer: {error}"),
+        )
+    })?;
     if read == 0 {
-        return Err(Failure::new(codes::NO_TEMPLATE, "cannot read the answer: end of input").with_help(PASS_IT));
+        return Err(
+            Failure::new(codes::NO_TEMPLATE, "cannot read the answer: end of input")
+                .with_help(PASS_IT),
+        );
     }
     Ok(answer.trim().to_owned())
 }
@@ -242,13 +292,26 @@ mod tests {
     fn each_template_checks_is_laid_out_and_takes_a_name() {
         for template in Template::value_variants() {
             let text = named(template.text(), Some("shop-7"));
-            assert!(text.contains("param name: string = \"shop-7\"\n"), "{template:?}");
-            assert_eq!(kit_lang::format(&text).as_deref(), Ok(text.as_str()), "{template:?}");
+            assert!(
+                text.contains("param name: string = \"shop-7\"\n"),
+                "{template:?}"
+            );
+            assert_eq!(
+                kit_lang::format(&text).as_deref(),
+                Ok(text.as_str()),
+                "{template:?}"
+            );
             let mut sources = kit_compiler::Sources::new();
             let root = sources.add("cluster.kit", text);
-            assert_eq!(kit_compiler::check(&mut sources, root).diagnostics, [], "{template:?}");
+            assert_eq!(
+                kit_compiler::check(&mut sources, root).diagnostics,
+                [],
+                "{template:?}"
+            );
         }
-        assert!(named("param name: string = \"a\"\n", Some("\"${x}\\")).contains("\"\\\"\\${x}\\\\\""));
+        assert!(
+            named("param name: string = \"a\"\n", Some("\"${x}\\")).contains("\"\\\"\\${x}\\\\\"")
+        );
     }
 
     #[test]
@@ -256,7 +319,13 @@ mod tests {
         let answers = |text: &str| {
             let mut shown = Vec::new();
             let found = prompt_for_template(&mut text.as_bytes(), &mut shown);
-            (found.ok(), String::from_utf8(shown).unwrap().matches("or name: ").count())
+            (
+                found.ok(),
+                String::from_utf8(shown)
+                    .unwrap()
+                    .matches("or name: ")
+                    .count(),
+            )
         };
         assert_eq!(answers("2\n"), (Some(Template::Sim), 1));
         assert_eq!(answers("9\n0\nAWS\n"), (Some(Template::Aws), 3));

@@ -36,15 +36,26 @@ pub(crate) struct Inventory {
 impl Inventory {
     /// Prints the inventory as JSON.
     pub(crate) async fn run(self, console: &mut Console) -> Result<Exit, Failure> {
-        let Hosts { spec, running } =
-            Hosts::of(&self.cluster.operator(console).await?, self.cluster.cluster_args(), None, None).await?;
+        let Hosts { spec, running } = Hosts::of(
+            &self.cluster.operator(console).await?,
+            self.cluster.cluster_args(),
+            None,
+            None,
+        )
+        .await?;
         let spec = spec?;
-        let mut groups: BTreeMap<String, Vec<&str>> =
-            spec.groups.keys().map(|it| (group_name(it), Vec::new())).collect();
+        let mut groups: BTreeMap<String, Vec<&str>> = spec
+            .groups
+            .keys()
+            .map(|it| (group_name(it), Vec::new()))
+            .collect();
         let mut hosts = BTreeMap::new();
         for host in &running {
             if host.address.as_str().contains('{') {
-                let why = format!("invalid member {:?}: Ansible would read it as a template", host.address.as_str());
+                let why = format!(
+                    "invalid member {:?}: Ansible would read it as a template",
+                    host.address.as_str()
+                );
                 return Err(Failure::new(codes::NO_LOGIN, why));
             }
             let role = spec.group_of(&host.address).map(|group| match group.role {
@@ -53,18 +64,30 @@ impl Inventory {
                 Role::Plain => "kit_plain",
                 Role::Stateful => "kit_stateful",
             });
-            for group in
-                [Some(host.address.group()), role, host.is_leader.then_some("kit_leader")].into_iter().flatten()
+            for group in [
+                Some(host.address.group()),
+                role,
+                host.is_leader.then_some("kit_leader"),
+            ]
+            .into_iter()
+            .flatten()
             {
-                groups.entry(group_name(group)).or_default().push(host.address.as_str());
+                groups
+                    .entry(group_name(group))
+                    .or_default()
+                    .push(host.address.as_str());
             }
             hosts.insert(host.address.as_str(), variables(&spec, host));
         }
         let printed = match &self.host {
             Some(host) => hosts.remove(host.as_str()).unwrap_or_else(|| json!({})),
             None => {
-                let groups = groups.into_iter().map(|(name, hosts)| (name, json!({ "hosts": hosts })));
-                groups.chain([("_meta".to_owned(), json!({ "hostvars": hosts }))]).collect()
+                let groups = groups
+                    .into_iter()
+                    .map(|(name, hosts)| (name, json!({ "hosts": hosts })));
+                groups
+                    .chain([("_meta".to_owned(), json!({ "hostvars": hosts }))])
+                    .collect()
             }
         };
         writeln!(console.out(), "{printed:#}")?;
@@ -74,25 +97,41 @@ impl Inventory {
 
 /// Returns a name that Ansible accepts for a group: `zones["a"].workers` becomes `zones_a_workers`.
 fn group_name(group: &str) -> String {
-    let words = group.split(|it: char| !it.is_ascii_alphanumeric() && it != '_').filter(|word| !word.is_empty());
+    let words = group
+        .split(|it: char| !it.is_ascii_alphanumeric() && it != '_')
+        .filter(|word| !word.is_empty());
     Vec::from_iter(words).join("_")
 }
 
-/// Returns a value that Ansible uses as it is. Without the mark, it evaluates templates in a value, and these can run commands.
+/// Returns a value that Ansible uses as it is. Without the mark, it evaluates templates in a value,
+/// and these can run commands.
 fn literal(text: &str) -> Value {
-    if text.contains('{') { json!({ "__ansible_unsafe": text }) } else { json!(text) }
+    if text.contains('{') {
+        json!({ "__ansible_unsafe": text })
+    } else {
+        json!(text)
+    }
 }
 
 fn variables(spec: &Spec, host: &Host) -> Value {
-    let labels = spec.group_of(&host.address).into_iter().flat_map(|group| &group.labels);
+    let labels = spec
+        .group_of(&host.address)
+        .into_iter()
+        .flat_map(|group| &group.labels);
     let mut variables = vec![
         ("kit_cluster", literal(&spec.cluster)),
         ("kit_ip", json!(host.ip)),
         ("kit_machine", literal(host.machine.as_str())),
-        ("kit_labels", labels.map(|(name, value)| (name, literal(value))).collect()),
+        (
+            "kit_labels",
+            labels.map(|(name, value)| (name, literal(value))).collect(),
+        ),
     ];
     variables.extend(connection_variables(&host.access));
-    variables.into_iter().filter(|(_, value)| !value.is_null()).collect()
+    variables
+        .into_iter()
+        .filter(|(_, value)| !value.is_null())
+        .collect()
 }
 
 fn connection_variables(access: &Access) -> Vec<(&'static str, Value)> {
@@ -102,7 +141,10 @@ fn connection_variables(access: &Access) -> Vec<(&'static str, Value)> {
             ("ansible_host", json!(login.host())),
             ("ansible_user", json!(login.user())),
             ("ansible_port", json!(login.port())),
-            ("ansible_ssh_common_args", json!(login.jump().map(|jump| format!("-o ProxyJump={jump}")))),
+            (
+                "ansible_ssh_common_args",
+                json!(login.jump().map(|jump| format!("-o ProxyJump={jump}"))),
+            ),
         ],
         Access::Container { id, engine } => {
             // Ansible splits the arguments as a shell does.
@@ -110,7 +152,10 @@ fn connection_variables(access: &Access) -> Vec<(&'static str, Value)> {
             vec![
                 ("ansible_host", literal(id)),
                 ("ansible_connection", json!("community.docker.docker")),
-                ("ansible_docker_extra_args", literal(&format!("--host={engine}"))),
+                (
+                    "ansible_docker_extra_args",
+                    literal(&format!("--host={engine}")),
+                ),
             ]
         }
     }
@@ -123,10 +168,19 @@ mod tests {
     #[test]
     fn socket_of_the_engine_is_one_argument_and_no_template() {
         let arguments = |engine: &str| {
-            let access = Access::Container { id: "c1".to_owned(), engine: engine.to_owned() };
+            let access = Access::Container {
+                id: "c1".to_owned(),
+                engine: engine.to_owned(),
+            };
             Value::from_iter(connection_variables(&access))["ansible_docker_extra_args"].clone()
         };
-        assert_eq!(arguments("unix:///run/docker.sock"), "--host=unix:///run/docker.sock");
-        assert_eq!(arguments("unix:///a {{ b }}"), json!({ "__ansible_unsafe": "--host='unix:///a {{ b }}'" }));
+        assert_eq!(
+            arguments("unix:///run/docker.sock"),
+            "--host=unix:///run/docker.sock"
+        );
+        assert_eq!(
+            arguments("unix:///a {{ b }}"),
+            json!({ "__ansible_unsafe": "--host='unix:///a {{ b }}'" })
+        );
     }
 }

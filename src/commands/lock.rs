@@ -52,19 +52,33 @@ impl Lock {
     /// Pins the modules of the file. Writes nothing unless all of them are available.
     pub(crate) fn run(self, console: &mut Console) -> Result<Exit, Failure> {
         if self.file == Path::new(files::STANDARD_INPUT) {
-            return Err(Failure::wrong_usage(codes::NOT_FOUND, "cannot write a lock file for standard input"));
+            return Err(Failure::wrong_usage(
+                codes::NOT_FOUND,
+                "cannot write a lock file for standard input",
+            ));
         }
         let mut locking = Locking::for_root(&self.file, self.fetcher()?).map_err(refused)?;
         if self.verify {
             locking = locking.verifying();
         } else if !self.update.is_empty() {
-            locking = locking.updating(self.update.iter().filter(|address| !address.is_empty()).cloned());
+            locking = locking.updating(
+                self.update
+                    .iter()
+                    .filter(|address| !address.is_empty())
+                    .cloned(),
+            );
         }
         let mut findings = Findings::default();
         let (root, unreadable) = crate::input::load::load(&self.file, &mut findings.sources);
         findings.diagnostics.extend(unreadable);
         if !findings.has_errors() {
-            let found = kit_loader::load(&mut findings.sources, root, Some(&self.file), &Disk, &mut locking);
+            let found = kit_loader::load(
+                &mut findings.sources,
+                root,
+                Some(&self.file),
+                &Disk,
+                &mut locking,
+            );
             findings.diagnostics.extend(found.diagnostics);
             findings.omitted += found.omitted;
         }
@@ -74,11 +88,18 @@ impl Lock {
         }
         locking.all_used().map_err(refused)?;
         for write in locking.writes() {
-            if let Some(directory) = write.path.parent().filter(|directory| !directory.as_os_str().is_empty()) {
+            if let Some(directory) = write
+                .path
+                .parent()
+                .filter(|directory| !directory.as_os_str().is_empty())
+            {
                 std::fs::create_dir_all(directory).map_err(|error| {
                     Failure::new(
                         codes::NOT_WRITTEN,
-                        format!("directory `{}` cannot be created: {error}", files::display_path(directory)),
+                        format!(
+                            "directory `{}` cannot be created: {error}",
+                            files::display_path(directory)
+                        ),
                     )
                 })?;
             }
@@ -93,11 +114,16 @@ impl Lock {
         }
         let authorities = match &self.ca {
             Some(path) => Some(std::fs::read(path).map_err(|error| {
-                Failure::new(codes::UNREADABLE, format!("`{}` cannot be read: {error}", files::display_path(path)))
+                Failure::new(
+                    codes::UNREADABLE,
+                    format!("`{}` cannot be read: {error}", files::display_path(path)),
+                )
             })?),
             None => None,
         };
-        Fetcher::new(authorities.as_deref(), Limits::default()).map(Some).map_err(|error| refused(error.into()))
+        Fetcher::new(authorities.as_deref(), Limits::default())
+            .map(Some)
+            .map_err(|error| refused(error.into()))
     }
 }
 
@@ -122,7 +148,9 @@ fn report(locking: &Locking, console: &mut Console) -> Result<Exit, Failure> {
     }
     match (locking.changes().len(), same) {
         (0, _) => writeln!(out, "the file uses no remote modules")?,
-        (all, same) if all == same => writeln!(out, "{LOCK_NAME} is up to date: {}", counted(same))?,
+        (all, same) if all == same => {
+            writeln!(out, "{LOCK_NAME} is up to date: {}", counted(same))?
+        }
         (_, 0) => {}
         (_, same) => writeln!(out, "unchanged: {}", counted(same))?,
     }
@@ -130,5 +158,9 @@ fn report(locking: &Locking, console: &mut Console) -> Result<Exit, Failure> {
 }
 
 fn counted(modules: usize) -> String {
-    if modules == 1 { "1 module".to_owned() } else { format!("{modules} modules") }
+    if modules == 1 {
+        "1 module".to_owned()
+    } else {
+        format!("{modules} modules")
+    }
 }

@@ -30,17 +30,21 @@ impl Lsp {
     pub(crate) fn run(self, _console: &mut Console) -> Result<Exit, Failure> {
         match kit_lsp::stdio(Pages::new(cache())) {
             Ended::Properly => Ok(Exit::Success),
-            Ended::Abruptly(why) => {
-                Err(Failure::new(codes::EDITOR_GONE, format!("the connection to the editor was lost: {why}"))
-                    .with_help("editors start `kitc lsp` themselves; it does not work in a terminal"))
-            }
+            Ended::Abruptly(why) => Err(Failure::new(
+                codes::EDITOR_GONE,
+                format!("the connection to the editor was lost: {why}"),
+            )
+            .with_help("editors start `kitc lsp` themselves; it does not work in a terminal")),
         }
     }
 }
 
 /// Returns the directory for files that editors open. Each version of kitc has its own.
 fn cache() -> Option<PathBuf> {
-    let configured = std::env::var_os("XDG_CACHE_HOME").map(PathBuf::from).filter(|path| path.is_absolute());
-    let base = configured.or_else(|| Some(PathBuf::from(std::env::var_os("HOME")?).join(".cache")))?;
+    let configured = std::env::var_os("XDG_CACHE_HOME")
+        .map(PathBuf::from)
+        .filter(|path| path.is_absolute());
+    let base =
+        configured.or_else(|| Some(PathBuf::from(std::env::var_os("HOME")?).join(".cache")))?;
     Some(base.join("kit").join(env!("CARGO_PKG_VERSION")))
 }

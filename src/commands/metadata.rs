@@ -69,7 +69,13 @@ struct SourceArgs {
     input_args: InputArgs,
 
     /// Output format: human or json
-    #[arg(long, value_name = "FORMAT", value_enum, default_value_t, hide_possible_values = true)]
+    #[arg(
+        long,
+        value_name = "FORMAT",
+        value_enum,
+        default_value_t,
+        hide_possible_values = true
+    )]
     format: Format,
 }
 
@@ -151,12 +157,19 @@ impl Metadata {
 
 impl Cat {
     fn run(self, console: &mut Console) -> Result<Exit, Failure> {
-        let mut question = query::Question::new(&self.path, self.of.file.as_deref(), &self.of.input_args, console)?;
+        let mut question = query::Question::new(
+            &self.path,
+            self.of.file.as_deref(),
+            &self.of.input_args,
+            console,
+        )?;
         let (value, origin) = question.answered(default_state_directory(), console)?;
         let out = console.out();
         match (self.of.format, &value) {
             // Print strings without quotes, but escape control characters.
-            (Format::Human, kit_graph::Value::String(text)) => writeln!(out, "{}", printable(text))?,
+            (Format::Human, kit_graph::Value::String(text)) => {
+                writeln!(out, "{}", printable(text))?
+            }
             // `none` is the word of the language; JSON has `null`.
             (Format::Human, kit_graph::Value::Null) => writeln!(out, "none")?,
             (Format::Human, value) => writeln!(out, "{}", printable(&json(value)))?,
@@ -201,7 +214,8 @@ impl Set {
 
 impl Unset {
     async fn run(self, console: &mut Console) -> Result<Exit, Failure> {
-        let changes: Vec<(String, Option<String>)> = self.names.into_iter().map(|name| (name, None)).collect();
+        let changes: Vec<(String, Option<String>)> =
+            self.names.into_iter().map(|name| (name, None)).collect();
         change(&self.cluster_args, None, &changes, console).await
     }
 }
@@ -218,8 +232,12 @@ async fn change(
     let now = store.change(changes).await?;
     let out = console.out();
     for (name, _) in changes {
-        let describe = |value: Option<&String>| value.map_or("none".to_owned(), |value| format!("{value:?}"));
-        let (old, new) = (describe(before.values.get(name)), describe(now.values.get(name)));
+        let describe =
+            |value: Option<&String>| value.map_or("none".to_owned(), |value| format!("{value:?}"));
+        let (old, new) = (
+            describe(before.values.get(name)),
+            describe(now.values.get(name)),
+        );
         if old == new {
             writeln!(out, "{name} is unchanged: {}", printable(&new))?;
         } else {
@@ -240,7 +258,10 @@ async fn change(
 impl Write {
     fn run(self, console: &mut Console) -> Result<Exit, Failure> {
         let graph = self.input.graph(console)?;
-        let snapshot = Snapshot { asked_at: Some(now_rfc3339()), answers: graph.lookups };
+        let snapshot = Snapshot {
+            asked_at: Some(now_rfc3339()),
+            answers: graph.lookups,
+        };
         let text = snapshot.to_text();
         match &self.output {
             Some(path) => files::write_atomically(path, text.as_bytes())?,
@@ -258,5 +279,9 @@ fn json(value: &kit_graph::Value) -> String {
 
 /// Returns the error for an unknown path.
 fn no_path(path: &str, help: String) -> Failure {
-    Failure::new(codes::NO_METADATA, format!("unknown data source {}", printable(path))).with_help(help)
+    Failure::new(
+        codes::NO_METADATA,
+        format!("unknown data source {}", printable(path)),
+    )
+    .with_help(help)
 }

@@ -39,14 +39,23 @@ pub(crate) struct Plan {
     exit_code: bool,
 
     /// Output format: human or json
-    #[arg(long, value_name = "FORMAT", value_enum, default_value_t, hide_possible_values = true)]
+    #[arg(
+        long,
+        value_name = "FORMAT",
+        value_enum,
+        default_value_t,
+        hide_possible_values = true
+    )]
     format: Format,
 }
 
 impl Plan {
     /// Prints the plan.
     pub(crate) async fn run(self, console: &mut Console) -> Result<Exit, Failure> {
-        let compiled = self.input.for_cluster(&self.cluster_args, &self.keep, console).await?;
+        let compiled = self
+            .input
+            .for_cluster(&self.cluster_args, &self.keep, console)
+            .await?;
         let revision = Revision::of(&compiled.graph)?;
         let plan = match self.cluster_args.find_operator(&compiled.graph).await? {
             Some(operator) => operator.plan_apply(&revision).await?,
@@ -54,7 +63,11 @@ impl Plan {
         };
         compiled.check_base_revision(&plan)?;
         let new_answers = match plan.base {
-            Some(_) => self.input.new_answers(&self.cluster_args, &self.keep, &compiled).await,
+            Some(_) => {
+                self.input
+                    .new_answers(&self.cluster_args, &self.keep, &compiled)
+                    .await
+            }
             None => Vec::new(),
         };
         match self.format {
@@ -63,15 +76,23 @@ impl Plan {
                 Self::write_answers(&new_answers, console)?;
             }
             Format::Json => {
-                let document = JsonPlan { plan: &plan, parameters: &compiled.parameters, new_answers: &new_answers };
-                serde_json::to_writer_pretty(&mut *console.out(), &document).map_err(std::io::Error::from)?;
+                let document = JsonPlan {
+                    plan: &plan,
+                    parameters: &compiled.parameters,
+                    new_answers: &new_answers,
+                };
+                serde_json::to_writer_pretty(&mut *console.out(), &document)
+                    .map_err(std::io::Error::from)?;
                 writeln!(console.out())?;
             }
         }
         let has_changes = plan.refused.is_none() && plan.base.as_ref() != Some(&plan.revision);
         if has_changes && matches!(self.format, Format::Human) {
             // Without the options: a value may be a secret.
-            writeln!(console.out(), "To make these changes, run `kitc apply` with the same options.")?;
+            writeln!(
+                console.out(),
+                "To make these changes, run `kitc apply` with the same options."
+            )?;
         }
         compiled.warn(console);
         Ok(match (&plan.refused, plan.is_empty()) {
@@ -88,10 +109,20 @@ impl Plan {
             return Ok(());
         }
         let out = console.out();
-        writeln!(out, "Data sources with a new answer since the commit (the cluster keeps the old one):")?;
+        writeln!(
+            out,
+            "Data sources with a new answer since the commit (the cluster keeps the old one):"
+        )?;
         for answer in answers.iter().take(MAX_LINES) {
-            let (before, after) = (json(&Some(answer.committed.clone())), json(&Some(answer.now.clone())));
-            writeln!(out, "  {} {before} -> {after}", printable_line(&answer.data_source))?;
+            let (before, after) = (
+                json(&Some(answer.committed.clone())),
+                json(&Some(answer.now.clone())),
+            );
+            writeln!(
+                out,
+                "  {} {before} -> {after}",
+                printable_line(&answer.data_source)
+            )?;
         }
         more(out, answers.len())?;
         Ok(writeln!(out, "  To use the new answers, add --refresh.")?)

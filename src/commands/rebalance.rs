@@ -14,12 +14,14 @@ use crate::output::printable::printable_line;
 
 /// Spread the tasks of services over all nodes again
 #[derive(Debug, Args)]
-#[command(after_help = "Docker moves no running task by itself, so a node stays empty after its update or repair.
+#[command(
+    after_help = "Docker moves no running task by itself, so a node stays empty after its update or repair.
 This restarts the uneven services, one after another, each within its disruption budget.
 
 Examples:
   kitc rebalance --dry-run
-  kitc rebalance")]
+  kitc rebalance"
+)]
 pub(crate) struct Rebalance {
     /// Only show which services would be restarted
     #[arg(long)]
@@ -42,7 +44,11 @@ impl Rebalance {
             let what = match progress {
                 Rebalancing::Restarts { parallelism } => {
                     restarted += 1;
-                    let verb = if self.dry_run { "would restart" } else { "restarting" };
+                    let verb = if self.dry_run {
+                        "would restart"
+                    } else {
+                        "restarting"
+                    };
                     format!("{verb} its tasks, {parallelism} at a time")
                 }
                 Rebalancing::Stays(obstacle) => {
@@ -54,11 +60,19 @@ impl Rebalance {
             let _ = writeln!(console.out(), "{}: {what}", printable_line(service));
             let _ = console.flush();
         };
-        operator.rebalance(self.dry_run, self.timeout, &mut report).await?;
+        operator
+            .rebalance(self.dry_run, self.timeout, &mut report)
+            .await?;
         match (restarted, skipped) {
-            (0, 0) => writeln!(console.out(), "No restart would spread the tasks more evenly.")?,
+            (0, 0) => writeln!(
+                console.out(),
+                "No restart would spread the tasks more evenly."
+            )?,
             _ if self.dry_run => writeln!(console.out(), "Dry run: nothing was changed.")?,
-            _ => writeln!(console.out(), "Services: {restarted} restarted, {skipped} skipped.")?,
+            _ => writeln!(
+                console.out(),
+                "Services: {restarted} restarted, {skipped} skipped."
+            )?,
         }
         Ok(Exit::Success)
     }

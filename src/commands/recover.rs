@@ -24,7 +24,8 @@ pub(crate) struct Recover {
     #[command(flatten)]
     cluster: AnyCluster,
 
-    /// If the managers' certificates have expired, or most of their hosts or volumes are lost: restart the Swarm from the state of this manager, which must be the newest
+    /// If the managers' certificates have expired, or most of their hosts or volumes are lost:
+    /// restart the Swarm from the state of this manager, which must be the newest
     #[arg(long, value_name = "MEMBER")]
     force_new_cluster: Option<String>,
 
@@ -45,7 +46,10 @@ impl Recover {
         })?;
         let desired_revision = self.cluster.desired_revision(&operator, console).await?;
         let spec = &desired_revision.revision.spec;
-        let recovery = Recovery { force_new_cluster: self.force_new_cluster.as_deref().map(Address::from), tunnel };
+        let recovery = Recovery {
+            force_new_cluster: self.force_new_cluster.as_deref().map(Address::from),
+            tunnel,
+        };
         // The recovery checks this again, because the answer to the prompt may take long.
         if !self.yes {
             operator.check_recovery(spec, &recovery).await?;
@@ -54,7 +58,11 @@ impl Recover {
             true => "the last committed one that this machine knows",
             false => "from the file: this machine does not know the committed revision",
         };
-        writeln!(console.out(), "using revision {}, {known}", spec.revision.short())?;
+        writeln!(
+            console.out(),
+            "using revision {}, {known}",
+            spec.revision.short()
+        )?;
         if let Some(member) = &self.force_new_cluster {
             writeln!(
                 console.out(),
@@ -65,7 +73,11 @@ impl Recover {
             )?;
         }
         let name = operator.connection.cluster();
-        confirm::confirm(console, &format!("Recover the managers of {name}?"), self.yes)?;
+        confirm::confirm(
+            console,
+            &format!("Recover the managers of {name}?"),
+            self.yes,
+        )?;
         let progress = ProgressLine::new();
         let recovered = interrupt::or_fail(operator.recover(spec, &recovery, &progress)).await;
         progress.finish();
@@ -79,15 +91,22 @@ impl Recover {
             )?;
             return Ok(Exit::Success);
         }
-        writeln!(console.out(), "{name} has a leader again; its controllers repair the other nodes")?;
+        writeln!(
+            console.out(),
+            "{name} has a leader again; its controllers repair the other nodes"
+        )?;
         if let Recovered::StartedAgain(lost) = &recovered {
             if operator.connection.route() == Route::ProviderOnly {
-                let named: Vec<String> = lost.iter().map(|member| format!("--rejoin {member}")).collect();
+                let named: Vec<String> = lost
+                    .iter()
+                    .map(|member| format!("--rejoin {member}"))
+                    .collect();
                 writeln!(
                     console.out(),
                     "the certificates of other managers have expired; let them join as new nodes on their volumes\n  \
                      Run: {}",
-                    self.cluster.complete(&format!("kitc resume {}", named.join(" ")), name)
+                    self.cluster
+                        .complete(&format!("kitc resume {}", named.join(" ")), name)
                 )?;
                 return Ok(Exit::Success);
             }

@@ -37,31 +37,60 @@ pub(crate) struct Release {
 impl Release {
     /// Shows the hosts, prompts and removes Kit from them.
     pub(crate) async fn run(self, console: &mut Console) -> Result<Exit, Failure> {
-        let graph = self.input.for_cluster(&self.cluster_args, &RefreshArgs::default(), console).await?.graph;
-        let (name, provider) = (printable_line(&graph.cluster.name), &graph.cluster.provider.kind);
+        let graph = self
+            .input
+            .for_cluster(&self.cluster_args, &RefreshArgs::default(), console)
+            .await?
+            .graph;
+        let (name, provider) = (
+            printable_line(&graph.cluster.name),
+            &graph.cluster.provider.kind,
+        );
         if !crate::providers::PROVIDERS.has_hosts(provider) {
-            let why = format!("only hosts of std/ssh can be released, and cluster {name} uses {provider}");
-            return Err(Failure::new(Code(kit_system::codes::PROVIDER_NOT_SERVED), why)
-                .with_help("`kitc pause` stops all changes and repairs"));
+            let why = format!(
+                "only hosts of std/ssh can be released, and cluster {name} uses {provider}"
+            );
+            return Err(
+                Failure::new(Code(kit_system::codes::PROVIDER_NOT_SERVED), why)
+                    .with_help("`kitc pause` stops all changes and repairs"),
+            );
         }
         let progress = ProgressLine::new();
         let confirm = |hosts: &[(kit_model::Address, std::net::IpAddr)], silent: &[String]| {
             progress.finish();
-            writeln!(console.out(), "Release cluster {name}: remove Kit and its revisions; Docker and the Swarm stay")?;
+            writeln!(
+                console.out(),
+                "Release cluster {name}: remove Kit and its revisions; Docker and the Swarm stay"
+            )?;
             for (address, ip) in hosts {
-                writeln!(console.out(), "  - {:<16} {ip}", printable_line(address.as_str()))?;
+                writeln!(
+                    console.out(),
+                    "  - {:<16} {ip}",
+                    printable_line(address.as_str())
+                )?;
             }
             for why in silent {
-                writeln!(console.out(), "  ! {}; Kit stays there until you release again", printable_line(why))?;
+                writeln!(
+                    console.out(),
+                    "  ! {}; Kit stays there until you release again",
+                    printable_line(why)
+                )?;
             }
             confirm::confirm(console, "Remove Kit from these hosts?", self.yes)?;
             console.flush()
         };
-        let directory = self.cluster_args.clusters().directory_of(&graph.cluster.name);
-        let released = kit_ssh::release_hosts(&graph, &directory, confirm, &|line| progress.step(line)).await;
+        let directory = self
+            .cluster_args
+            .clusters()
+            .directory_of(&graph.cluster.name);
+        let released =
+            kit_ssh::release_hosts(&graph, &directory, confirm, &|line| progress.step(line)).await;
         progress.finish();
         released?;
-        writeln!(console.out(), "cluster {name} is released; the program /usr/local/bin/kitc stays on its hosts")?;
+        writeln!(
+            console.out(),
+            "cluster {name} is released; the program /usr/local/bin/kitc stays on its hosts"
+        )?;
         Ok(Exit::Success)
     }
 }

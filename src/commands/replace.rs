@@ -34,12 +34,26 @@ impl Replace {
     pub(crate) async fn run(self, console: &mut Console) -> Result<Exit, Failure> {
         let operator = self.cluster_args.operator().await?;
         let address = Address::from(self.address.as_str());
-        let changed =
-            operator.order(&address, None).await.map_err(|error| instead_of_file(error.into(), Some(&self.address)))?;
-        let status = self.cluster_args.complete("kitc status", operator.connection.cluster(), None);
+        let changed = operator
+            .order(&address, None)
+            .await
+            .map_err(|error| instead_of_file(error.into(), Some(&self.address)))?;
+        let status = self
+            .cluster_args
+            .complete("kitc status", operator.connection.cluster(), None);
         let effect = operator.translate("will get a new machine");
-        writeln!(console.out(), "{} {effect}; `{status}` shows the progress", self.address)?;
-        notices::warn_if_on_hold(&operator, changed.now.value.paused.as_deref(), &self.cluster_args, console).await?;
+        writeln!(
+            console.out(),
+            "{} {effect}; `{status}` shows the progress",
+            self.address
+        )?;
+        notices::warn_if_on_hold(
+            &operator,
+            changed.now.value.paused.as_deref(),
+            &self.cluster_args,
+            console,
+        )
+        .await?;
         Ok(Exit::Success)
     }
 }

@@ -1,4 +1,5 @@
-//! `kitc restore`: gives a member a new volume with the data of a snapshot, or one of its retired volumes.
+//! `kitc restore`: gives a member a new volume with the data of a snapshot, or one of its retired
+//! volumes.
 
 use std::io::Write as _;
 
@@ -62,63 +63,119 @@ impl Restore {
             .map_err(|error| instead_of_file(error.into(), Some(&self.address)))?;
         if self.list {
             for snapshot in &snapshots {
-                let (id, at) = (&snapshot.id, timestamp::date_and_second(snapshot.at_wall_ms));
-                let state = if snapshot.complete { "" } else { ", not complete yet" };
-                writeln!(console.out(), "{id}  {at}  of volume {}{state}", snapshot.volume)?;
+                let (id, at) = (
+                    &snapshot.id,
+                    timestamp::date_and_second(snapshot.at_wall_ms),
+                );
+                let state = if snapshot.complete {
+                    ""
+                } else {
+                    ", not complete yet"
+                };
+                writeln!(
+                    console.out(),
+                    "{id}  {at}  of volume {}{state}",
+                    snapshot.volume
+                )?;
             }
             for volume in &retired {
-                writeln!(console.out(), "{}  retired volume of generation {}", volume.id, volume.ownership.generation)?;
+                writeln!(
+                    console.out(),
+                    "{}  retired volume of generation {}",
+                    volume.id,
+                    volume.ownership.generation
+                )?;
             }
             return Ok(Exit::Success);
         }
         let refused = |why| Failure::new(Code(kit_system::codes::CHANGE_REFUSED), why);
         let (source, data) = self.source(&snapshots, &retired).map_err(refused)?;
-        let question =
-            format!("{address} returns to {data}. If it has a volume now, that is kept, but no longer used.");
+        let question = format!(
+            "{address} returns to {data}. If it has a volume now, that is kept, but no longer used."
+        );
         confirm::confirm(console, &question, self.yes)?;
         // A person may take hours to answer, and a newer snapshot replaces the oldest one.
         let (snapshots, retired) = operator.restore_sources(&address).await?;
         let (kind, id, exists) = match &source {
-            VolumeSource::Snapshot(id) => {
-                ("snapshot", id.as_str(), snapshots.iter().any(|snapshot| snapshot.id == *id))
-            }
-            VolumeSource::Retired(id) => ("retired volume", id.as_str(), retired.iter().any(|volume| volume.id == *id)),
+            VolumeSource::Snapshot(id) => (
+                "snapshot",
+                id.as_str(),
+                snapshots.iter().any(|snapshot| snapshot.id == *id),
+            ),
+            VolumeSource::Retired(id) => (
+                "retired volume",
+                id.as_str(),
+                retired.iter().any(|volume| volume.id == *id),
+            ),
         };
         if !exists {
-            return Err(refused(format!("{kind} {id} does not exist any more; nothing was changed")));
+            return Err(refused(format!(
+                "{kind} {id} does not exist any more; nothing was changed"
+            )));
         }
         let changed = operator.order(&address, Some(&source)).await?;
-        let status = self.cluster_args.complete("kitc status", operator.connection.cluster(), None);
-        writeln!(console.out(), "{address} will be restored from {id}; `{status}` shows the progress")?;
-        notices::warn_if_on_hold(&operator, changed.now.value.paused.as_deref(), &self.cluster_args, console).await?;
+        let status = self
+            .cluster_args
+            .complete("kitc status", operator.connection.cluster(), None);
+        writeln!(
+            console.out(),
+            "{address} will be restored from {id}; `{status}` shows the progress"
+        )?;
+        notices::warn_if_on_hold(
+            &operator,
+            changed.now.value.paused.as_deref(),
+            &self.cluster_args,
+            console,
+        )
+        .await?;
         Ok(Exit::Success)
     }
 
     /// Returns the source that the arguments select, and its description for the confirmation.
-    fn source(&self, snapshots: &[Snapshot], retired: &[Volume]) -> Result<(VolumeSource, String), String> {
+    fn source(
+        &self,
+        snapshots: &[Snapshot],
+        retired: &[Volume],
+    ) -> Result<(VolumeSource, String), String> {
         let Some(id) = &self.volume else {
             let snapshot = self.chosen(snapshots)?;
             let time = timestamp::date_and_second(snapshot.at_wall_ms);
-            return Ok((VolumeSource::Snapshot(snapshot.id.clone()), format!("the data of {time} ({})", snapshot.id)));
+            return Ok((
+                VolumeSource::Snapshot(snapshot.id.clone()),
+                format!("the data of {time} ({})", snapshot.id),
+            ));
         };
         if !retired.iter().any(|volume| volume.id.as_str() == id) {
-            return Err(format!("{} has no retired volume {id}; `--list` shows its retired volumes", self.address));
+            return Err(format!(
+                "{} has no retired volume {id}; `--list` shows its retired volumes",
+                self.address
+            ));
         }
-        Ok((VolumeSource::Retired(id.as_str().into()), format!("the old data on its retired volume {id}")))
+        Ok((
+            VolumeSource::Retired(id.as_str().into()),
+            format!("the old data on its retired volume {id}"),
+        ))
     }
 
     /// Returns the snapshot that was named, or the last complete one.
     fn chosen<'s>(&self, snapshots: &'s [Snapshot]) -> Result<&'s Snapshot, String> {
         let address = &self.address;
         match &self.snapshot {
-            Some(named) => match snapshots.iter().find(|snapshot| snapshot.id.as_str() == named) {
+            Some(named) => match snapshots
+                .iter()
+                .find(|snapshot| snapshot.id.as_str() == named)
+            {
                 Some(snapshot) if snapshot.complete => Ok(snapshot),
                 Some(_) => Err(format!("snapshot {named} is not complete yet")),
-                None => Err(format!("{address} has no snapshot {named}; `--list` shows its snapshots")),
+                None => Err(format!(
+                    "{address} has no snapshot {named}; `--list` shows its snapshots"
+                )),
             },
             None => {
                 let last = snapshots.iter().find(|snapshot| snapshot.complete);
-                last.ok_or_else(|| format!("{address} has no complete snapshot; `--list` shows what it has"))
+                last.ok_or_else(|| {
+                    format!("{address} has no complete snapshot; `--list` shows what it has")
+                })
             }
         }
     }

@@ -19,14 +19,16 @@ use crate::output::console::Console;
   kitc resume --replace-volume managers.m2          volume lost: create an empty one
   kitc resume --allow-outage managers.m1            allow the replacement of the only manager")]
 pub(crate) struct Resume {
-    /// Machine to retry after repeated failures, such as workers.3; a pause of the cluster continues
+    /// Machine to retry after repeated failures, such as workers.3; a pause of the cluster
+    /// continues
     #[arg(value_name = "ADDRESS")]
     member: Option<String>,
 
     #[command(flatten)]
     cluster_args: ClusterArgs,
 
-    /// If this member's volume is lost or unusable, give it a new, empty one; the old one is kept. A healthy member keeps its volume
+    /// If this member's volume is lost or unusable, give it a new, empty one; the old one is kept.
+    /// A healthy member keeps its volume
     #[arg(long, value_name = "ADDRESS")]
     replace_volume: Vec<String>,
 
@@ -34,7 +36,8 @@ pub(crate) struct Resume {
     #[arg(long, value_name = "ADDRESS")]
     rejoin: Vec<String>,
 
-    /// Allow the replacement of this only manager, which stops the Swarm for some minutes. For another node, allow drains that may end a service permanently
+    /// Allow the replacement of this only manager, which stops the Swarm for some minutes. For
+    /// another node, allow drains that may end a service permanently
     #[arg(long, value_name = "ADDRESS")]
     allow_outage: Vec<String>,
 }
@@ -43,7 +46,12 @@ impl Resume {
     /// Updates the cluster state.
     pub(crate) async fn run(self, console: &mut Console) -> Result<Exit, Failure> {
         let operator = self.cluster_args.operator().await?;
-        let addresses = |texts: &[String]| texts.iter().map(|text| Address::from(text.as_str())).collect();
+        let addresses = |texts: &[String]| {
+            texts
+                .iter()
+                .map(|text| Address::from(text.as_str()))
+                .collect()
+        };
         let what = kit_planner::Resume {
             address: self.member.as_deref().map(Address::from),
             replace_volumes: addresses(&self.replace_volume),
@@ -54,9 +62,19 @@ impl Resume {
             .resume(None, &what)
             .await
             .map_err(|error| instead_of_file(error.into(), self.member.as_deref()))?;
-        let text = if changed.unchanged { "nothing to resume" } else { "resumed" };
+        let text = if changed.unchanged {
+            "nothing to resume"
+        } else {
+            "resumed"
+        };
         writeln!(console.out(), "{text}")?;
-        notices::warn_if_on_hold(&operator, changed.now.value.paused.as_deref(), &self.cluster_args, console).await?;
+        notices::warn_if_on_hold(
+            &operator,
+            changed.now.value.paused.as_deref(),
+            &self.cluster_args,
+            console,
+        )
+        .await?;
         Ok(Exit::Success)
     }
 }

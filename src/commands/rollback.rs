@@ -50,8 +50,15 @@ impl Rollback {
         if !self.allow_outage {
             planned.check_services()?;
         }
-        let base = planned.base.clone().ok_or_else(|| Failure::from(operator.not_formed()))?;
-        confirm::confirm(console, &format!("Go back to revision {}?", target.short()), self.yes)?;
+        let base = planned
+            .base
+            .clone()
+            .ok_or_else(|| Failure::from(operator.not_formed()))?;
+        confirm::confirm(
+            console,
+            &format!("Go back to revision {}?", target.short()),
+            self.yes,
+        )?;
         notices::update_permissions(&operator, &older.spec, console).await?;
         let changed = operator.commit(&base, &older, &ProgressLine::new()).await?;
         if planned.may_end_services() {
@@ -63,7 +70,13 @@ impl Rollback {
             changed.now.value.revision.short(),
             changed.before.revision.short()
         )?;
-        notices::warn_if_on_hold(&operator, planned.paused.as_deref(), &self.cluster_args, console).await?;
+        notices::warn_if_on_hold(
+            &operator,
+            planned.paused.as_deref(),
+            &self.cluster_args,
+            console,
+        )
+        .await?;
         Ok(Exit::Success)
     }
 }

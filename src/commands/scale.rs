@@ -1,4 +1,5 @@
-//! `kitc scale`: changes the number of workers through the parameter that sets it, so that the next `kitc apply` keeps it.
+//! `kitc scale`: changes the number of workers through the parameter that sets it, so that the next
+//! `kitc apply` keeps it.
 
 use std::path::{Path, PathBuf};
 
@@ -17,11 +18,13 @@ use crate::output::console::Console;
 
 /// Change the number of machines in a group
 #[derive(Debug, Args)]
-#[command(after_help = "Commits a new value of the parameter that sets the group's `count`. The file's rules apply.
+#[command(
+    after_help = "Commits a new value of the parameter that sets the group's `count`. The file's rules apply.
 
 Examples:
   kitc scale workers=9
-  kitc scale workers=9 cluster.kit --yes")]
+  kitc scale workers=9 cluster.kit --yes"
+)]
 pub(crate) struct Scale {
     /// Group and its new number of machines
     #[arg(value_name = "GROUP=COUNT", value_parser = group_and_count)]
@@ -44,43 +47,66 @@ pub(crate) struct Scale {
 }
 
 fn group_and_count(text: &str) -> Result<(String, u32), &'static str> {
-    let parsed = text.rsplit_once('=').and_then(|(group, count)| Some((group.to_owned(), count.parse().ok()?)));
+    let parsed = text
+        .rsplit_once('=')
+        .and_then(|(group, count)| Some((group.to_owned(), count.parse().ok()?)));
     parsed.ok_or("expected a group and a number, such as workers=9")
 }
 
 impl Scale {
     /// Finds the parameter and commits its new value.
     pub(crate) async fn run(self, console: &mut Console) -> Result<Exit, Failure> {
-        let Self { wanted: (group, count), file, mut cluster_args, allow_outage, yes } = self;
+        let Self {
+            wanted: (group, count),
+            file,
+            mut cluster_args,
+            allow_outage,
+            yes,
+        } = self;
         // The name in the file may be a parameter, whose value only the cluster knows.
         if file.is_none() || cluster_args.via().is_some() {
             cluster_args.select(cluster_args.name(None).await?);
         }
-        let cannot = |why: String| Failure::new(codes::NOT_SCALED, format!("cannot scale {group}: {why}"));
+        let cannot =
+            |why: String| Failure::new(codes::NOT_SCALED, format!("cannot scale {group}: {why}"));
         let file = match file {
             Some(file) => file,
-            None => cluster_args.remembered_file(&cluster_args.name(None).await?).ok_or_else(|| {
-                cannot("this machine does not know the cluster's file".to_owned())
-                    .with_help("add the file to the command")
-            })?,
+            None => cluster_args
+                .remembered_file(&cluster_args.name(None).await?)
+                .ok_or_else(|| {
+                    cannot("this machine does not know the cluster's file".to_owned())
+                        .with_help("add the file to the command")
+                })?,
         };
         let now = Input::new(file.clone(), InputArgs::default())
             .for_cluster(&cluster_args, &RefreshArgs::default(), console)
             .await?;
-        let command = |command: &str| cluster_args.complete(command, &now.graph.cluster.name, Some(&file));
+        let command =
+            |command: &str| cluster_args.complete(command, &now.graph.cluster.name, Some(&file));
         if !now.is_committed() {
-            return Err(cannot("the file or its inputs have changes that are not committed".to_owned())
-                .with_help(format!("`{}` shows them", command("kitc plan FILE"))));
+            return Err(cannot(
+                "the file or its inputs have changes that are not committed".to_owned(),
+            )
+            .with_help(format!("`{}` shows them", command("kitc plan FILE"))));
         }
         let groups = &now.graph.groups;
         let Some(index) = groups.iter().position(|it| it.name == group) else {
             let names: Vec<&str> = groups.iter().map(|it| it.name.as_str()).collect();
             return Err(cannot(format!("the groups are {}", names.join(", "))));
         };
-        let help = format!("edit the group or its parameters, then run `{}`", command("kitc apply FILE"));
+        let help = format!(
+            "edit the group or its parameters, then run `{}`",
+            command("kitc apply FILE")
+        );
         if let Population::Range { min, max } = groups[index].population {
-            let help = format!("change the range in the file, then run `{}`", command("kitc apply FILE"));
-            return Err(cannot(format!("`autoscale` chooses its count, from {min} to {max}")).with_help(help));
+            let help = format!(
+                "change the range in the file, then run `{}`",
+                command("kitc apply FILE")
+            );
+            return Err(cannot(format!(
+                "`autoscale` chooses its count, from {min} to {max}"
+            ))
+            .with_help(help));
         }
         let Population::Count(before) = groups[index].population else {
             return Err(cannot("it has members, not a count".to_owned()).with_help(help));
@@ -88,13 +114,30 @@ impl Scale {
         let change = i64::from(count) - i64::from(before);
         let input = match change {
             0 => Some(Input::new(file.clone(), InputArgs::default())),
-            _ => Scaling { file: &file, now: &now, group: index, count: before }.input(change, &cluster_args).await,
+            _ => {
+                Scaling {
+                    file: &file,
+                    now: &now,
+                    group: index,
+                    count: before,
+                }
+                .input(change, &cluster_args)
+                .await
+            }
         };
-        let input = input
-            .ok_or_else(|| cannot("no parameter changes only its count, one for one".to_owned()).with_help(help))?;
-        Commit { input, cluster_args, keep: RefreshArgs::default(), base: Some(now.graph.hash), allow_outage, yes }
-            .run(console)
-            .await
+        let input = input.ok_or_else(|| {
+            cannot("no parameter changes only its count, one for one".to_owned()).with_help(help)
+        })?;
+        Commit {
+            input,
+            cluster_args,
+            keep: RefreshArgs::default(),
+            base: Some(now.graph.hash),
+            allow_outage,
+            yes,
+        }
+        .run(console)
+        .await
     }
 }
 
@@ -108,17 +151,27 @@ struct Scaling<'a> {
 }
 
 impl Scaling<'_> {
-    /// Returns the file with the parameter whose `change` changes the count by as much, and nothing else.
+    /// Returns the file with the parameter whose `change` changes the count by as much, and nothing
+    /// else.
     async fn input(&self, change: i64, cluster_args: &ClusterArgs) -> Option<Input> {
         for parameter in &self.now.parameters {
-            let Some(value) = parameter.value.as_int() else { continue };
+            let Some(value) = parameter.value.as_int() else {
+                continue;
+            };
             let input_with = |change: i64| {
                 let value = value.saturating_add(change).to_string();
-                Input::new(self.file.to_owned(), InputArgs::default().with(&parameter.name, &value))
+                Input::new(
+                    self.file.to_owned(),
+                    InputArgs::default().with(&parameter.name, &value),
+                )
             };
-            // If the file refuses the wanted value, a neighbour identifies the parameter, and the commit shows the error.
+            // If the file refuses the wanted value, a neighbour identifies the parameter, and the
+            // commit shows the error.
             for probe in [change, 1, -1] {
-                match self.changes_only_count(&input_with(probe), probe, cluster_args).await {
+                match self
+                    .changes_only_count(&input_with(probe), probe, cluster_args)
+                    .await
+                {
                     Some(true) => return Some(input_with(change)),
                     Some(false) => break,
                     None => {}
@@ -129,11 +182,21 @@ impl Scaling<'_> {
     }
 
     /// None if the file refuses `input`.
-    async fn changes_only_count(&self, input: &Input, change: i64, cluster_args: &ClusterArgs) -> Option<bool> {
+    async fn changes_only_count(
+        &self,
+        input: &Input,
+        change: i64,
+        cluster_args: &ClusterArgs,
+    ) -> Option<bool> {
         let before = &self.now.graph;
         let mut groups = before.groups.clone();
-        groups[self.group].population = Population::Count(u32::try_from(i64::from(self.count) + change).ok()?);
+        groups[self.group].population =
+            Population::Count(u32::try_from(i64::from(self.count) + change).ok()?);
         let after = input.for_cluster_quietly(cluster_args).await?.graph;
-        Some(after.groups == groups && after.resources == before.resources && after.cluster == before.cluster)
+        Some(
+            after.groups == groups
+                && after.resources == before.resources
+                && after.cluster == before.cluster,
+        )
     }
 }

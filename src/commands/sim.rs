@@ -1,4 +1,5 @@
-//! `kitc simulate kill` and its siblings, formerly `kitc sim`: injects faults into a running simulated cluster, and shows its actual state.
+//! `kitc simulate kill` and its siblings, formerly `kitc sim`: injects faults into a running
+//! simulated cluster, and shows its actual state.
 
 use std::io::Write as _;
 
@@ -100,12 +101,20 @@ impl Sim {
             Verb::Mend(on) => on.inject("reconnected", CloudFault::Mend, console),
             Verb::LoseVolume(on) => on.inject("volume deleted", CloudFault::LoseVolume, console),
             Verb::Wipe(on) => on.inject("disk erased", CloudFault::WipeDisk, console),
-            Verb::Impersonate(on) => on.inject("impersonated by a worker", CloudFault::Impersonate, console),
-            Verb::FailDocker(on) => on.inject("Docker Engine stopped", CloudFault::FailDocker, console),
-            Verb::StartDocker(on) => on.inject("Docker Engine started", CloudFault::StartDocker, console),
-            Verb::UnmanagedResource(on) => {
-                on.inject_at_ip("used by an unmanaged machine", CloudFault::UnmanagedResource, console)
+            Verb::Impersonate(on) => {
+                on.inject("impersonated by a worker", CloudFault::Impersonate, console)
             }
+            Verb::FailDocker(on) => {
+                on.inject("Docker Engine stopped", CloudFault::FailDocker, console)
+            }
+            Verb::StartDocker(on) => {
+                on.inject("Docker Engine started", CloudFault::StartDocker, console)
+            }
+            Verb::UnmanagedResource(on) => on.inject_at_ip(
+                "used by an unmanaged machine",
+                CloudFault::UnmanagedResource,
+                console,
+            ),
             Verb::Leave(on) => on.inject_at_ip("free again", CloudFault::RemoveUnmanaged, console),
             Verb::Status(seen) => seen.status(console),
         }
@@ -113,7 +122,12 @@ impl Sim {
 }
 
 impl TargetArgs {
-    fn inject(&self, done: &str, fault: fn(Address) -> CloudFault, console: &mut Console) -> Result<Exit, Failure> {
+    fn inject(
+        &self,
+        done: &str,
+        fault: fn(Address) -> CloudFault,
+        console: &mut Console,
+    ) -> Result<Exit, Failure> {
         let connection = self.cluster_args.simulated()?;
         check_targets_exist(&connection, &self.addresses, false)?;
         for text in &self.addresses {
@@ -140,7 +154,11 @@ impl TargetArgs {
 }
 
 /// Fails if a target never existed, before any fault is injected. `ips_too` allows IP addresses.
-fn check_targets_exist(connection: &SimulatedCloud, texts: &[String], ips_too: bool) -> Result<(), Failure> {
+fn check_targets_exist(
+    connection: &SimulatedCloud,
+    texts: &[String],
+    ips_too: bool,
+) -> Result<(), Failure> {
     let known = connection.addresses()?;
     for text in texts {
         let address = Address::from(text.as_str());
@@ -148,17 +166,32 @@ fn check_targets_exist(connection: &SimulatedCloud, texts: &[String], ips_too: b
         if text == LEADER || is_ip || known.contains(&address) {
             continue;
         }
-        let of_group: Vec<&str> = known.iter().filter(|one| one.group() == text).map(Address::as_str).collect();
+        let of_group: Vec<&str> = known
+            .iter()
+            .filter(|one| one.group() == text)
+            .map(Address::as_str)
+            .collect();
         let failure = |why: String| Failure::new(Code(kit_system::codes::SIM_REFUSED), why);
         if !of_group.is_empty() {
             let listed: Vec<&str> = of_group.iter().take(MAX_NAMED).copied().collect();
-            let rest = if of_group.len() > MAX_NAMED { " …" } else { "" };
-            return Err(failure(format!("{} is a group, not a machine", printable(text)))
-                .with_help(format!("its machines are {}{rest}", listed.join(" "))));
+            let rest = if of_group.len() > MAX_NAMED {
+                " …"
+            } else {
+                ""
+            };
+            return Err(
+                failure(format!("{} is a group, not a machine", printable(text)))
+                    .with_help(format!("its machines are {}{rest}", listed.join(" "))),
+            );
         }
         let near = known.iter().map(Address::as_str).chain([LEADER]);
-        let near = near.map(|one| (strsim::damerau_levenshtein(one, text), one)).min();
-        let unknown = failure(format!("the simulated cloud has no machine {}", printable(text)));
+        let near = near
+            .map(|one| (strsim::damerau_levenshtein(one, text), one))
+            .min();
+        let unknown = failure(format!(
+            "the simulated cloud has no machine {}",
+            printable(text)
+        ));
         return Err(match near {
             // Suggest an address if at most a third of the text differs.
             Some((distance, one)) if distance <= text.chars().count().div_ceil(3) => {
@@ -179,7 +212,9 @@ const MAX_NAMED: usize = 8;
 impl StatusArgs {
     fn status(&self, console: &mut Console) -> Result<Exit, Failure> {
         let connection = self.cluster_args.simulated()?;
-        let lines = connection.truth(self.all).map_err(|error| Failure::new(Code(error.code), error.message))?;
+        let lines = connection
+            .truth(self.all)
+            .map_err(|error| Failure::new(Code(error.code), error.message))?;
         for line in lines {
             writeln!(console.out(), "{}", printable(&line))?;
         }

@@ -1,4 +1,5 @@
-//! `kitc simulate`: simulates a cluster and its faults in virtual time, with the production reconciler.
+//! `kitc simulate`: simulates a cluster and its faults in virtual time, with the production
+//! reconciler.
 
 mod compose;
 
@@ -15,7 +16,8 @@ use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches};
 use kit_graph::Graph;
 use kit_model::Policy;
 use kit_simulator::{
-    FAULTS, Fault, FaultKind, Run, Shape, SimulatedCluster, Simulator, StackService, Target, parse_time, shape_of,
+    FAULTS, Fault, FaultKind, Run, Shape, SimulatedCluster, Simulator, StackService, Target,
+    parse_time, shape_of,
 };
 
 use super::sim::Sim;
@@ -65,7 +67,8 @@ pub(crate) struct Simulate {
     #[arg(long, value_name = "N", default_value_t = 1, requires = "runs")]
     from: u64,
 
-    /// Kinds of random faults: all, none, or a list (kill,cut,…) [default: all with --runs, otherwise none]
+    /// Kinds of random faults: all, none, or a list (kill,cut,…) [default: all with --runs,
+    /// otherwise none]
     #[arg(long, value_name = "KINDS", value_delimiter = ',', value_parser = choice)]
     faults: Vec<Choice>,
 
@@ -74,7 +77,13 @@ pub(crate) struct Simulate {
     duration: Option<u64>,
 
     /// Output format: human or json
-    #[arg(long, value_name = "FORMAT", value_enum, default_value_t, hide_possible_values = true)]
+    #[arg(
+        long,
+        value_name = "FORMAT",
+        value_enum,
+        default_value_t,
+        hide_possible_values = true
+    )]
     format: Format,
 
     /// Also show routine events
@@ -119,22 +128,24 @@ struct ScheduleFlags(Vec<Fault>);
 
 impl Args for ScheduleFlags {
     fn augment_args(command: Command) -> Command {
-        FAULTS.iter().fold(command.next_help_heading("Faults"), |command, info| {
-            let value = match info.shape {
-                Shape::At => "WHO@TIME",
-                Shape::For => "WHO@TIME+TIME",
-                Shape::Everywhere => "TIME+TIME",
-                Shape::Operator => "TIME",
-            };
-            command.arg(
-                Arg::new(info.name)
-                    .long(info.name)
-                    .value_name(value)
-                    .action(ArgAction::Append)
-                    .value_parser(move |text: &str| Fault::parse(info.kind, text))
-                    .help(capitalised(info.about)),
-            )
-        })
+        FAULTS
+            .iter()
+            .fold(command.next_help_heading("Faults"), |command, info| {
+                let value = match info.shape {
+                    Shape::At => "WHO@TIME",
+                    Shape::For => "WHO@TIME+TIME",
+                    Shape::Everywhere => "TIME+TIME",
+                    Shape::Operator => "TIME",
+                };
+                command.arg(
+                    Arg::new(info.name)
+                        .long(info.name)
+                        .value_name(value)
+                        .action(ArgAction::Append)
+                        .value_parser(move |text: &str| Fault::parse(info.kind, text))
+                        .help(capitalised(info.about)),
+                )
+            })
     }
 
     fn augment_args_for_update(command: Command) -> Command {
@@ -144,11 +155,19 @@ impl Args for ScheduleFlags {
 
 impl FromArgMatches for ScheduleFlags {
     fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
-        // Events with the same time happen in the order of their options, so that a printed schedule repeats its run.
+        // Events with the same time happen in the order of their options, so that a printed
+        // schedule repeats its run.
         let mut faults = BTreeMap::new();
         for info in FAULTS {
             let positions = matches.indices_of(info.name).unwrap_or_default();
-            faults.extend(positions.zip(matches.get_many::<Fault>(info.name).unwrap_or_default().cloned()));
+            faults.extend(
+                positions.zip(
+                    matches
+                        .get_many::<Fault>(info.name)
+                        .unwrap_or_default()
+                        .cloned(),
+                ),
+            );
         }
         Ok(Self(faults.into_values().collect()))
     }
@@ -161,7 +180,10 @@ impl FromArgMatches for ScheduleFlags {
 
 fn capitalised(text: &str) -> String {
     let mut letters = text.chars();
-    letters.next().map(|first| first.to_uppercase().chain(letters).collect()).unwrap_or_default()
+    letters
+        .next()
+        .map(|first| first.to_uppercase().chain(letters).collect())
+        .unwrap_or_default()
 }
 
 /// Arguments of `kitc simulate`: a file, or a command for a running simulated cluster.
@@ -176,7 +198,9 @@ impl Args for SimulateOrInject {
         let faults = Sim::augment_args(clap::Command::new("sim"));
         Simulate::augment_args(command)
             .subcommands(faults.get_subcommands().cloned())
-            .subcommand_help_heading("Commands for a simulated cluster that `kitc apply` has created")
+            .subcommand_help_heading(
+                "Commands for a simulated cluster that `kitc apply` has created",
+            )
             .subcommand_negates_reqs(true)
     }
 
@@ -192,7 +216,10 @@ impl clap::FromArgMatches for SimulateOrInject {
                 let why = format!(
                     "`kitc simulate {name}` acts on a running cluster, and takes no {option} of a simulation\n"
                 );
-                return Err(clap::Error::raw(clap::error::ErrorKind::ArgumentConflict, why));
+                return Err(clap::Error::raw(
+                    clap::error::ErrorKind::ArgumentConflict,
+                    why,
+                ));
             }
             Some(_) => Self::Inject(Box::new(Sim::from_arg_matches(matches)?)),
             None => Self::Simulate(Box::new(Simulate::from_arg_matches(matches)?)),
@@ -204,12 +231,21 @@ impl clap::FromArgMatches for SimulateOrInject {
     }
 }
 
-/// Returns an argument of [`Simulate`] that is on the command line. clap's own check would count global options too.
+/// Returns an argument of [`Simulate`] that is on the command line. clap's own check would count
+/// global options too.
 fn own_option(matches: &clap::ArgMatches) -> Option<String> {
     let command = Simulate::augment_args(clap::Command::new("simulate"));
-    let is_set = |id: &clap::Id| matches.value_source(id.as_str()) == Some(clap::parser::ValueSource::CommandLine);
-    let option = command.get_arguments().find(|option| is_set(option.get_id()))?;
-    Some(option.get_long().map_or_else(|| "file".to_owned(), |long| format!("--{long}")))
+    let is_set = |id: &clap::Id| {
+        matches.value_source(id.as_str()) == Some(clap::parser::ValueSource::CommandLine)
+    };
+    let option = command
+        .get_arguments()
+        .find(|option| is_set(option.get_id()))?;
+    Some(
+        option
+            .get_long()
+            .map_or_else(|| "file".to_owned(), |long| format!("--{long}")),
+    )
 }
 
 impl SimulateOrInject {
@@ -228,7 +264,9 @@ impl Simulate {
         let clusters = source.clusters()?;
         match self.runs {
             Some(runs) => {
-                clusters.iter().try_for_each(|cluster| self.check_targets(cluster))?;
+                clusters
+                    .iter()
+                    .try_for_each(|cluster| self.check_targets(cluster))?;
                 self.explore(&source, &clusters, runs, console)
             }
             None => self.show_one(&source, &clusters, console),
@@ -255,7 +293,11 @@ impl Simulate {
 
     /// Compiles the file, if there is one.
     fn source(&self, console: &mut Console) -> Result<Source, Failure> {
-        let mut source = Source { graph: None, stack: Vec::new(), command: "kitc simulate".to_owned() };
+        let mut source = Source {
+            graph: None,
+            stack: Vec::new(),
+            command: "kitc simulate".to_owned(),
+        };
         if let Some(file) = &self.file {
             let input = Input::new(file.clone(), self.input_args.clone());
             let (graph, command) = input.offline_graph_with_command("simulate", console)?;
@@ -263,22 +305,35 @@ impl Simulate {
         }
         if let Some(path) = &self.stack {
             source.stack = crate::commands::simulate::compose::read_stack(path)?;
-            source.command.push_str(&format!(" --stack {}", shell_word(&path.to_string_lossy())));
+            source
+                .command
+                .push_str(&format!(" --stack {}", shell_word(&path.to_string_lossy())));
         }
-        let mut kinds = self.schedule.0.iter().map(|fault| fault.kind).chain(self.kinds());
+        let mut kinds = self
+            .schedule
+            .0
+            .iter()
+            .map(|fault| fault.kind)
+            .chain(self.kinds());
         if !self.failing_service.is_empty() && !kinds.any(|kind| kind == FaultKind::Update) {
             let why = "--failing-service has no effect without an update: add --update 10s";
             return Err(Failure::wrong_usage(codes::NOT_SIMULATED, why.to_owned()));
         }
         for name in &self.failing_service {
-            let Some(service) = source.stack.iter_mut().find(|service| service.name == *name) else {
+            let Some(service) = source
+                .stack
+                .iter_mut()
+                .find(|service| service.name == *name)
+            else {
                 return Err(Failure::wrong_usage(
                     codes::NOT_SIMULATED,
                     format!("the stack has no replicated or global service {name}"),
                 ));
             };
             service.fails_on_new_machines = true;
-            source.command.push_str(&format!(" --failing-service {}", shell_word(name)));
+            source
+                .command
+                .push_str(&format!(" --failing-service {}", shell_word(name)));
         }
         Ok(source)
     }
@@ -287,12 +342,24 @@ impl Simulate {
     fn check_targets(&self, cluster: &SimulatedCluster) -> Result<(), Failure> {
         let spec = cluster.spec();
         for fault in &self.schedule.0 {
-            let Some(Target::Address(address)) = &fault.target else { continue };
+            let Some(Target::Address(address)) = &fault.target else {
+                continue;
+            };
             // Scaling may create a slot later. Members must be in the file.
-            let scales = self.schedule.0.iter().any(|fault| fault.kind == FaultKind::Scale);
-            let may_exist_later = scales && address.slot().is_some() && spec.group_of(address).is_some();
+            let scales = self
+                .schedule
+                .0
+                .iter()
+                .any(|fault| fault.kind == FaultKind::Scale);
+            let may_exist_later =
+                scales && address.slot().is_some() && spec.group_of(address).is_some();
             if spec.content_of(address).is_none() && !may_exist_later {
-                let members: Vec<&str> = spec.members.keys().map(kit_model::Address::as_str).take(MAX_SHOWN).collect();
+                let members: Vec<&str> = spec
+                    .members
+                    .keys()
+                    .map(kit_model::Address::as_str)
+                    .take(MAX_SHOWN)
+                    .collect();
                 let text = format!("the cluster has no machine {address}");
                 return Err(Failure::wrong_usage(codes::NOT_SIMULATED, text).with_help(format!(
                     "use `leader`, `follower`, a numbered machine such as workers.1, or a member: {}",
@@ -304,7 +371,13 @@ impl Simulate {
     }
 
     /// Runs the faults of the options and the random ones of the seed.
-    fn run_seed(&self, simulator: &Simulator, seed: u64, kinds: &BTreeSet<FaultKind>, timeline: bool) -> Run {
+    fn run_seed(
+        &self,
+        simulator: &Simulator,
+        seed: u64,
+        kinds: &BTreeSet<FaultKind>,
+        timeline: bool,
+    ) -> Run {
         let mut faults = self.schedule.0.clone();
         faults.extend(simulator.schedule(seed, kinds));
         simulator.run(seed, &faults, self.duration.unwrap_or(0), timeline)
@@ -313,15 +386,29 @@ impl Simulate {
     /// Returns the command that repeats a run.
     fn command_for(&self, source: &Source, run: &Run) -> String {
         let mut words = vec![source.command.clone(), format!("--seed {}", run.seed)];
-        words.extend(self.duration.map(|duration_ms| format!("--duration {duration_ms}ms")));
+        words.extend(
+            self.duration
+                .map(|duration_ms| format!("--duration {duration_ms}ms")),
+        );
         for fault in &run.faults {
-            words.push(format!("--{} {}", fault.kind.info().name, shell_word(&fault.argument())));
+            words.push(format!(
+                "--{} {}",
+                fault.kind.info().name,
+                shell_word(&fault.argument())
+            ));
         }
         words.join(" ")
     }
 
-    fn show_one(&self, source: &Source, clusters: &[SimulatedCluster], console: &mut Console) -> Result<Exit, Failure> {
-        let Some(cluster) = shape_of(self.seed, clusters) else { return Ok(Exit::Success) };
+    fn show_one(
+        &self,
+        source: &Source,
+        clusters: &[SimulatedCluster],
+        console: &mut Console,
+    ) -> Result<Exit, Failure> {
+        let Some(cluster) = shape_of(self.seed, clusters) else {
+            return Ok(Exit::Success);
+        };
         self.check_targets(cluster)?;
         let simulator = Simulator::new(cluster.clone(), Policy::default());
         let run = self.run_seed(&simulator, self.seed, &self.kinds(), true);
@@ -334,7 +421,11 @@ impl Simulate {
             }
             Format::Json => writeln!(console.out(), "{}", json_of(&run))?,
         }
-        Ok(if run.violation.is_some() { Exit::Problem } else { Exit::Success })
+        Ok(if run.violation.is_some() {
+            Exit::Problem
+        } else {
+            Exit::Success
+        })
     }
 
     fn explore(
@@ -345,59 +436,101 @@ impl Simulate {
         console: &mut Console,
     ) -> Result<Exit, Failure> {
         let begun = Instant::now();
-        let results = self.run_on_all_cores(source, runs, console.is_interactive() && self.format == Format::Human)?;
+        let results = self.run_on_all_cores(
+            source,
+            runs,
+            console.is_interactive() && self.format == Format::Human,
+        )?;
         let finding = |run: &Run| {
-            let simulator = Simulator::new(shape_of(run.seed, clusters)?.clone(), Policy::default());
+            let simulator =
+                Simulator::new(shape_of(run.seed, clusters)?.clone(), Policy::default());
             let at_least_ms = self.duration.unwrap_or(0);
-            let shortest = simulator.run(run.seed, &simulator.shortest(run, at_least_ms), at_least_ms, false);
-            Some(Finding { schedule: run.faults.clone(), command: self.command_for(source, &shortest), shortest })
+            let shortest = simulator.run(
+                run.seed,
+                &simulator.shortest(run, at_least_ms),
+                at_least_ms,
+                false,
+            );
+            Some(Finding {
+                schedule: run.faults.clone(),
+                command: self.command_for(source, &shortest),
+                shortest,
+            })
         };
-        let findings: Vec<Finding> = results.broken.values().take(MAX_SHOWN).filter_map(finding).collect();
+        let findings: Vec<Finding> = results
+            .broken
+            .values()
+            .take(MAX_SHOWN)
+            .filter_map(finding)
+            .collect();
         match self.format {
             Format::Human => print_findings(&findings, &results, runs, begun.elapsed(), console)?,
             Format::Json => {
-                let findings: Vec<serde_json::Value> = findings.iter().map(Finding::to_json).collect();
+                let findings: Vec<serde_json::Value> =
+                    findings.iter().map(Finding::to_json).collect();
                 let all = serde_json::json!({ "runs": runs, "broken": results.broken.len(), "findings": findings });
                 writeln!(console.out(), "{all:#}")?;
             }
         }
-        Ok(if results.broken.is_empty() { Exit::Success } else { Exit::Problem })
+        Ok(if results.broken.is_empty() {
+            Exit::Success
+        } else {
+            Exit::Problem
+        })
     }
 
-    fn run_on_all_cores(&self, source: &Source, runs: u64, shows_progress: bool) -> Result<Results, Failure> {
+    fn run_on_all_cores(
+        &self,
+        source: &Source,
+        runs: u64,
+        shows_progress: bool,
+    ) -> Result<Results, Failure> {
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         let threads = usize::try_from(runs).map_or(cores, |runs| runs.min(cores));
-        // Threads that share a cluster wait for each other's reference counts, so each one gets its own.
-        let clusters_of_threads = (0..threads).map(|_| source.clusters()).collect::<Result<Vec<_>, _>>()?;
+        // Threads that share a cluster wait for each other's reference counts, so each one gets its
+        // own.
+        let clusters_of_threads = (0..threads)
+            .map(|_| source.clusters())
+            .collect::<Result<Vec<_>, _>>()?;
         let kinds = self.kinds();
         let started = AtomicU64::new(0);
         let results = Mutex::new(Results::default());
         let lock_results = || results.lock().unwrap_or_else(PoisonError::into_inner);
         let work = |clusters: Vec<SimulatedCluster>| {
-            let simulator = |cluster| LazyCell::new(move || Simulator::new(cluster, Policy::default()));
+            let simulator =
+                |cluster| LazyCell::new(move || Simulator::new(cluster, Policy::default()));
             let simulators: Vec<_> = clusters.into_iter().map(simulator).collect();
             loop {
                 let index = started.fetch_add(1, Ordering::Relaxed);
                 let seed = self.from.saturating_add(index);
-                let Some(simulator) = shape_of(seed, &simulators).filter(|_| index < runs) else { break };
+                let Some(simulator) = shape_of(seed, &simulators).filter(|_| index < runs) else {
+                    break;
+                };
                 let run = self.run_seed(simulator, seed, &kinds, false);
                 lock_results().add(run);
             }
         };
         std::thread::scope(|scope| {
-            let workers: Vec<_> =
-                clusters_of_threads.into_iter().map(|clusters| scope.spawn(|| work(clusters))).collect();
+            let workers: Vec<_> = clusters_of_threads
+                .into_iter()
+                .map(|clusters| scope.spawn(|| work(clusters)))
+                .collect();
             if shows_progress {
                 while !workers.iter().all(ScopedJoinHandle::is_finished) {
                     std::thread::sleep(PROGRESS_EVERY);
                     let so_far = started.load(Ordering::Relaxed).min(runs);
-                    redraw(&format!("{so_far} of {runs} runs, {} failed", lock_results().broken.len()));
+                    redraw(&format!(
+                        "{so_far} of {runs} runs, {} failed",
+                        lock_results().broken.len()
+                    ));
                 }
                 redraw("");
             }
             for worker in workers {
                 // The panic handler reports a panic of a run.
-                worker.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
+                worker
+                    .join()
+                    .unwrap_or_else(|panic| std::panic::resume_unwind(panic));
             }
         });
         Ok(std::mem::take(&mut lock_results()))
@@ -420,8 +553,12 @@ impl Source {
             Some(graph) => SimulatedCluster::new(graph.clone()).map(|cluster| vec![cluster]),
             None => SimulatedCluster::shapes(),
         };
-        let clusters = clusters.map_err(|error| Failure::new(codes::NOT_SIMULATED, error.to_string()))?;
-        Ok(clusters.into_iter().map(|cluster| cluster.with_stack(&self.stack)).collect())
+        let clusters =
+            clusters.map_err(|error| Failure::new(codes::NOT_SIMULATED, error.to_string()))?;
+        Ok(clusters
+            .into_iter()
+            .map(|cluster| cluster.with_stack(&self.stack))
+            .collect())
     }
 }
 
@@ -473,13 +610,25 @@ fn print_findings(
     console: &mut Console,
 ) -> Result<(), Failure> {
     let out = console.out();
-    for Finding { shortest, command, .. } in findings {
-        let Some(violation) = &shortest.violation else { continue };
+    for Finding {
+        shortest, command, ..
+    } in findings
+    {
+        let Some(violation) = &shortest.violation else {
+            continue;
+        };
         let (invariant, seed) = (violation.invariant, shortest.seed);
-        writeln!(out, "invariant {invariant} violated with seed {seed} after {}", span(violation.at_ms))?;
+        writeln!(
+            out,
+            "invariant {invariant} violated with seed {seed} after {}",
+            span(violation.at_ms)
+        )?;
         writeln!(out, "  expected: never {}", violation.never)?;
         writeln!(out, "  found:    {}", violation.what)?;
-        writeln!(out, "  help:     `kitc explain {invariant}` describes this invariant")?;
+        writeln!(
+            out,
+            "  help:     `kitc explain {invariant}` describes this invariant"
+        )?;
         writeln!(out, "  Run: {command}\n")?;
     }
     let broken = results.broken.len();

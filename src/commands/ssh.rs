@@ -1,4 +1,5 @@
-//! `kitc ssh` and `kitc logs`: run `ssh` for a machine of the cluster, or `docker` if the machine is a container.
+//! `kitc ssh` and `kitc logs`: run `ssh` for a machine of the cluster, or `docker` if the machine
+//! is a container.
 
 use std::io::IsTerminal as _;
 use std::os::unix::process::CommandExt as _;
@@ -15,11 +16,13 @@ use crate::failure::Failure;
 
 /// Open a shell on a machine, or run a command there
 #[derive(Debug, Args)]
-#[command(after_help = "With --via, that manager is the jump host. The exit code is that of the command.
+#[command(
+    after_help = "With --via, that manager is the jump host. The exit code is that of the command.
 
 Examples:
   kitc ssh managers.m1
-  kitc ssh workers.3 -- df -h")]
+  kitc ssh workers.3 -- df -h"
+)]
 pub(crate) struct Ssh {
     #[command(flatten)]
     target: Target,
@@ -60,31 +63,58 @@ struct Target {
 impl Target {
     /// Returns the access to the machine, and closes the connection to the manager.
     async fn access(self) -> Result<Access, Failure> {
-        let (user, address) = self.address.split_once('@').map_or((None, &*self.address), |(a, b)| (Some(a), b));
+        let (user, address) = self
+            .address
+            .split_once('@')
+            .map_or((None, &*self.address), |(a, b)| (Some(a), b));
         let operator = self.cluster_args.operator().await?;
-        let (hosts, cluster) =
-            (Hosts::of(&operator, &self.cluster_args, user, Some(address)).await?, operator.connection.cluster());
-        if hosts.spec.as_ref().is_ok_and(|spec| kit_operator::is_simulated(&spec.provider.kind)) {
-            return Err(Failure::new(codes::NO_LOGIN, "simulated machines have no shell and no logs").with_help(
-                format!(
-                    "`{}` shows what the controllers did",
-                    self.cluster_args.complete("kitc events", cluster, None)
-                ),
-            ));
+        let (hosts, cluster) = (
+            Hosts::of(&operator, &self.cluster_args, user, Some(address)).await?,
+            operator.connection.cluster(),
+        );
+        if hosts
+            .spec
+            .as_ref()
+            .is_ok_and(|spec| kit_operator::is_simulated(&spec.provider.kind))
+        {
+            return Err(Failure::new(
+                codes::NO_LOGIN,
+                "simulated machines have no shell and no logs",
+            )
+            .with_help(format!(
+                "`{}` shows what the controllers did",
+                self.cluster_args.complete("kitc events", cluster, None)
+            )));
         }
-        let found = hosts.running.into_iter().find(|host| host.address.as_str() == address);
+        let found = hosts
+            .running
+            .into_iter()
+            .find(|host| host.address.as_str() == address);
         found.map(|host| host.access).ok_or_else(|| {
-            if let Some(spec) = hosts.spec.ok().filter(|spec| spec.content_of(&address.into()).is_none()) {
-                let examples = spec.groups.values().filter_map(|group| Some(group.addresses().next()?.to_string()));
+            if let Some(spec) = hosts
+                .spec
+                .ok()
+                .filter(|spec| spec.content_of(&address.into()).is_none())
+            {
+                let examples = spec
+                    .groups
+                    .values()
+                    .filter_map(|group| Some(group.addresses().next()?.to_string()));
                 return Failure::new(
                     Code(kit_system::codes::NO_SUCH_MEMBER),
                     format!("cluster {cluster} has no machine {address}"),
                 )
-                .with_help(format!("use a whole address, such as {}", Vec::from_iter(examples.take(3)).join(" or ")));
+                .with_help(format!(
+                    "use a whole address, such as {}",
+                    Vec::from_iter(examples.take(3)).join(" or ")
+                ));
             }
             let status = self.cluster_args.complete("kitc status", cluster, None);
-            Failure::new(Code(kit_system::codes::NO_SUCH_MEMBER), format!("{address} has no running machine"))
-                .with_help(format!("`{status}` lists the machines"))
+            Failure::new(
+                Code(kit_system::codes::NO_SUCH_MEMBER),
+                format!("{address} has no running machine"),
+            )
+            .with_help(format!("`{status}` lists the machines"))
         })
     }
 }
@@ -96,8 +126,14 @@ impl Ssh {
         Err(match self.target.access().await? {
             Access::Ssh(login) => exec(login.command().args(line)),
             Access::Container { id, engine } => {
-                let input = if line.is_none() && std::io::stdin().is_terminal() { "-it" } else { "-i" };
-                let line = line.as_deref().unwrap_or("exec \"$(command -v bash || echo sh)\"");
+                let input = if line.is_none() && std::io::stdin().is_terminal() {
+                    "-it"
+                } else {
+                    "-i"
+                };
+                let line = line
+                    .as_deref()
+                    .unwrap_or("exec \"$(command -v bash || echo sh)\"");
                 exec(docker(&engine).args(["exec", input, &id, "sh", "-c", line]))
             }
         })
@@ -111,10 +147,18 @@ impl Logs {
         Err(match self.target.access().await? {
             Access::Ssh(login) => {
                 let units = "-u kit -u 'kit-*' -u docker -u 'cloud-*'";
-                let line = format!("journalctl --no-pager {units} -n {lines} {}", follow.unwrap_or_default());
+                let line = format!(
+                    "journalctl --no-pager {units} -n {lines} {}",
+                    follow.unwrap_or_default()
+                );
                 exec(&mut login.as_root(&line))
             }
-            Access::Container { id, engine } => exec(docker(&engine).args(["logs", "-n", &lines]).args(follow).arg(id)),
+            Access::Container { id, engine } => exec(
+                docker(&engine)
+                    .args(["logs", "-n", &lines])
+                    .args(follow)
+                    .arg(id),
+            ),
         })
     }
 }
@@ -128,5 +172,8 @@ fn docker(engine: &str) -> Command {
 /// Returns only if the program cannot be started.
 fn exec(command: &mut Command) -> Failure {
     let error = command.exec();
-    Failure::new(codes::NO_LOGIN, format!("cannot run {}: {error}", command.get_program().display()))
+    Failure::new(
+        codes::NO_LOGIN,
+        format!("cannot run {}: {error}", command.get_program().display()),
+    )
 }

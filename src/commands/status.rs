@@ -27,7 +27,13 @@ pub(crate) struct Status {
     all: bool,
 
     /// Output format: human or json
-    #[arg(long, value_name = "FORMAT", value_enum, default_value_t, hide_possible_values = true)]
+    #[arg(
+        long,
+        value_name = "FORMAT",
+        value_enum,
+        default_value_t,
+        hide_possible_values = true
+    )]
     format: Format,
 }
 
@@ -43,14 +49,22 @@ impl Status {
             report = operator.report(Some(&revision.spec)).await?;
         }
         match self.format {
-            Format::Human => {
-                write(&report, self.all, &|command| self.cluster.complete(command, &report.cluster), console)?
-            }
+            Format::Human => write(
+                &report,
+                self.all,
+                &|command| self.cluster.complete(command, &report.cluster),
+                console,
+            )?,
             Format::Json => {
-                serde_json::to_writer_pretty(&mut *console.out(), &report).map_err(std::io::Error::from)?;
+                serde_json::to_writer_pretty(&mut *console.out(), &report)
+                    .map_err(std::io::Error::from)?;
                 writeln!(console.out())?;
             }
         }
-        Ok(if report.health.needs_attention() { Exit::Problem } else { Exit::Success })
+        Ok(if report.health.needs_attention() {
+            Exit::Problem
+        } else {
+            Exit::Success
+        })
     }
 }

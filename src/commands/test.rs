@@ -43,7 +43,8 @@ pub(crate) struct Test {
     #[arg(value_name = "FILE", default_value = ".", hide_default_value = true)]
     files: Vec<PathBuf>,
 
-    /// Read the answers of all data sources from a snapshot; without one, only `meta.sim` has answers
+    /// Read the answers of all data sources from a snapshot; without one, only `meta.sim` has
+    /// answers
     #[arg(long, value_name = "SNAPSHOT.json")]
     metadata: Option<PathBuf>,
 
@@ -88,42 +89,66 @@ impl Test {
         }
         let mut summary = format!("{} passed, {} failed", tally.passed, tally.failed);
         if tally.wrong_files > 0 {
-            let files = if tally.wrong_files == 1 { "1 file" } else { &format!("{} files", tally.wrong_files) };
+            let files = if tally.wrong_files == 1 {
+                "1 file"
+            } else {
+                &format!("{} files", tally.wrong_files)
+            };
             summary.push_str(&format!(", {files} not tested because of errors"));
         }
         self.line(&summary, console)?;
         if !self.reporting.is_for_people() {
             self.reporting.write(&tally.found, console)?;
         }
-        Ok(if tally.failed + tally.wrong_files > 0 { Exit::Problem } else { Exit::Success })
+        Ok(if tally.failed + tally.wrong_files > 0 {
+            Exit::Problem
+        } else {
+            Exit::Success
+        })
     }
 
-    /// Runs all tests and returns the results in the order of the files. If there are more processors than files, several threads share
-    /// the tests of a file; each of them reads the file.
+    /// Runs all tests and returns the results in the order of the files. If there are more
+    /// processors than files, several threads share the tests of a file; each of them reads the
+    /// file.
     fn all(&self, units: &[Unit]) -> Vec<FileResults> {
         let processors = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
         let shares = processors.div_ceil(units.len().max(1));
-        let jobs: Vec<(&Unit, usize)> =
-            units.iter().flat_map(|unit| (0..shares).map(move |share| (unit, share))).collect();
+        let jobs: Vec<(&Unit, usize)> = units
+            .iter()
+            .flat_map(|unit| (0..shares).map(move |share| (unit, share)))
+            .collect();
         let next = AtomicUsize::new(0);
         let work = || {
             let mut done = Vec::new();
             loop {
                 let job = next.fetch_add(1, Ordering::Relaxed);
-                let Some((unit, share)) = jobs.get(job) else { return done };
+                let Some((unit, share)) = jobs.get(job) else {
+                    return done;
+                };
                 done.push((job, self.one(unit, *share, shares)));
             }
         };
         // Standard input can be read only once, and a single job needs no threads.
-        let alone = jobs.len() == 1 || units.iter().any(|unit| unit.file == Path::new(files::STANDARD_INPUT));
+        let alone = jobs.len() == 1
+            || units
+                .iter()
+                .any(|unit| unit.file == Path::new(files::STANDARD_INPUT));
         let mut done = if alone {
-            units.iter().enumerate().map(|(job, unit)| (job * shares, self.one(unit, 0, 1))).collect()
+            units
+                .iter()
+                .enumerate()
+                .map(|(job, unit)| (job * shares, self.one(unit, 0, 1)))
+                .collect()
         } else {
             std::thread::scope(|scope| {
-                let workers: Vec<_> = (0..processors.min(jobs.len())).map(|_| scope.spawn(work)).collect();
-                let joined = workers
-                    .into_iter()
-                    .map(|worker| worker.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)));
+                let workers: Vec<_> = (0..processors.min(jobs.len()))
+                    .map(|_| scope.spawn(work))
+                    .collect();
+                let joined = workers.into_iter().map(|worker| {
+                    worker
+                        .join()
+                        .unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+                });
                 joined.flatten().collect::<Vec<(usize, FileResults)>>()
             })
         };
@@ -144,7 +169,8 @@ impl Test {
         for ran in &mut all {
             // Tests in the file itself come before those in its test file.
             let file = ran.unit.file.clone();
-            ran.outcomes.sort_by_key(|(path, outcome, _)| (*path != file, outcome.span.start));
+            ran.outcomes
+                .sort_by_key(|(path, outcome, _)| (*path != file, outcome.span.start));
         }
         all
     }
@@ -154,10 +180,13 @@ impl Test {
         let mut findings = Findings::default();
         let joined = match &unit.tests {
             Some(tests) => {
-                let (root, joined) = crate::input::load::load_tests(&unit.file, tests, None, &mut findings);
+                let (root, joined) =
+                    crate::input::load::load_tests(&unit.file, tests, None, &mut findings);
                 joined.map(|joined| (root, Some(joined)))
             }
-            None => crate::input::load::load_program(&unit.file, &mut findings).map(|root| (root, None)),
+            None => {
+                crate::input::load::load_program(&unit.file, &mut findings).map(|root| (root, None))
+            }
         };
         let mut inputs = Inputs::new();
         if let Some(snapshot) = &self.metadata {
@@ -178,7 +207,9 @@ impl Test {
             others: Vec::new(),
             is_wrong: true,
         };
-        let Some((root, joined)) = joined.filter(|_| !ran.findings.has_errors()) else { return ran };
+        let Some((root, joined)) = joined.filter(|_| !ran.findings.has_errors()) else {
+            return ran;
+        };
         self.reporting.add_warnings(root, &mut ran.findings);
         self.reporting.judge(&mut ran.findings);
         if ran.findings.has_errors() {
@@ -187,16 +218,32 @@ impl Test {
             }
             return ran;
         }
-        let is_run = |span: Span| unit.own || joined.as_ref().is_some_and(|joined| joined.is_of_tests(span));
+        let is_run = |span: Span| {
+            unit.own
+                || joined
+                    .as_ref()
+                    .is_some_and(|joined| joined.is_of_tests(span))
+        };
         let ours = Cell::new(0_usize);
         let wanted = |name: &str, span: Span| {
-            if !is_run(span) || self.filter.as_ref().is_some_and(|text| !name.contains(text.as_str())) {
+            if !is_run(span)
+                || self
+                    .filter
+                    .as_ref()
+                    .is_some_and(|text| !name.contains(text.as_str()))
+            {
                 return false;
             }
             ours.set(ours.get() + 1);
             (ours.get() - 1) % shares == share
         };
-        let mut run = kit_compiler::run_tests(&mut ran.findings.sources, root, &inputs, wanted, data_sources::answer);
+        let mut run = kit_compiler::run_tests(
+            &mut ran.findings.sources,
+            root,
+            &inputs,
+            wanted,
+            data_sources::answer,
+        );
         if let Some(joined) = &joined {
             joined.map_diagnostics(&mut run.findings.diagnostics);
             joined.map_diagnostics(&mut ran.findings.diagnostics);
@@ -206,15 +253,27 @@ impl Test {
         ran.declared = run.declared;
         let mut reported = Findings::default();
         for mut outcome in run.outcomes {
-            let is_beside = joined.as_ref().is_some_and(|joined| joined.is_of_tests(outcome.span));
-            let path = unit.tests.as_ref().filter(|_| is_beside).unwrap_or(&unit.file).clone();
-            let mut findings = Findings { sources: Sources::new(), ..Findings::default() };
+            let is_beside = joined
+                .as_ref()
+                .is_some_and(|joined| joined.is_of_tests(outcome.span));
+            let path = unit
+                .tests
+                .as_ref()
+                .filter(|_| is_beside)
+                .unwrap_or(&unit.file)
+                .clone();
+            let mut findings = Findings {
+                sources: Sources::new(),
+                ..Findings::default()
+            };
             if let Some(joined) = &joined {
                 joined.map_diagnostics(&mut outcome.findings.diagnostics);
             }
             findings.diagnostics = std::mem::take(&mut outcome.findings.diagnostics);
             // Warnings about the file itself are reported once, with the file.
-            findings.diagnostics.retain(|found| !ran.findings.diagnostics.contains(found));
+            findings
+                .diagnostics
+                .retain(|found| !ran.findings.diagnostics.contains(found));
             findings.omitted = outcome.findings.omitted;
             self.reporting.judge(&mut findings);
             let passed = !findings.has_errors();
@@ -226,7 +285,8 @@ impl Test {
             });
             reported.diagnostics.extend(findings.diagnostics);
             reported.omitted += findings.omitted;
-            ran.outcomes.push((path, outcome, TestOutput { passed, drawing }));
+            ran.outcomes
+                .push((path, outcome, TestOutput { passed, drawing }));
         }
         ran.is_wrong = ran.findings.has_errors();
         if !self.reporting.is_for_people() {
@@ -240,13 +300,26 @@ impl Test {
         ran
     }
 
-    /// Prints the results of a file: its errors, and a line for each test, followed by the errors of that test.
-    fn print_results(&self, ran: FileResults, tally: &mut TestTotals, console: &mut Console) -> Result<(), Failure> {
+    /// Prints the results of a file: its errors, and a line for each test, followed by the errors
+    /// of that test.
+    fn print_results(
+        &self,
+        ran: FileResults,
+        tally: &mut TestTotals,
+        console: &mut Console,
+    ) -> Result<(), Failure> {
         tally.declared += ran.declared;
         tally.wrong_files += usize::from(ran.is_wrong);
-        let suite = |path: &Path| Suite { file: files::display_path(path), error: None, cases: Vec::new() };
-        let mut suites =
-            vec![suite(if ran.unit.own { &ran.unit.file } else { ran.unit.tests.as_ref().unwrap_or(&ran.unit.file) })];
+        let suite = |path: &Path| Suite {
+            file: files::display_path(path),
+            error: None,
+            cases: Vec::new(),
+        };
+        let mut suites = vec![suite(if ran.unit.own {
+            &ran.unit.file
+        } else {
+            ran.unit.tests.as_ref().unwrap_or(&ran.unit.file)
+        })];
         if !ran.findings.diagnostics.is_empty() && self.reporting.is_for_people() {
             formats::show(&ran.findings, console);
             // An error on standard error does not change the result.
@@ -256,19 +329,30 @@ impl Test {
             suites[0].error = Some(drawn(&ran.findings, false));
         }
         for (path, outcome, result) in ran.outcomes {
-            *(if result.passed { &mut tally.passed } else { &mut tally.failed }) += 1;
+            *(if result.passed {
+                &mut tally.passed
+            } else {
+                &mut tally.failed
+            }) += 1;
             let verdict = if result.passed { "ok     " } else { "FAILED " };
             let name = printable(&outcome.name).replace(['\n', '\t'], " ");
             let file = files::display_path(&path);
             self.line(&format!("{verdict}{file}: {name}"), console)?;
-            if let Some((plain, colored)) = result.drawing.as_ref().filter(|_| self.reporting.is_for_people()) {
+            if let Some((plain, colored)) = result
+                .drawing
+                .as_ref()
+                .filter(|_| self.reporting.is_for_people())
+            {
                 let drawing = if console.color_err() { colored } else { plain };
                 let _ = writeln!(console.err(), "{drawing}");
             }
             if suites.last().is_none_or(|last| last.file != file) {
                 suites.push(suite(&path));
             }
-            let failure = result.drawing.filter(|_| !result.passed).map(|(plain, _)| plain);
+            let failure = result
+                .drawing
+                .filter(|_| !result.passed)
+                .map(|(plain, _)| plain);
             if let Some(last) = suites.last_mut() {
                 last.cases.push(Case { name, failure });
             }
@@ -282,7 +366,8 @@ impl Test {
         Ok(())
     }
 
-    /// Prints a line of the test list: on standard error if standard output has diagnostics for a program.
+    /// Prints a line of the test list: on standard error if standard output has diagnostics for a
+    /// program.
     fn line(&self, line: &str, console: &mut Console) -> Result<(), Failure> {
         if self.reporting.is_for_people() {
             writeln!(console.out(), "{line}")?;
@@ -301,11 +386,15 @@ impl Test {
                     count => (format!("the names of the {count} tests"), "do not contain"),
                 };
                 let shown = printable(text);
-                Failure::new(codes::NO_TEST, format!("{among} in these files {has} \"{shown}\""))
-                    .with_help("`kitc test FILE` without --filter lists and runs all tests")
+                Failure::new(
+                    codes::NO_TEST,
+                    format!("{among} in these files {has} \"{shown}\""),
+                )
+                .with_help("`kitc test FILE` without --filter lists and runs all tests")
             }
-            _ => Failure::new(codes::NO_TEST, "these files contain no tests")
-                .with_help("add a test: `test \"five machines\" with { size = 5 } { require … else \"…\" }`"),
+            _ => Failure::new(codes::NO_TEST, "these files contain no tests").with_help(
+                "add a test: `test \"five machines\" with { size = 5 } { require … else \"…\" }`",
+            ),
         }
     }
 }
@@ -313,7 +402,8 @@ impl Test {
 /// Results of a file.
 struct FileResults {
     unit: Unit,
-    /// Errors in the file itself. For the output formats of programs, also the diagnostics of its tests.
+    /// Errors in the file itself. For the output formats of programs, also the diagnostics of its
+    /// tests.
     findings: Findings,
     /// True if errors prevented its tests.
     is_wrong: bool,

@@ -46,29 +46,45 @@ impl Upgrade {
         let operator = self.cluster.operator(console).await?;
         let report = operator.report(None).await?;
         // Kit never replaces a host, so workers on hosts would keep their version.
-        let managers = members(&report, operator.has_hosts() && operator.connection.manager().is_none());
+        let managers = members(
+            &report,
+            operator.has_hosts() && operator.connection.manager().is_none(),
+        );
         if managers.is_empty() {
             let why = format!("no manager of {} has a machine", report.cluster);
-            return Err(
-                Failure::new(Code(kit_system::codes::NOT_UPGRADED), why).with_help("`kitc status` shows the reason")
-            );
+            return Err(Failure::new(Code(kit_system::codes::NOT_UPGRADED), why)
+                .with_help("`kitc status` shows the reason"));
         }
         if !self.allow_downgrade {
             for member in members(&report, false) {
                 // A kitc that does not run has no version, and the upgrade repairs it.
                 let output = operator.connection.run_kitc(member, &["--version"]).await;
-                check_version(member, &String::from_utf8_lossy(&output.unwrap_or_default()))?;
+                check_version(
+                    member,
+                    &String::from_utf8_lossy(&output.unwrap_or_default()),
+                )?;
             }
         }
         let sha256 = own_sha256()?;
         let version = format!("{} ({})", env!("CARGO_PKG_VERSION"), &sha256[..12]);
         let names: Vec<&str> = managers.iter().map(|member| member.as_str()).collect();
-        writeln!(console.out(), "Install kitc {version} on {}", names.join(", "))?;
+        writeln!(
+            console.out(),
+            "Install kitc {version} on {}",
+            names.join(", ")
+        )?;
         confirm::confirm(console, "Continue?", self.yes)?;
         for member in managers {
-            let install = operator.connection.install_kitc(member, Path::new(OWN_PROGRAM), sha256);
+            let install = operator
+                .connection
+                .install_kitc(member, Path::new(OWN_PROGRAM), sha256);
             let installed = interrupt::or_fail(install).await?;
-            installed.map_err(|why| Failure::new(Code(kit_system::codes::NOT_UPGRADED), format!("{member}: {why}")))?;
+            installed.map_err(|why| {
+                Failure::new(
+                    Code(kit_system::codes::NOT_UPGRADED),
+                    format!("{member}: {why}"),
+                )
+            })?;
             writeln!(console.out(), "{member}: upgraded")?;
             console.flush()?;
         }
@@ -79,7 +95,9 @@ impl Upgrade {
 /// Fails if `output`, from `kitc --version` on `member`, names a newer version than this one.
 fn check_version(member: &Address, output: &str) -> Result<(), Failure> {
     // A login shell may print other lines.
-    let installed = output.lines().find_map(|line| Version::parse(line.strip_prefix("kitc ")?.split(' ').next()?).ok());
+    let installed = output
+        .lines()
+        .find_map(|line| Version::parse(line.strip_prefix("kitc ")?.split(' ').next()?).ok());
     match (installed, Version::parse(env!("CARGO_PKG_VERSION"))) {
         (Some(installed), Ok(own)) if installed > own => {
             let why = format!("{member} has kitc {installed}, which is newer than this one, {own}");
@@ -92,7 +110,10 @@ fn check_version(member: &Address, output: &str) -> Result<(), Failure> {
 
 /// Returns the managers that have a machine, or `all` such members. The Swarm leader is last.
 fn members(report: &Report, all: bool) -> Vec<&Address> {
-    let managers = report.members.iter().filter(|it| (all || it.role == Role::Manager) && !it.machines.is_empty());
+    let managers = report
+        .members
+        .iter()
+        .filter(|it| (all || it.role == Role::Manager) && !it.machines.is_empty());
     let mut managers: Vec<&Address> = managers.map(|member| &member.address).collect();
     managers.sort_by_key(|member| report.leader.as_ref() == Some(*member));
     managers
@@ -106,7 +127,11 @@ mod tests {
     fn only_a_newer_version_on_a_manager_is_refused() {
         let is_accepted = |output: &str| check_version(&"managers.m1".into(), output).is_ok();
         assert!(!is_accepted("Welcome\nkitc 999.0.0\n"));
-        for output in ["kitc 0.0.1\n", concat!("kitc ", env!("CARGO_PKG_VERSION")), ""] {
+        for output in [
+            "kitc 0.0.1\n",
+            concat!("kitc ", env!("CARGO_PKG_VERSION")),
+            "",
+        ] {
             assert!(is_accepted(output), "{output}");
         }
     }

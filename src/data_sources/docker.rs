@@ -36,9 +36,10 @@ impl MetadataSource for DockerSource {
             }
         };
         Ok(match value {
-            Ok(text) => {
-                MetadataAnswer::data(Value::String(text), format!("the Docker Engine at {}", engine.socket.display()))
-            }
+            Ok(text) => MetadataAnswer::data(
+                Value::String(text),
+                format!("the Docker Engine at {}", engine.socket.display()),
+            ),
             Err(absent) => MetadataAnswer::absent(absent),
         })
     }
@@ -50,8 +51,13 @@ struct Engine {
 }
 
 impl Engine {
-    fn of(provider: Option<&Instance>, default: &Result<PathBuf, String>) -> Result<Self, MetadataError> {
-        let host = provider.and_then(|provider| provider.properties.get("host")).and_then(Value::as_str);
+    fn of(
+        provider: Option<&Instance>,
+        default: &Result<PathBuf, String>,
+    ) -> Result<Self, MetadataError> {
+        let host = provider
+            .and_then(|provider| provider.properties.get("host"))
+            .and_then(Value::as_str);
         let socket = match host {
             None => default.clone(),
             Some(host) => host.strip_prefix("unix://").map(PathBuf::from).ok_or_else(|| {
@@ -59,18 +65,29 @@ impl Engine {
             }),
         };
         let socket = socket.map_err(|why| {
-            MetadataError::new(why).with_help("to use a recorded value instead, add --metadata SNAPSHOT.json")
+            MetadataError::new(why)
+                .with_help("to use a recorded value instead, add --metadata SNAPSHOT.json")
         })?;
-        let limits = Limits { time: QUERY_TIMEOUT, bytes: MAX_ANSWER_BYTES };
-        let fetcher = Fetcher::over_socket(&socket, limits).map_err(|error| MetadataError::new(error.message))?;
+        let limits = Limits {
+            time: QUERY_TIMEOUT,
+            bytes: MAX_ANSWER_BYTES,
+        };
+        let fetcher = Fetcher::over_socket(&socket, limits)
+            .map_err(|error| MetadataError::new(error.message))?;
         Ok(Self { socket, fetcher })
     }
 
     /// Sends a GET request to the Engine's API and parses the JSON response.
     fn get(&self, path: &str) -> Result<serde_json::Value, FetchError> {
         let url = Url::parse(&format!("http://docker{path}"));
-        let failed = |message: String| FetchError { message, help: None, status: None };
-        let text = self.fetcher.get(&url.map_err(|error| failed(error.to_string()))?)?;
+        let failed = |message: String| FetchError {
+            message,
+            help: None,
+            status: None,
+        };
+        let text = self
+            .fetcher
+            .get(&url.map_err(|error| failed(error.to_string()))?)?;
         serde_json::from_str(&text)
             .map_err(|error| failed(format!("the response to {path} is not valid JSON: {error}")))
     }
@@ -78,21 +95,31 @@ impl Engine {
     fn failed(&self, error: &FetchError) -> MetadataError {
         let socket = self.socket.display();
         match error.status {
-            Some(status) => MetadataError::new(format!("Docker at {socket} answered with HTTP status {status}")),
-            None => MetadataError::new(format!("cannot query Docker at {socket}: {}", last_cause(&error.message)))
-                .with_help("start Docker, or set DOCKER_HOST"),
+            Some(status) => MetadataError::new(format!(
+                "Docker at {socket} answered with HTTP status {status}"
+            )),
+            None => MetadataError::new(format!(
+                "cannot query Docker at {socket}: {}",
+                last_cause(&error.message)
+            ))
+            .with_help("start Docker, or set DOCKER_HOST"),
         }
     }
 
     fn version(&self) -> Result<Result<String, String>, MetadataError> {
         let answer = self.get("/version").map_err(|error| self.failed(&error))?;
-        text_at(&answer, "/Version").map(Ok).ok_or_else(|| self.unexpected("/version"))
+        text_at(&answer, "/Version")
+            .map(Ok)
+            .ok_or_else(|| self.unexpected("/version"))
     }
 
     fn negotiate_version(&self) -> Result<DockerApiVersion, MetadataError> {
         let answer = self.get("/version").map_err(|error| self.failed(&error))?;
-        DockerApiVersion::negotiate(answer["ApiVersion"].as_str(), answer["MinAPIVersion"].as_str())
-            .ok_or_else(|| self.unexpected("/version"))
+        DockerApiVersion::negotiate(
+            answer["ApiVersion"].as_str(),
+            answer["MinAPIVersion"].as_str(),
+        )
+        .ok_or_else(|| self.unexpected("/version"))
     }
 
     /// Returns the image with its digest from the registry, or else from the Engine's local copy.
@@ -103,7 +130,9 @@ impl Engine {
             || !name.bytes().all(allowed)
             || name.split('/').any(|part| part.starts_with('.'))
         {
-            return Err(MetadataError::new(format!("{name:?} is not a valid image name")));
+            return Err(MetadataError::new(format!(
+                "{name:?} is not a valid image name"
+            )));
         }
         let version = self.negotiate_version()?;
         let pinned = |digest: &str| format!("{}@{digest}", name.split('@').next().unwrap_or(name));
@@ -117,7 +146,9 @@ impl Engine {
             Err(error) => error,
         };
         match self.get(&format!("{version}/images/{name}/json")) {
-            Ok(answer) => match text_at(&answer, "/RepoDigests/0").as_deref().and_then(|digest| digest.split_once('@'))
+            Ok(answer) => match text_at(&answer, "/RepoDigests/0")
+                .as_deref()
+                .and_then(|digest| digest.split_once('@'))
             {
                 Some((_, digest)) => Ok(Ok(pinned(digest))),
                 None => Err(MetadataError::new(format!(
@@ -148,5 +179,7 @@ fn text_at(answer: &serde_json::Value, pointer: &str) -> Option<String> {
 
 /// Returns the cause without the internal URL.
 fn last_cause(message: &str) -> &str {
-    message.split_once("cannot be fetched: ").map_or(message, |(_, why)| why)
+    message
+        .split_once("cannot be fetched: ")
+        .map_or(message, |(_, why)| why)
 }

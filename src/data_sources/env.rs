@@ -15,12 +15,12 @@ impl MetadataSource for EnvSource {
         let name = &question.path;
         match std::env::var(name) {
             Ok(text) => Ok(MetadataAnswer::text(text, "the environment")),
-            Err(std::env::VarError::NotPresent) => {
-                Ok(MetadataAnswer::absent(format!("the variable {name} is not set in the environment")))
-            }
-            Err(std::env::VarError::NotUnicode(_)) => {
-                Err(MetadataError::new(format!("the environment variable {name} is not valid UTF-8")))
-            }
+            Err(std::env::VarError::NotPresent) => Ok(MetadataAnswer::absent(format!(
+                "the variable {name} is not set in the environment"
+            ))),
+            Err(std::env::VarError::NotUnicode(_)) => Err(MetadataError::new(format!(
+                "the environment variable {name} is not valid UTF-8"
+            ))),
         }
     }
 }

@@ -18,7 +18,9 @@ pub(crate) struct FileSource {
 impl FileSource {
     /// Creates a data source that resolves relative paths from `directory`.
     pub(crate) fn new(directory: impl Into<PathBuf>) -> Self {
-        Self { directory: directory.into() }
+        Self {
+            directory: directory.into(),
+        }
     }
 }
 
@@ -38,11 +40,18 @@ impl MetadataSource for FileSource {
         }
         let path = self.directory.join(path);
         match read(&path, MAX_ANSWER_BYTES) {
-            Ok(Some(text)) => {
-                Ok(MetadataAnswer::text(without_line_break(&text), format!("the file {}", path.display())))
-            }
-            Ok(None) => Ok(MetadataAnswer::absent(format!("there is no file `{}`", path.display()))),
-            Err(why) => Err(MetadataError::new(format!("cannot read `{}`: {why}", path.display()))),
+            Ok(Some(text)) => Ok(MetadataAnswer::text(
+                without_line_break(&text),
+                format!("the file {}", path.display()),
+            )),
+            Ok(None) => Ok(MetadataAnswer::absent(format!(
+                "there is no file `{}`",
+                path.display()
+            ))),
+            Err(why) => Err(MetadataError::new(format!(
+                "cannot read `{}`: {why}",
+                path.display()
+            ))),
         }
     }
 }
@@ -51,22 +60,37 @@ impl MetadataSource for FileSource {
 pub(super) fn read(path: &Path, max_bytes: usize) -> Result<Option<String>, String> {
     // Prevents blocking on a named pipe without a writer.
     let nonblock = i32::try_from(rustix::fs::OFlags::NONBLOCK.bits()).unwrap_or(0);
-    let file = match OpenOptions::new().read(true).custom_flags(nonblock).open(path) {
+    let file = match OpenOptions::new()
+        .read(true)
+        .custom_flags(nonblock)
+        .open(path)
+    {
         Ok(file) => file,
-        Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => return Ok(None),
+        Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => {
+            return Ok(None);
+        }
         Err(error) => return Err(error.to_string()),
     };
-    if !file.metadata().map_err(|error| error.to_string())?.is_file() {
+    if !file
+        .metadata()
+        .map_err(|error| error.to_string())?
+        .is_file()
+    {
         return Err("it is not a regular file".to_owned());
     }
     let mut bytes = Vec::new();
     // Reads one byte more than allowed, to detect larger files.
-    file.take(max_bytes as u64 + 1).read_to_end(&mut bytes).map_err(|error| error.to_string())?;
+    file.take(max_bytes as u64 + 1)
+        .read_to_end(&mut bytes)
+        .map_err(|error| error.to_string())?;
     if bytes.len() > max_bytes {
         return Err(format!("it is larger than {max_bytes} bytes"));
     }
     match String::from_utf8(bytes) {
         Ok(text) => Ok(Some(text)),
-        Err(error) => Err(format!("invalid UTF-8 at byte {}", error.utf8_error().valid_up_to())),
+        Err(error) => Err(format!(
+            "invalid UTF-8 at byte {}",
+            error.utf8_error().valid_up_to()
+        )),
     }
 }

@@ -22,19 +22,29 @@ impl MetadataSource for HttpSource {
 
     fn look_up(&self, question: &MetadataQuery) -> Result<MetadataAnswer, MetadataError> {
         let text = argument(&question.arguments)?;
-        let url =
-            Url::parse(text).map_err(|error| MetadataError::new(format!("\"{text}\" is not a valid URL: {error}")))?;
+        let url = Url::parse(text).map_err(|error| {
+            MetadataError::new(format!("\"{text}\" is not a valid URL: {error}"))
+        })?;
         if !url.username().is_empty() || url.password().is_some() {
             return Err(MetadataError::new(
                 "URLs with a user name or password are not allowed, because URLs are logged and shown",
             ));
         }
-        let limits = Limits { time: QUERY_TIMEOUT, bytes: MAX_ANSWER_BYTES };
-        let fetcher = self.fetcher.get_or_init(|| Fetcher::with_loopback(None, limits));
-        let fetcher = fetcher.as_ref().map_err(|error| refused(error.clone(), &url))?;
+        let limits = Limits {
+            time: QUERY_TIMEOUT,
+            bytes: MAX_ANSWER_BYTES,
+        };
+        let fetcher = self
+            .fetcher
+            .get_or_init(|| Fetcher::with_loopback(None, limits));
+        let fetcher = fetcher
+            .as_ref()
+            .map_err(|error| refused(error.clone(), &url))?;
         match fetcher.get(&url) {
             Ok(text) => Ok(MetadataAnswer::text(without_line_break(&text), shown(&url))),
-            Err(error) if error.is_absent() => Ok(MetadataAnswer::absent(without_query(&error.message, &url))),
+            Err(error) if error.is_absent() => {
+                Ok(MetadataAnswer::absent(without_query(&error.message, &url)))
+            }
             Err(error) => Err(refused(error, &url)),
         }
     }
@@ -52,7 +62,10 @@ fn shown(url: &Url) -> String {
 }
 
 fn refused(error: FetchError, url: &Url) -> MetadataError {
-    MetadataError { why: without_query(&error.message, url), help: None }
+    MetadataError {
+        why: without_query(&error.message, url),
+        help: None,
+    }
 }
 
 /// Removes query and fragment of the URL from a message.
@@ -67,12 +80,18 @@ mod tests {
     #[test]
     fn credentials_are_removed_from_urls() {
         for (url, kept) in [
-            ("https://example.com/a?token=hunter2#hunter2", "https://example.com/a?…"),
+            (
+                "https://example.com/a?token=hunter2#hunter2",
+                "https://example.com/a?…",
+            ),
             ("https://example.com/a#hunter2", "https://example.com/a"),
         ] {
             let url = Url::parse(url).unwrap();
             assert_eq!(shown(&url), kept);
-            assert_eq!(without_query(&format!("{url} cannot be fetched"), &url), format!("{kept} cannot be fetched"));
+            assert_eq!(
+                without_query(&format!("{url} cannot be fetched"), &url),
+                format!("{kept} cannot be fetched")
+            );
         }
     }
 }

@@ -12,7 +12,9 @@ use kit_operator::VarsSource;
 use kit_sim::SimSource;
 
 use crate::codes;
-use crate::data_sources::{DockerSource, EnvSource, FileSource, HttpSource, QUERY_TIMEOUT, TerraformSource, query};
+use crate::data_sources::{
+    DockerSource, EnvSource, FileSource, HttpSource, QUERY_TIMEOUT, TerraformSource, query,
+};
 use crate::output::timestamp::now_rfc3339;
 use crate::providers::PROVIDERS;
 
@@ -55,7 +57,8 @@ pub(crate) struct DataSourceResolver {
 }
 
 impl DataSourceResolver {
-    /// Creates the sources for the file at `file`. `clusters` is the directory for the state of clusters.
+    /// Creates the sources for the file at `file`. `clusters` is the directory for the state of
+    /// clusters.
     pub(crate) fn new(file: &Path, clusters: &Path) -> DataSourceResolver {
         let directory = file.parent().unwrap_or(Path::new(""));
         let mut sources: Vec<Arc<dyn MetadataSource>> = vec![
@@ -63,11 +66,20 @@ impl DataSourceResolver {
             Arc::new(EnvSource),
             Arc::new(FileSource::new(directory)),
             Arc::new(HttpSource::default()),
-            Arc::new(TerraformSource { directory: directory.to_owned() }),
+            Arc::new(TerraformSource {
+                directory: directory.to_owned(),
+            }),
             Arc::new(VarsSource::new(clusters)),
-            Arc::new(DockerSource { default_socket: kit_swarm::engine_socket().map_err(|why| why.to_string()) }),
+            Arc::new(DockerSource {
+                default_socket: kit_swarm::engine_socket().map_err(|why| why.to_string()),
+            }),
         ];
-        sources.extend(PROVIDERS.providers.iter().filter_map(|provider| Some(provider.data_source?())));
+        sources.extend(
+            PROVIDERS
+                .providers
+                .iter()
+                .filter_map(|provider| Some(provider.data_source?())),
+        );
         DataSourceResolver {
             sources,
             unknown: Unknown::Refused,
@@ -78,19 +90,39 @@ impl DataSourceResolver {
 
     /// Queries only sources that need no network. All others get placeholders.
     pub(crate) fn offline(mut self) -> DataSourceResolver {
-        self.sources.retain(|source| OFFLINE.contains(&source.name()));
-        DataSourceResolver { unknown: Unknown::Placeholder, ..self }
+        self.sources
+            .retain(|source| OFFLINE.contains(&source.name()));
+        DataSourceResolver {
+            unknown: Unknown::Placeholder,
+            ..self
+        }
     }
 
     /// Keeps these answers of the committed revision, for a change of a cluster.
-    pub(crate) fn keeping(self, revision: String, answers: BTreeMap<String, Value>) -> DataSourceResolver {
-        DataSourceResolver { fixed: (revision, answers), ..self }
+    pub(crate) fn keeping(
+        self,
+        revision: String,
+        answers: BTreeMap<String, Value>,
+    ) -> DataSourceResolver {
+        DataSourceResolver {
+            fixed: (revision, answers),
+            ..self
+        }
     }
 
     /// Records that a snapshot contains these answers.
-    pub(crate) fn answered_by<'k>(&mut self, keys: impl Iterator<Item = &'k String>, file: &str, at: Option<String>) {
-        let origin = AnswerOrigin { by: file.to_owned(), at };
-        self.origins.extend(keys.map(|key| (key.clone(), origin.clone())));
+    pub(crate) fn answered_by<'k>(
+        &mut self,
+        keys: impl Iterator<Item = &'k String>,
+        file: &str,
+        at: Option<String>,
+    ) {
+        let origin = AnswerOrigin {
+            by: file.to_owned(),
+            at,
+        };
+        self.origins
+            .extend(keys.map(|key| (key.clone(), origin.clone())));
     }
 
     /// Returns the origin of each answer.
@@ -107,7 +139,13 @@ impl DataSourceResolver {
             let (revision, fixed) = &self.fixed;
             if let Some(value) = fixed.get(&lookup.key) {
                 let by = format!("{revision} (committed)");
-                answers.push((lookup.key.clone(), Answer { by: by.clone(), ..Answer::from(value.clone()) }));
+                answers.push((
+                    lookup.key.clone(),
+                    Answer {
+                        by: by.clone(),
+                        ..Answer::from(value.clone())
+                    },
+                ));
                 self.note(lookup, &by, None);
                 continue;
             }
@@ -115,7 +153,10 @@ impl DataSourceResolver {
                 Some(source) => open.push((lookup, source)),
                 None if self.unknown == Unknown::Placeholder => {
                     self.note(lookup, PLACEHOLDER, None);
-                    let answer = Answer { by: PLACEHOLDER.to_owned(), ..Answer::from(lookup.placeholder.clone()) };
+                    let answer = Answer {
+                        by: PLACEHOLDER.to_owned(),
+                        ..Answer::from(lookup.placeholder.clone())
+                    };
                     answers.push((lookup.key.clone(), answer));
                 }
                 None => {
@@ -128,7 +169,10 @@ impl DataSourceResolver {
                 }
             }
         }
-        let questions = open.iter().map(|(lookup, source)| (Arc::clone(source), question(lookup))).collect();
+        let questions = open
+            .iter()
+            .map(|(lookup, source)| (Arc::clone(source), question(lookup)))
+            .collect();
         let at = now_rfc3339();
         for ((lookup, _), result) in open.iter().zip(query(questions, QUERY_TIMEOUT)) {
             match read(lookup, result) {
@@ -139,46 +183,97 @@ impl DataSourceResolver {
                 Err(found) => unanswered.push(*found),
             }
         }
-        if unanswered.is_empty() { Ok(answers) } else { Err(unanswered) }
+        if unanswered.is_empty() {
+            Ok(answers)
+        } else {
+            Err(unanswered)
+        }
     }
 
     fn note(&mut self, lookup: &Lookup, by: &str, at: Option<String>) {
-        self.origins.insert(lookup.key.clone(), AnswerOrigin { by: by.to_owned(), at });
+        self.origins.insert(
+            lookup.key.clone(),
+            AnswerOrigin {
+                by: by.to_owned(),
+                at,
+            },
+        );
     }
 
     fn source(&self, lookup: &Lookup) -> Option<Arc<dyn MetadataSource>> {
         let root = lookup.path.split('.').next()?;
-        self.sources.iter().find(|source| source.name() == root).cloned()
+        self.sources
+            .iter()
+            .find(|source| source.name() == root)
+            .cloned()
     }
 }
 
 fn question(lookup: &Lookup) -> MetadataQuery {
     MetadataQuery {
-        path: lookup.path.split_once('.').map_or("", |(_, path)| path).to_owned(),
+        path: lookup
+            .path
+            .split_once('.')
+            .map_or("", |(_, path)| path)
+            .to_owned(),
         arguments: lookup.args.clone(),
         provider: lookup.provider.clone(),
         cluster: lookup.cluster.clone(),
     }
 }
 
-/// Converts an answer for the compiler. A missing value is `none` if the declared type allows it, otherwise an error.
-fn read(lookup: &Lookup, result: Result<MetadataAnswer, MetadataError>) -> Result<Answer, Box<Diagnostic>> {
-    let failed = |why: String, help| Box::new(no_answer(lookup, format!("meta.{}: {why}", lookup.key), help));
+/// Converts an answer for the compiler. A missing value is `none` if the declared type allows it,
+/// otherwise an error.
+fn read(
+    lookup: &Lookup,
+    result: Result<MetadataAnswer, MetadataError>,
+) -> Result<Answer, Box<Diagnostic>> {
+    let failed = |why: String, help| {
+        Box::new(no_answer(
+            lookup,
+            format!("meta.{}: {why}", lookup.key),
+            help,
+        ))
+    };
     match result {
-        Ok(MetadataAnswer { value: MetadataValue::Text(text), by }) => {
-            Ok(Answer { value: ParamValue::Text(text), by, span: None, parts: None })
-        }
-        Ok(MetadataAnswer { value: MetadataValue::Data(value), by }) => Ok(Answer { by, ..Answer::from(value) }),
-        Ok(MetadataAnswer { value: MetadataValue::Secret(text), by }) if lookup.secret => {
-            read(lookup, Ok(MetadataAnswer::text(text.expose(), by)))
-        }
-        Ok(MetadataAnswer { value: MetadataValue::Secret(_), .. }) => {
-            Err(failed("the value is sensitive".to_owned(), Some("declare its type as `secret<string>`".to_owned())))
-        }
-        Ok(MetadataAnswer { value: MetadataValue::Absent(why), .. }) if lookup.optional => {
-            Ok(Answer { by: why, ..Answer::from(Value::Null) })
-        }
-        Ok(MetadataAnswer { value: MetadataValue::Absent(why), .. }) => Err(failed(why, suggested_fix(lookup))),
+        Ok(MetadataAnswer {
+            value: MetadataValue::Text(text),
+            by,
+        }) => Ok(Answer {
+            value: ParamValue::Text(text),
+            by,
+            span: None,
+            parts: None,
+        }),
+        Ok(MetadataAnswer {
+            value: MetadataValue::Data(value),
+            by,
+        }) => Ok(Answer {
+            by,
+            ..Answer::from(value)
+        }),
+        Ok(MetadataAnswer {
+            value: MetadataValue::Secret(text),
+            by,
+        }) if lookup.secret => read(lookup, Ok(MetadataAnswer::text(text.expose(), by))),
+        Ok(MetadataAnswer {
+            value: MetadataValue::Secret(_),
+            ..
+        }) => Err(failed(
+            "the value is sensitive".to_owned(),
+            Some("declare its type as `secret<string>`".to_owned()),
+        )),
+        Ok(MetadataAnswer {
+            value: MetadataValue::Absent(why),
+            ..
+        }) if lookup.optional => Ok(Answer {
+            by: why,
+            ..Answer::from(Value::Null)
+        }),
+        Ok(MetadataAnswer {
+            value: MetadataValue::Absent(why),
+            ..
+        }) => Err(failed(why, suggested_fix(lookup))),
         Err(error) => Err(failed(error.why, error.help)),
     }
 }
@@ -188,21 +283,29 @@ fn suggested_fix(lookup: &Lookup) -> Option<String> {
     let (root, path) = lookup.path.split_once('.')?;
     let set = match (root, &lookup.cluster) {
         ("env" | "file" | "http" | "terraform", _) => String::new(),
-        ("vars", Some(cluster)) => format!("set it: kitc metadata set {path}=VALUE --cluster {cluster}; or, "),
+        ("vars", Some(cluster)) => {
+            format!("set it: kitc metadata set {path}=VALUE --cluster {cluster}; or, ")
+        }
         _ => return None,
     };
-    Some(format!("{set}to allow a missing value, add `?` to its type; the value is then `none`"))
+    Some(format!(
+        "{set}to allow a missing value, add `?` to its type; the value is then `none`"
+    ))
 }
 
 fn no_answer(lookup: &Lookup, message: String, help: Option<String>) -> Diagnostic {
     let help = help.unwrap_or_else(|| match lookup.secret {
         true => "to check the file without this secret, add --metadata SNAPSHOT.json".to_owned(),
-        false => format!("add --metadata SNAPSHOT.json, with an answer for the key {:?}", lookup.key),
+        false => format!(
+            "add --metadata SNAPSHOT.json, with an answer for the key {:?}",
+            lookup.key
+        ),
     });
     Diagnostic::error(codes::NO_ANSWER, lookup.span, message).with_help(help)
 }
 
-/// Queries a round of data sources for tests. Only the simulated cloud is available, because its answers are reproducible.
+/// Queries a round of data sources for tests. Only the simulated cloud is available, because its
+/// answers are reproducible.
 pub(crate) fn answer(lookups: &[Lookup]) -> Answers {
     let mut resolver = DataSourceResolver::new(Path::new(""), Path::new(""));
     resolver.sources.retain(|source| source.name() == "sim");

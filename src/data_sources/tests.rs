@@ -20,7 +20,10 @@ use super::*;
 fn question(path: &str, argument: Option<&str>) -> MetadataQuery {
     MetadataQuery {
         path: path.to_owned(),
-        arguments: argument.iter().map(|text| ("path".to_owned(), Value::String((*text).to_owned()))).collect(),
+        arguments: argument
+            .iter()
+            .map(|text| ("path".to_owned(), Value::String((*text).to_owned())))
+            .collect(),
         provider: None,
         cluster: None,
     }
@@ -45,15 +48,23 @@ fn why(answer: Result<MetadataAnswer, MetadataError>) -> String {
 }
 
 fn docker_source() -> DockerSource {
-    DockerSource { default_socket: Err("no socket".to_owned()) }
+    DockerSource {
+        default_socket: Err("no socket".to_owned()),
+    }
 }
 
 #[test]
 fn env_reads_variables() {
     // Set by cargo.
     let name = "CARGO_MANIFEST_DIR";
-    assert_eq!(text(EnvSource.look_up(&question(name, None))), env!("CARGO_MANIFEST_DIR"));
-    assert!(absent(EnvSource.look_up(&question("KIT_TEST_UNSET", None))).contains("KIT_TEST_UNSET is not set"));
+    assert_eq!(
+        text(EnvSource.look_up(&question(name, None))),
+        env!("CARGO_MANIFEST_DIR")
+    );
+    assert!(
+        absent(EnvSource.look_up(&question("KIT_TEST_UNSET", None)))
+            .contains("KIT_TEST_UNSET is not set")
+    );
 }
 
 #[test]
@@ -66,7 +77,14 @@ fn file_paths_are_relative_to_the_directory() {
     fs::write(directory.path().join("sibling"), "two\n\n").expect("a file");
     assert_eq!(text(ask("motd")), "hello");
     assert_eq!(text(ask("../sibling")), "two\n");
-    assert_eq!(text(ask(directory.path().join("sibling").to_str().expect("UTF-8"))), "two\n");
+    assert_eq!(
+        text(ask(directory
+            .path()
+            .join("sibling")
+            .to_str()
+            .expect("UTF-8"))),
+        "two\n"
+    );
     assert!(absent(ask("mtod")).contains("there is no file"));
     assert!(absent(ask("motd/inner")).contains("there is no file"));
     assert!(why(ask("~/motd")).contains("is not expanded"));
@@ -74,9 +92,17 @@ fn file_paths_are_relative_to_the_directory() {
     assert!(why(ask("..")).contains("not a regular file"));
     fs::write(directory.path().join("clusters/latin"), b"caf\xe9").expect("a file");
     assert!(why(ask("latin")).contains("invalid UTF-8 at byte 3"));
-    fs::write(directory.path().join("clusters/large"), vec![b'x'; MAX_ANSWER_BYTES + 1]).expect("a file");
+    fs::write(
+        directory.path().join("clusters/large"),
+        vec![b'x'; MAX_ANSWER_BYTES + 1],
+    )
+    .expect("a file");
     assert!(why(ask("large")).contains("larger than"));
-    fs::write(directory.path().join("clusters/large"), vec![b'x'; MAX_ANSWER_BYTES]).expect("a file");
+    fs::write(
+        directory.path().join("clusters/large"),
+        vec![b'x'; MAX_ANSWER_BYTES],
+    )
+    .expect("a file");
     assert_eq!(text(ask("large")).len(), MAX_ANSWER_BYTES);
 }
 
@@ -84,11 +110,15 @@ fn file_paths_are_relative_to_the_directory() {
 fn named_pipe_does_not_block() {
     let directory = tempfile::tempdir().expect("a directory");
     let pipe = directory.path().join("pipe");
-    let created = std::process::Command::new("mkfifo").arg(&pipe).status().expect("mkfifo");
+    let created = std::process::Command::new("mkfifo")
+        .arg(&pipe)
+        .status()
+        .expect("mkfifo");
     assert!(created.success());
     let began = Instant::now();
     assert!(
-        why(FileSource::new(directory.path()).look_up(&question("text", Some("pipe")))).contains("not a regular file")
+        why(FileSource::new(directory.path()).look_up(&question("text", Some("pipe"))))
+            .contains("not a regular file")
     );
     assert!(began.elapsed() < Duration::from_secs(5));
 }
@@ -116,10 +146,22 @@ fn serve(mut stream: impl Read + Write, replies: &Replies) -> Option<()> {
         stream.read_exact(&mut byte).ok()?;
         request.push(byte[0]);
     }
-    let path = String::from_utf8(request).ok()?.split(' ').nth(1)?.to_owned();
-    let reply = replies.lock().expect("no panic").get(&path).cloned().unwrap_or(Reply::Status("404 Not Found"));
+    let path = String::from_utf8(request)
+        .ok()?
+        .split(' ')
+        .nth(1)?
+        .to_owned();
+    let reply = replies
+        .lock()
+        .expect("no panic")
+        .get(&path)
+        .cloned()
+        .unwrap_or(Reply::Status("404 Not Found"));
     let mut whole = |status: &str, more: &str, body: &[u8]| {
-        let head = format!("HTTP/1.1 {status}\r\nconnection: close\r\n{more}content-length: {}\r\n\r\n", body.len());
+        let head = format!(
+            "HTTP/1.1 {status}\r\nconnection: close\r\n{more}content-length: {}\r\n\r\n",
+            body.len()
+        );
         stream.write_all(&[head.as_bytes(), body].concat()).ok()?;
         stream.flush().ok()
     };
@@ -132,13 +174,17 @@ fn serve(mut stream: impl Read + Write, replies: &Replies) -> Option<()> {
             None
         }
         Reply::Endless => {
-            stream.write_all(b"HTTP/1.1 200 OK\r\nconnection: close\r\n\r\n").ok()?;
+            stream
+                .write_all(b"HTTP/1.1 200 OK\r\nconnection: close\r\n\r\n")
+                .ok()?;
             loop {
                 stream.write_all(&[b'#'; 65_536]).ok()?;
             }
         }
         Reply::Trickle => {
-            stream.write_all(b"HTTP/1.1 200 OK\r\nconnection: close\r\n\r\n").ok()?;
+            stream
+                .write_all(b"HTTP/1.1 200 OK\r\nconnection: close\r\n\r\n")
+                .ok()?;
             loop {
                 stream.write_all(b"#").and_then(|()| stream.flush()).ok()?;
                 thread::sleep(Duration::from_millis(100));
@@ -175,11 +221,15 @@ impl Server {
         let params = CertificateParams::new(vec!["localhost".to_owned()]).expect("parameters");
         let certificate = params.signed_by(&key, issuer).expect("a certificate");
         let key = PrivateKeyDer::from(PrivatePkcs8KeyDer::from(key.serialize_der()));
-        let config =
-            ServerConfig::builder().with_no_client_auth().with_single_cert(vec![certificate.der().clone()], key);
+        let config = ServerConfig::builder()
+            .with_no_client_auth()
+            .with_single_cert(vec![certificate.der().clone()], key);
         let config = Arc::new(config.expect("a configuration"));
         let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
-        let base = format!("https://localhost:{}", listener.local_addr().expect("an address").port());
+        let base = format!(
+            "https://localhost:{}",
+            listener.local_addr().expect("an address").port()
+        );
         let replies = Replies::default();
         let shared = Arc::clone(&replies);
         thread::spawn(move || {
@@ -198,7 +248,10 @@ impl Server {
     }
 
     fn set(&self, path: &str, reply: Reply) -> String {
-        self.replies.lock().expect("no panic").insert(path.to_owned(), reply);
+        self.replies
+            .lock()
+            .expect("no panic")
+            .insert(path.to_owned(), reply);
         format!("{}{path}", self.base)
     }
 }
@@ -212,9 +265,14 @@ fn authority() -> (String, Issuer<'static, KeyPair>) {
 }
 
 fn pages(pem: &str) -> HttpSource {
-    let limits = Limits { time: Duration::from_secs(1), bytes: 100_000 };
+    let limits = Limits {
+        time: Duration::from_secs(1),
+        bytes: 100_000,
+    };
     let fetcher = Fetcher::with_loopback(Some(pem.as_bytes()), limits);
-    HttpSource { fetcher: Arc::new(fetcher.into()) }
+    HttpSource {
+        fetcher: Arc::new(fetcher.into()),
+    }
 }
 
 #[test]
@@ -223,10 +281,24 @@ fn http_fetches_https_and_loopback_urls() {
     let (safe, plain) = (Server::tls(&issuer), Server::plain());
     let source = pages(&pem);
     let ask = |url: &str| source.look_up(&question("page", Some(url)));
-    assert_eq!(text(ask(&safe.set("/size", Reply::Body(b"3\n".to_vec())))), "3");
-    assert_eq!(text(ask(&plain.set("/size", Reply::Body(b"4\n".to_vec())))), "4");
-    assert_eq!(text(ask(&safe.set("/moved", Reply::Redirect("/size".to_owned())))), "3");
-    assert_eq!(text(ask(&plain.set("/up", Reply::Redirect(format!("{}/size", safe.base))))), "3");
+    assert_eq!(
+        text(ask(&safe.set("/size", Reply::Body(b"3\n".to_vec())))),
+        "3"
+    );
+    assert_eq!(
+        text(ask(&plain.set("/size", Reply::Body(b"4\n".to_vec())))),
+        "4"
+    );
+    assert_eq!(
+        text(ask(&safe.set("/moved", Reply::Redirect("/size".to_owned())))),
+        "3"
+    );
+    assert_eq!(
+        text(ask(
+            &plain.set("/up", Reply::Redirect(format!("{}/size", safe.base)))
+        )),
+        "3"
+    );
     assert!(absent(ask(&format!("{}/nothing", safe.base))).contains("404 Not Found"));
 }
 
@@ -244,28 +316,49 @@ fn http_reports_errors() {
     assert!(refused("ftp://localhost/size").contains("it is not HTTPS"));
     assert!(refused("size.json").contains("is not a valid URL"));
     assert!(refused("https://user:word@localhost/size").contains("a user name or password"));
-    assert!(refused(&safe.set("/broken", Reply::Status("500 Internal Server Error"))).contains("500"));
+    assert!(
+        refused(&safe.set("/broken", Reply::Status("500 Internal Server Error"))).contains("500")
+    );
     assert!(refused(&safe.set("/endless", Reply::Endless)).contains("more than 100000 bytes"));
-    assert!(refused(&safe.set("/latin", Reply::Body(b"caf\xe9".to_vec()))).contains("invalid UTF-8"));
-    assert!(refused(&safe.set("/circle", Reply::Redirect("/circle".to_owned()))).contains("redirects more than"));
+    assert!(
+        refused(&safe.set("/latin", Reply::Body(b"caf\xe9".to_vec()))).contains("invalid UTF-8")
+    );
+    assert!(
+        refused(&safe.set("/circle", Reply::Redirect("/circle".to_owned())))
+            .contains("redirects more than")
+    );
     let other = pages(&authority().0);
     let wrong = why(other.look_up(&question("page", Some(&format!("{}/latin", safe.base)))));
-    assert!(wrong.contains("certificate") || wrong.contains("nknown"), "{wrong}");
+    assert!(
+        wrong.contains("certificate") || wrong.contains("nknown"),
+        "{wrong}"
+    );
     for slow in [Reply::Hang, Reply::Trickle] {
         let began = Instant::now();
         let wrong = refused(&safe.set("/slow", slow));
         assert!(wrong.contains("timed out"), "{wrong}");
-        assert!(began.elapsed() < Duration::from_secs(10), "{:?}", began.elapsed());
+        assert!(
+            began.elapsed() < Duration::from_secs(10),
+            "{:?}",
+            began.elapsed()
+        );
     }
-    let closed = TcpListener::bind("127.0.0.1:0").expect("a port").local_addr().expect("an address");
+    let closed = TcpListener::bind("127.0.0.1:0")
+        .expect("a port")
+        .local_addr()
+        .expect("an address");
     assert!(refused(&format!("http://{closed}/")).contains("refused"));
 }
 
 /// A Docker Engine's socket with these answers.
 fn engine(socket: &Path, answers: &[(&str, Reply)]) -> Instance {
     let listener = UnixListener::bind(socket).expect("a socket");
-    let replies: Replies =
-        Arc::new(Mutex::new(answers.iter().map(|(path, reply)| ((*path).to_owned(), reply.clone())).collect()));
+    let replies: Replies = Arc::new(Mutex::new(
+        answers
+            .iter()
+            .map(|(path, reply)| ((*path).to_owned(), reply.clone()))
+            .collect(),
+    ));
     thread::spawn(move || {
         for stream in listener.incoming().flatten() {
             let replies = Arc::clone(&replies);
@@ -278,7 +371,10 @@ fn engine(socket: &Path, answers: &[(&str, Reply)]) -> Instance {
 fn provider(host: &str) -> Instance {
     let mut properties = kit_graph::Properties::new();
     properties.insert("host".to_owned(), Value::String(host.to_owned()));
-    Instance { kind: "docker.Provider".to_owned(), properties }
+    Instance {
+        kind: "docker.Provider".to_owned(),
+        properties,
+    }
 }
 
 fn json(body: &str) -> Reply {
@@ -291,30 +387,58 @@ fn docker_returns_versions_and_image_digests() {
     let provider = engine(
         &directory.path().join("docker.sock"),
         &[
-            ("/version", json(r#"{"Version": "29.1.0", "ApiVersion": "1.52"}"#)),
-            ("/v1.52/distribution/debian:12/json", json(r#"{"Descriptor": {"digest": "sha256:00ff"}}"#)),
-            ("/v1.52/distribution/own:1/json", Reply::Status("403 Forbidden")),
-            ("/v1.52/images/own:1/json", json(r#"{"RepoDigests": ["registry.example/own@sha256:0a0a"]}"#)),
+            (
+                "/version",
+                json(r#"{"Version": "29.1.0", "ApiVersion": "1.52"}"#),
+            ),
+            (
+                "/v1.52/distribution/debian:12/json",
+                json(r#"{"Descriptor": {"digest": "sha256:00ff"}}"#),
+            ),
+            (
+                "/v1.52/distribution/own:1/json",
+                Reply::Status("403 Forbidden"),
+            ),
+            (
+                "/v1.52/images/own:1/json",
+                json(r#"{"RepoDigests": ["registry.example/own@sha256:0a0a"]}"#),
+            ),
             ("/v1.52/images/built:1/json", json(r#"{"RepoDigests": []}"#)),
             ("/v1.52/images/odd:1/json", json(r#"{"Repo"#)),
         ],
     );
     let ask = |path: &str, image: Option<&str>| {
-        docker_source().look_up(&MetadataQuery { provider: Some(provider.clone()), ..question(path, image) })
+        docker_source().look_up(&MetadataQuery {
+            provider: Some(provider.clone()),
+            ..question(path, image)
+        })
     };
-    let data = |answer: Result<MetadataAnswer, MetadataError>| match answer.expect("an answer").value {
-        MetadataValue::Data(Value::String(text)) => text,
-        other => panic!("{other:?}"),
-    };
+    let data =
+        |answer: Result<MetadataAnswer, MetadataError>| match answer.expect("an answer").value {
+            MetadataValue::Data(Value::String(text)) => text,
+            other => panic!("{other:?}"),
+        };
     assert_eq!(data(ask("version", None)), "29.1.0");
-    assert_eq!(data(ask("image", Some("debian:12"))), "debian:12@sha256:00ff");
+    assert_eq!(
+        data(ask("image", Some("debian:12"))),
+        "debian:12@sha256:00ff"
+    );
     // The registry refuses access, but the Engine has the image.
     assert_eq!(data(ask("image", Some("own:1"))), "own:1@sha256:0a0a");
     assert!(why(ask("image", Some("built:1"))).contains("has no registry digest"));
-    assert!(absent(ask("image", Some("nowhere:1"))).contains("image nowhere:1 does not exist locally"));
-    assert!(why(ask("image", Some("odd:1"))).contains("not valid JSON"), "{:?}", ask("image", Some("odd:1")));
+    assert!(
+        absent(ask("image", Some("nowhere:1"))).contains("image nowhere:1 does not exist locally")
+    );
+    assert!(
+        why(ask("image", Some("odd:1"))).contains("not valid JSON"),
+        "{:?}",
+        ask("image", Some("odd:1"))
+    );
     for bad in ["", "a b", "../containers", "a?b", "a\r\nb"] {
-        assert!(why(ask("image", Some(bad))).contains("not a valid image name"), "{bad:?}");
+        assert!(
+            why(ask("image", Some(bad))).contains("not a valid image name"),
+            "{bad:?}"
+        );
     }
 }
 
@@ -322,23 +446,51 @@ fn docker_returns_versions_and_image_digests() {
 fn docker_reports_a_missing_engine() {
     let directory = tempfile::tempdir().expect("a directory");
     let ask = |host: &str| {
-        why(docker_source().look_up(&MetadataQuery { provider: Some(provider(host)), ..question("version", None) }))
+        why(docker_source().look_up(&MetadataQuery {
+            provider: Some(provider(host)),
+            ..question("version", None)
+        }))
     };
-    let missing = ask(&format!("unix://{}", directory.path().join("docker.sock").display()));
-    assert!(missing.starts_with("cannot query Docker at") && missing.contains("No such file"), "{missing}");
+    let missing = ask(&format!(
+        "unix://{}",
+        directory.path().join("docker.sock").display()
+    ));
+    assert!(
+        missing.starts_with("cannot query Docker at") && missing.contains("No such file"),
+        "{missing}"
+    );
     assert!(ask("ssh://host").contains("only over a Unix socket of this machine"));
-    let other = engine(&directory.path().join("other.sock"), &[("/version", json("[]"))]);
-    let answer = docker_source().look_up(&MetadataQuery { provider: Some(other), ..question("version", None) });
+    let other = engine(
+        &directory.path().join("other.sock"),
+        &[("/version", json("[]"))],
+    );
+    let answer = docker_source().look_up(&MetadataQuery {
+        provider: Some(other),
+        ..question("version", None)
+    });
     assert!(why(answer).contains("is not a Docker Engine: unexpected response to /version"));
 }
 
 #[test]
 fn panic_is_reported_at_once() {
     let began = Instant::now();
-    let answers =
-        query(vec![(Arc::new(Slow) as Arc<dyn MetadataSource>, question("panics", None))], Duration::from_secs(30));
-    assert!(began.elapsed() < Duration::from_secs(10), "{:?}", began.elapsed());
-    assert!(answers.into_iter().all(|answer| why(answer).contains("panicked")));
+    let answers = query(
+        vec![(
+            Arc::new(Slow) as Arc<dyn MetadataSource>,
+            question("panics", None),
+        )],
+        Duration::from_secs(30),
+    );
+    assert!(
+        began.elapsed() < Duration::from_secs(10),
+        "{:?}",
+        began.elapsed()
+    );
+    assert!(
+        answers
+            .into_iter()
+            .all(|answer| why(answer).contains("panicked"))
+    );
 }
 
 /// A slow source.
@@ -366,10 +518,17 @@ fn queries_run_concurrently_with_a_timeout() {
     names[3] = "hangs".to_owned();
     names[20] = "panics".to_owned();
     names.extend(["hangs".to_owned(), "last".to_owned()]);
-    let questions = names.iter().map(|name| (Arc::clone(&source), question(name, None))).collect();
+    let questions = names
+        .iter()
+        .map(|name| (Arc::clone(&source), question(name, None)))
+        .collect();
     let began = Instant::now();
     let answers = query(questions, Duration::from_secs(1));
-    assert!(began.elapsed() < Duration::from_secs(10), "{:?}", began.elapsed());
+    assert!(
+        began.elapsed() < Duration::from_secs(10),
+        "{:?}",
+        began.elapsed()
+    );
     for (name, answer) in names.iter().zip(answers) {
         match name.as_str() {
             "hangs" => assert!(why(answer).contains("no answer within 1 s")),
@@ -381,9 +540,15 @@ fn queries_run_concurrently_with_a_timeout() {
 
 #[test]
 fn one_trailing_line_break_is_removed() {
-    for (text, expected) in
-        [("a\n", "a"), ("a\r\n", "a"), ("a\n\n", "a\n"), ("a", "a"), ("", ""), ("\n", ""), ("a \n", "a ")]
-    {
+    for (text, expected) in [
+        ("a\n", "a"),
+        ("a\r\n", "a"),
+        ("a\n\n", "a\n"),
+        ("a", "a"),
+        ("", ""),
+        ("\n", ""),
+        ("a \n", "a "),
+    ] {
         assert_eq!(without_line_break(text), expected, "{text:?}");
     }
 }

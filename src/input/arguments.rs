@@ -26,14 +26,17 @@ pub(crate) struct InputArgs {
     #[arg(long, help_heading = HEADING, value_name = "NAME=VALUE", value_parser = assignment)]
     set: Vec<String>,
 
-    /// Read parameters from a file: .kit (lines such as `size = 6`), .toml or .json; may be repeated
+    /// Read parameters from a file: .kit (lines such as `size = 6`), .toml or .json; may be
+    /// repeated
     ///
-    /// Precedence, highest first: --secret, --set, environment variables KIT_PARAM_NAME, --params. Later files override earlier
-    /// ones. A file with secrets must be readable only by its owner. Environment variables for unknown parameters are ignored.
+    /// Precedence, highest first: --secret, --set, environment variables KIT_PARAM_NAME, --params.
+    /// Later files override earlier ones. A file with secrets must be readable only by its owner.
+    /// Environment variables for unknown parameters are ignored.
     #[arg(long, help_heading = HEADING, value_name = "FILE")]
     params: Vec<PathBuf>,
 
-    /// Read a secret parameter: NAME=@FILE, NAME=env:VARIABLE, or NAME=@- for standard input; may be repeated
+    /// Read a secret parameter: NAME=@FILE, NAME=env:VARIABLE, or NAME=@- for standard input; may
+    /// be repeated
     ///
     /// One line break at the end of the text is removed.
     #[arg(long, help_heading = HEADING, value_name = "NAME=FROM")]
@@ -64,7 +67,8 @@ impl InputArgs {
 
     /// Returns the inputs with another value for a parameter.
     pub(crate) fn with(mut self, name: &str, text: &str) -> InputArgs {
-        self.set.retain(|assignment| assignment.split('=').next() != Some(name));
+        self.set
+            .retain(|assignment| assignment.split('=').next() != Some(name));
         self.set.push(format!("{name}={text}"));
         self
     }
@@ -79,27 +83,54 @@ impl InputArgs {
         self.metadata.as_deref()
     }
 
-    /// Returns a shell command that runs `subcommand` with `file` and these inputs. It repeats the environment variables that set
-    /// one of the file's `parameters`, except secret ones.
-    pub(crate) fn command(&self, subcommand: &str, file: &Path, parameters: &[ParameterValue]) -> String {
+    /// Returns a shell command that runs `subcommand` with `file` and these inputs. It repeats the
+    /// environment variables that set one of the file's `parameters`, except secret ones.
+    pub(crate) fn command(
+        &self,
+        subcommand: &str,
+        file: &Path,
+        parameters: &[ParameterValue],
+    ) -> String {
         let is_public = |variable: &str| {
-            let parameter = parameters.iter().find(|parameter| parameter.name == parameter_of(variable));
+            let parameter = parameters
+                .iter()
+                .find(|parameter| parameter.name == parameter_of(variable));
             parameter.is_some_and(|parameter| !has_secret(&parameter.value))
         };
         let path = |path: &Path| shell_word(&path.to_string_lossy());
         let mut words = Vec::new();
         for (variable, value) in variables().filter(|(variable, _)| is_public(variable)) {
-            words.push(format!("{variable}={}", shell_word(&value.to_string_lossy())));
+            words.push(format!(
+                "{variable}={}",
+                shell_word(&value.to_string_lossy())
+            ));
         }
         words.push(format!("kitc {subcommand} {}", path(file)));
-        words.extend(self.params.iter().map(|file| format!("--params {}", path(file))));
-        words.extend(self.set.iter().map(|assignment| format!("--set {}", shell_word(assignment))));
-        words.extend(self.secret.iter().map(|source| format!("--secret {}", shell_word(source))));
-        words.extend(self.metadata.iter().map(|file| format!("--metadata {}", path(file))));
+        words.extend(
+            self.params
+                .iter()
+                .map(|file| format!("--params {}", path(file))),
+        );
+        words.extend(
+            self.set
+                .iter()
+                .map(|assignment| format!("--set {}", shell_word(assignment))),
+        );
+        words.extend(
+            self.secret
+                .iter()
+                .map(|source| format!("--secret {}", shell_word(source))),
+        );
+        words.extend(
+            self.metadata
+                .iter()
+                .map(|file| format!("--metadata {}", path(file))),
+        );
         words.join(" ")
     }
 
-    /// Reads all inputs, and returns them with their errors. Options override environment variables, which override files.
+    /// Reads all inputs, and returns them with their errors. Options override environment
+    /// variables, which override files.
     pub(crate) fn read(&self, sources: &mut Sources) -> (Inputs, Vec<Diagnostic>) {
         let mut inputs = Inputs::new();
         let mut found = Vec::new();
@@ -125,7 +156,15 @@ impl InputArgs {
                 Err(_) => {
                     let source = sources.add(variable.as_str(), "");
                     let message = format!("environment variable {variable} is not valid UTF-8");
-                    found.push(Diagnostic::error(codes::BAD_VARIABLE, Span { source, start: 0, end: 0 }, message));
+                    found.push(Diagnostic::error(
+                        codes::BAD_VARIABLE,
+                        Span {
+                            source,
+                            start: 0,
+                            end: 0,
+                        },
+                        message,
+                    ));
                 }
             }
         }
@@ -154,42 +193,67 @@ fn has_secret(value: &kit_graph::Value) -> bool {
 
 /// Quotes an argument for a shell, unless it is plain like `size=9` or `leader@60s+30s`.
 pub(crate) fn shell_word(text: &str) -> String {
-    let is_plain =
-        !text.is_empty() && text.chars().all(|letter| letter.is_ascii_alphanumeric() || "=@+-_./:,".contains(letter));
-    shlex::try_quote(text).ok().filter(|_| !is_plain).map_or_else(|| text.to_owned(), Into::into)
+    let is_plain = !text.is_empty()
+        && text
+            .chars()
+            .all(|letter| letter.is_ascii_alphanumeric() || "=@+-_./:,".contains(letter));
+    shlex::try_quote(text)
+        .ok()
+        .filter(|_| !is_plain)
+        .map_or_else(|| text.to_owned(), Into::into)
 }
 
 /// Returns the environment variables that set parameters, sorted by name to make runs reproducible.
 fn variables() -> impl Iterator<Item = (String, OsString)> {
-    let ours = std::env::vars_os().filter_map(|(name, value)| Some((name.into_string().ok()?, value)));
-    let mut all: Vec<(String, OsString)> =
-        ours.filter(|(name, _)| name.len() > VARIABLE_PREFIX.len() && name.starts_with(VARIABLE_PREFIX)).collect();
+    let ours =
+        std::env::vars_os().filter_map(|(name, value)| Some((name.into_string().ok()?, value)));
+    let mut all: Vec<(String, OsString)> = ours
+        .filter(|(name, _)| name.len() > VARIABLE_PREFIX.len() && name.starts_with(VARIABLE_PREFIX))
+        .collect();
     all.sort();
     all.into_iter()
 }
 
-/// Returns the parameter of an environment variable: `KIT_PARAM_SSH_KEY` sets `ssh_key`. Names with lower-case letters are kept.
+/// Returns the parameter of an environment variable: `KIT_PARAM_SSH_KEY` sets `ssh_key`. Names with
+/// lower-case letters are kept.
 fn parameter_of(variable: &str) -> String {
     let name = variable.strip_prefix(VARIABLE_PREFIX).unwrap_or(variable);
-    if name.contains(|letter: char| letter.is_lowercase()) { name.to_owned() } else { name.to_lowercase() }
+    if name.contains(|letter: char| letter.is_lowercase()) {
+        name.to_owned()
+    } else {
+        name.to_lowercase()
+    }
 }
 
 /// Reads a parameter file. The extension selects the format: `.kit`, `.toml`, otherwise JSON.
-fn parameters(inputs: &mut Inputs, sources: &mut Sources, path: &Path, source: SourceId) -> Vec<Diagnostic> {
+fn parameters(
+    inputs: &mut Inputs,
+    sources: &mut Sources,
+    path: &Path,
+    source: SourceId,
+) -> Vec<Diagnostic> {
     let private = files::is_private(path);
-    let is = |wanted: &str| path.extension().is_some_and(|extension| extension.eq_ignore_ascii_case(wanted));
+    let is = |wanted: &str| {
+        path.extension()
+            .is_some_and(|extension| extension.eq_ignore_ascii_case(wanted))
+    };
     if is("kit") {
         inputs.params_in_kit(sources, source, private);
         Vec::new()
     } else if is("toml") {
         toml_files::parameters(inputs, sources, source, private)
     } else {
-        inputs.params_file(sources, source, private).err().unwrap_or_default()
+        inputs
+            .params_file(sources, source, private)
+            .err()
+            .unwrap_or_default()
     }
 }
 
 pub(crate) fn duration(text: &str) -> Result<Duration, String> {
-    parse_duration_ms(text).map(Duration::from_millis).map_err(|error| error.to_string())
+    parse_duration_ms(text)
+        .map(Duration::from_millis)
+        .map_err(|error| error.to_string())
 }
 
 #[cfg(test)]

@@ -13,8 +13,12 @@ const MAX_FILES: usize = 10_000;
 /// Maximum depth of a directory tree.
 pub(crate) const MAX_DEPTH: usize = 16;
 
-/// Returns the files in `named`, in their order. Directories are replaced by the `.kit` files in them that `keep` accepts.
-pub(crate) fn files_of(named: &[PathBuf], keep: impl Fn(&Path) -> bool) -> Result<Vec<PathBuf>, Failure> {
+/// Returns the files in `named`, in their order. Directories are replaced by the `.kit` files in
+/// them that `keep` accepts.
+pub(crate) fn files_of(
+    named: &[PathBuf],
+    keep: impl Fn(&Path) -> bool,
+) -> Result<Vec<PathBuf>, Failure> {
     let mut all = Vec::with_capacity(named.len());
     for path in named {
         if path == Path::new(files::STANDARD_INPUT) || !path.is_dir() {
@@ -23,10 +27,12 @@ pub(crate) fn files_of(named: &[PathBuf], keep: impl Fn(&Path) -> bool) -> Resul
         }
         let found = below(path)?;
         if found.is_empty() {
-            let what = format!("directory `{}` contains no `.kit` files", files::display_path(path));
-            return Err(
-                Failure::new(codes::NOTHING_THERE, what).with_help("name the directory or the files of your clusters")
+            let what = format!(
+                "directory `{}` contains no `.kit` files",
+                files::display_path(path)
             );
+            return Err(Failure::new(codes::NOTHING_THERE, what)
+                .with_help("name the directory or the files of your clusters"));
         }
         all.extend(found.into_iter().filter(|path| keep(path)));
     }
@@ -38,27 +44,48 @@ pub(crate) fn below(directory: &Path) -> Result<BTreeSet<PathBuf>, Failure> {
     let mut found = BTreeSet::new();
     let mut left = MAX_FILES;
     walk(directory, 0, &mut left, &mut found).map_err(|what| {
-        Failure::new(codes::TOO_MANY_FILES, what).with_help("name smaller directories, or the files")
+        Failure::new(codes::TOO_MANY_FILES, what)
+            .with_help("name smaller directories, or the files")
     })?;
     Ok(found)
 }
 
-fn walk(directory: &Path, depth: usize, left: &mut usize, found: &mut BTreeSet<PathBuf>) -> Result<(), String> {
-    let entries = fs::read_dir(directory)
-        .map_err(|error| format!("the directory `{}` cannot be read: {error}", files::display_path(directory)))?;
+fn walk(
+    directory: &Path,
+    depth: usize,
+    left: &mut usize,
+    found: &mut BTreeSet<PathBuf>,
+) -> Result<(), String> {
+    let entries = fs::read_dir(directory).map_err(|error| {
+        format!(
+            "the directory `{}` cannot be read: {error}",
+            files::display_path(directory)
+        )
+    })?;
     for entry in entries.flatten() {
-        *left = left.checked_sub(1).ok_or_else(|| format!("the directories contain more than {MAX_FILES} files"))?;
+        *left = left
+            .checked_sub(1)
+            .ok_or_else(|| format!("the directories contain more than {MAX_FILES} files"))?;
         let name = entry.file_name();
         let name = name.to_string_lossy();
         // Skip hidden files and copies of remote modules.
         if name.starts_with('.') || name == kit_loader::COPIES_NAME {
             continue;
         }
-        let path = if directory == Path::new(".") { PathBuf::from(entry.file_name()) } else { entry.path() };
-        let Ok(kind) = entry.file_type() else { continue };
+        let path = if directory == Path::new(".") {
+            PathBuf::from(entry.file_name())
+        } else {
+            entry.path()
+        };
+        let Ok(kind) = entry.file_type() else {
+            continue;
+        };
         if kind.is_dir() {
             if depth == MAX_DEPTH {
-                return Err(format!("`{}` is more than {MAX_DEPTH} directories deep", files::display_path(&path)));
+                return Err(format!(
+                    "`{}` is more than {MAX_DEPTH} directories deep",
+                    files::display_path(&path)
+                ));
             }
             walk(&path, depth + 1, left, found)?;
         } else if name.ends_with(".kit") && (kind.is_file() || leads_to_no_directory(&path)) {
@@ -68,8 +95,8 @@ fn walk(directory: &Path, depth: usize, left: &mut usize, found: &mut BTreeSet<P
     Ok(())
 }
 
-/// Returns true for a symbolic link that is not a directory. Links to directories are not followed, because they may form a cycle;
-/// a broken link is reported when the file is read.
+/// Returns true for a symbolic link that is not a directory. Links to directories are not followed,
+/// because they may form a cycle; a broken link is reported when the file is read.
 fn leads_to_no_directory(path: &Path) -> bool {
     path.is_symlink() && !path.is_dir()
 }

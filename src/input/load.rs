@@ -14,15 +14,24 @@ use crate::failure::CodedFailure;
 use crate::files::{STANDARD_INPUT, display_path};
 use crate::output::findings::Findings;
 
-/// Reads a file into `sources`. Also returns an error if the file, or a part of it, could not be read.
+/// Reads a file into `sources`. Also returns an error if the file, or a part of it, could not be
+/// read.
 pub(crate) fn load(path: &Path, sources: &mut Sources) -> (SourceId, Option<Diagnostic>) {
-    let name = if path == Path::new(STANDARD_INPUT) { "<stdin>".to_owned() } else { display_path(path) };
+    let name = if path == Path::new(STANDARD_INPUT) {
+        "<stdin>".to_owned()
+    } else {
+        display_path(path)
+    };
     // ID of the source that is added below.
     let next = sources.next_id();
     let (text, found) = match read(path) {
         Ok(bytes) => kit_lang::decode(&bytes, next),
         Err(unreadable) => {
-            let span = Span { source: next, start: 0, end: 0 };
+            let span = Span {
+                source: next,
+                start: 0,
+                end: 0,
+            };
             let mut found = Diagnostic::error(unreadable.code, span, unreadable.message);
             found.help = unreadable.help;
             (String::new(), Some(found))
@@ -31,7 +40,8 @@ pub(crate) fn load(path: &Path, sources: &mut Sources) -> (SourceId, Option<Diag
     (sources.add(name, text), found)
 }
 
-/// Reads a file and all modules that it uses. Errors are added to `findings`. None if the file itself could not be read.
+/// Reads a file and all modules that it uses. Errors are added to `findings`. None if the file
+/// itself could not be read.
 pub(crate) fn load_program(path: &Path, findings: &mut Findings) -> Option<SourceId> {
     let (root, unreadable) = load(path, &mut findings.sources);
     if unreadable.is_some() {
@@ -42,8 +52,9 @@ pub(crate) fn load_program(path: &Path, findings: &mut Findings) -> Option<Sourc
     Some(root)
 }
 
-/// Reads a test file and joins it with the file that it tests and all modules. `text` replaces the content of the test file.
-/// Returns the source ID of the joined text. `Joined` is missing if errors make further checks useless.
+/// Reads a test file and joins it with the file that it tests and all modules. `text` replaces the
+/// content of the test file. Returns the source ID of the joined text. `Joined` is missing if
+/// errors make further checks useless.
 pub(crate) fn load_tests(
     file: &Path,
     tests: &Path,
@@ -53,8 +64,16 @@ pub(crate) fn load_tests(
     let (tested, unreadable) = load(file, &mut findings.sources);
     if let Some(unreadable) = unreadable {
         let is_missing = unreadable.code == codes::NOT_FOUND;
-        let alone = || kit_loader::tested_file_missing(&display_path(tests), &display_path(file), unreadable.span);
-        findings.diagnostics.push(if is_missing { alone() } else { unreadable });
+        let alone = || {
+            kit_loader::tested_file_missing(
+                &display_path(tests),
+                &display_path(file),
+                unreadable.span,
+            )
+        };
+        findings
+            .diagnostics
+            .push(if is_missing { alone() } else { unreadable });
         return (findings.sources.next_id(), None);
     }
     let text = match text {
@@ -65,7 +84,10 @@ pub(crate) fn load_tests(
                 findings.diagnostics.extend(unreadable);
                 return (alone, None);
             }
-            findings.sources.get(alone).map_or_else(String::new, |source| source.text.clone())
+            findings
+                .sources
+                .get(alone)
+                .map_or_else(String::new, |source| source.text.clone())
         }
     };
     let (joined, found) = Joined::new(&mut findings.sources, &display_path(tests), &text, tested);
@@ -91,7 +113,8 @@ pub(crate) fn load_modules(path: &Path, root: SourceId, findings: &mut Findings)
     findings.add(found);
 }
 
-/// Reads a file, up to one byte more than a source may have, so that `decode` can report a file that is too large.
+/// Reads a file, up to one byte more than a source may have, so that `decode` can report a file
+/// that is too large.
 fn read(path: &Path) -> Result<Vec<u8>, CodedFailure> {
     let limit = MAX_SOURCE_BYTES as u64 + 1;
     let mut bytes = Vec::new();
@@ -99,31 +122,48 @@ fn read(path: &Path) -> Result<Vec<u8>, CodedFailure> {
         // Standard input can be read only once, but a command may compile its file twice.
         static READ: OnceLock<Vec<u8>> = OnceLock::new();
         if READ.get().is_none() {
-            io::stdin().lock().take(limit).read_to_end(&mut bytes).map_err(|error| unreadable(path, &error))?;
+            io::stdin()
+                .lock()
+                .take(limit)
+                .read_to_end(&mut bytes)
+                .map_err(|error| unreadable(path, &error))?;
         }
         return Ok(READ.get_or_init(|| bytes).clone());
     }
     let file = File::open(path).map_err(|error| unreadable(path, &error))?;
     let metadata = file.metadata().map_err(|error| unreadable(path, &error))?;
     if metadata.is_dir() {
-        return Err(CodedFailure::new(codes::IS_DIRECTORY, format!("`{}` is a directory", display_path(path)))
-            .with_help("list the files, for example `*.kit`"));
+        return Err(CodedFailure::new(
+            codes::IS_DIRECTORY,
+            format!("`{}` is a directory", display_path(path)),
+        )
+        .with_help("list the files, for example `*.kit`"));
     }
     bytes.reserve_exact(usize::try_from(metadata.len().min(limit)).unwrap_or(0));
-    file.take(limit).read_to_end(&mut bytes).map_err(|error| unreadable(path, &error))?;
+    file.take(limit)
+        .read_to_end(&mut bytes)
+        .map_err(|error| unreadable(path, &error))?;
     Ok(bytes)
 }
 
 fn unreadable(path: &Path, error: &io::Error) -> CodedFailure {
     match error.kind() {
         io::ErrorKind::NotFound => {
-            let failure = CodedFailure::new(codes::NOT_FOUND, format!("there is no file `{}`", display_path(path)));
+            let failure = CodedFailure::new(
+                codes::NOT_FOUND,
+                format!("there is no file `{}`", display_path(path)),
+            );
             match nearest(path) {
-                Some(found) => failure.with_help(format!("did you mean `{}`?", display_path(&found))),
+                Some(found) => {
+                    failure.with_help(format!("did you mean `{}`?", display_path(&found)))
+                }
                 None => failure,
             }
         }
-        _ => CodedFailure::new(codes::UNREADABLE, format!("`{}` cannot be read: {error}", display_path(path))),
+        _ => CodedFailure::new(
+            codes::UNREADABLE,
+            format!("`{}` cannot be read: {error}", display_path(path)),
+        ),
     }
 }
 
@@ -133,9 +173,14 @@ const MAX_ENTRIES_COMPARED: usize = 1000;
 /// Returns a file in the same directory with a similar name.
 fn nearest(path: &Path) -> Option<PathBuf> {
     let wanted = path.file_name()?.to_str()?;
-    let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty());
+    let parent = path
+        .parent()
+        .filter(|parent| !parent.as_os_str().is_empty());
     let entries = fs::read_dir(parent.unwrap_or(Path::new("."))).ok()?;
-    let names = entries.take(MAX_ENTRIES_COMPARED).flatten().filter_map(|entry| entry.file_name().into_string().ok());
+    let names = entries
+        .take(MAX_ENTRIES_COMPARED)
+        .flatten()
+        .filter_map(|entry| entry.file_name().into_string().ok());
     let limit = (wanted.chars().count() / 3).max(1);
     let best = names
         .map(|name| (strsim::damerau_levenshtein(wanted, &name), name))

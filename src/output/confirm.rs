@@ -14,8 +14,10 @@ pub(crate) fn confirm(console: &mut Console, question: &str, yes: bool) -> Resul
     }
     console.flush()?;
     if !std::io::stdin().is_terminal() {
-        return Err(refused("a confirmation is needed, but standard input is not a terminal")
-            .with_help("add --yes to skip the prompt"));
+        return Err(
+            refused("a confirmation is needed, but standard input is not a terminal")
+                .with_help("add --yes to skip the prompt"),
+        );
     }
     let err = console.err();
     // An error on standard error has nowhere to be reported.
@@ -25,10 +27,15 @@ pub(crate) fn confirm(console: &mut Console, question: &str, yes: bool) -> Resul
         .lock()
         .read_line(&mut answer)
         .map_err(|error| refused(&format!("cannot read the answer: {error}")))?;
-    if answer.trim() == "yes" { Ok(()) } else { Err(refused("not confirmed; nothing was changed")) }
+    if answer.trim() == "yes" {
+        Ok(())
+    } else {
+        Err(refused("not confirmed; nothing was changed"))
+    }
 }
 
-/// Prompts for the cluster's name unless `confirmed_name` contains it. Fails if the answer is another name.
+/// Prompts for the cluster's name unless `confirmed_name` contains it. Fails if the answer is
+/// another name.
 pub(crate) fn confirm_by_name(
     console: &mut Console,
     question: &str,
@@ -45,13 +52,18 @@ pub(crate) fn confirm_by_name(
     }
     let err = console.err();
     // An error on standard error has nowhere to be reported.
-    let _ = write!(err, "{question} Type the cluster's name to continue: ").and_then(|()| err.flush());
+    let _ =
+        write!(err, "{question} Type the cluster's name to continue: ").and_then(|()| err.flush());
     let mut answer = String::new();
     std::io::stdin()
         .lock()
         .read_line(&mut answer)
         .map_err(|error| refused(&format!("cannot read the answer: {error}")))?;
-    if answer.trim() == name { Ok(()) } else { Err(refused("the name does not match; nothing was changed")) }
+    if answer.trim() == name {
+        Ok(())
+    } else {
+        Err(refused("the name does not match; nothing was changed"))
+    }
 }
 
 fn refused(why: &str) -> Failure {

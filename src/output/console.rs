@@ -42,7 +42,12 @@ impl Console {
         };
         let (out, err) = (io::stdout(), io::stderr());
         let (color_out, color_err) = (colored(out.is_terminal()), colored(err.is_terminal()));
-        Console { out: BufWriter::with_capacity(BUFFER_BYTES, out), err, color_out, color_err }
+        Console {
+            out: BufWriter::with_capacity(BUFFER_BYTES, out),
+            err,
+            color_out,
+            color_err,
+        }
     }
 
     /// Returns standard output.
@@ -50,7 +55,8 @@ impl Console {
         &mut self.out
     }
 
-    /// Returns standard error. Flushes standard output first, so that the order of the output is kept.
+    /// Returns standard error. Flushes standard output first, so that the order of the output is
+    /// kept.
     pub(crate) fn err(&mut self) -> &mut impl Write {
         let _ = self.out.flush();
         &mut self.err
@@ -78,11 +84,19 @@ impl Console {
 
     /// Prints a failure on standard error.
     pub(crate) fn fail(&mut self, failure: &Failure) {
-        let Failure::Coded(failure) = failure else { return };
-        let (bold, red, cyan, plain) =
-            if self.color_err { ("\x1b[1m", "\x1b[31m", "\x1b[36m", "\x1b[0m") } else { ("", "", "", "") };
-        let mut text =
-            format!("{bold}{red}error{plain}{bold}[{}]{plain}: {}\n", failure.code, printable_line(&failure.message));
+        let Failure::Coded(failure) = failure else {
+            return;
+        };
+        let (bold, red, cyan, plain) = if self.color_err {
+            ("\x1b[1m", "\x1b[31m", "\x1b[36m", "\x1b[0m")
+        } else {
+            ("", "", "", "")
+        };
+        let mut text = format!(
+            "{bold}{red}error{plain}{bold}[{}]{plain}: {}\n",
+            failure.code,
+            printable_line(&failure.message)
+        );
         for cause in &failure.causes {
             text.push_str(&format!("  {}\n", printable_line(cause)));
         }

@@ -19,10 +19,15 @@ pub(crate) struct Line<'a> {
 }
 
 impl Line<'_> {
-    /// Formats the event in one line. Escapes control characters, because events may come from another machine.
+    /// Formats the event in one line. Escapes control characters, because events may come from
+    /// another machine.
     pub(crate) fn text(&self, color: bool) -> String {
         let time = date_and_time(self.wall_ms);
-        let mut text = format!("{time} {:<12} {:<12} ", self.member.unwrap_or("kitc"), self.kind);
+        let mut text = format!(
+            "{time} {:<12} {:<12} ",
+            self.member.unwrap_or("kitc"),
+            self.kind
+        );
         if let Some(address) = self.address.filter(|address| self.member != Some(address)) {
             text.push_str(&format!("{address}: "));
         }

@@ -23,16 +23,28 @@ impl Findings {
 
     /// Returns true if there are errors.
     pub(crate) fn has_errors(&self) -> bool {
-        self.omitted > 0 || self.diagnostics.iter().any(|found| found.severity == Severity::Error)
+        self.omitted > 0
+            || self
+                .diagnostics
+                .iter()
+                .any(|found| found.severity == Severity::Error)
     }
 
     /// Returns the number of errors, including those that are not kept.
     pub(crate) fn errors(&self) -> usize {
-        self.omitted + self.diagnostics.iter().filter(|found| found.severity == Severity::Error).count()
+        self.omitted
+            + self
+                .diagnostics
+                .iter()
+                .filter(|found| found.severity == Severity::Error)
+                .count()
     }
 
     /// Returns the number of warnings.
     pub(crate) fn warnings(&self) -> usize {
-        self.diagnostics.iter().filter(|found| found.severity == Severity::Warning).count()
+        self.diagnostics
+            .iter()
+            .filter(|found| found.severity == Severity::Warning)
+            .count()
     }
 }

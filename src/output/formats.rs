@@ -16,7 +16,13 @@ use crate::output::{github, json_diagnostics, render, sarif};
 #[derive(Clone, Debug, Default, Args)]
 pub(crate) struct DiagnosticArgs {
     /// Output format: human, json, sarif or github
-    #[arg(long, value_name = "FORMAT", value_enum, default_value_t, hide_possible_values = true)]
+    #[arg(
+        long,
+        value_name = "FORMAT",
+        value_enum,
+        default_value_t,
+        hide_possible_values = true
+    )]
     format: DiagnosticFormat,
 
     /// Treat warnings as errors: all of them, or those of a code such as KIT6001; may be repeated
@@ -63,7 +69,9 @@ fn denied(text: &str) -> Result<String, String> {
     if let Some(info) = codes::all().find(|info| is_meant(info.code)) {
         return Ok(info.code.to_owned());
     }
-    Err(format!("expected `{ALL_WARNINGS}` or the code of a warning, which begins with {WARNING_PREFIX}"))
+    Err(format!(
+        "expected `{ALL_WARNINGS}` or the code of a warning, which begins with {WARNING_PREFIX}"
+    ))
 }
 
 impl DiagnosticArgs {
@@ -71,9 +79,16 @@ impl DiagnosticArgs {
     pub(crate) fn judge(&self, findings: &mut Findings) {
         let denied = |found: &Diagnostic| {
             found.severity == Severity::Warning
-                && self.deny.iter().any(|one| one == ALL_WARNINGS || one == found.code.as_str())
+                && self
+                    .deny
+                    .iter()
+                    .any(|one| one == ALL_WARNINGS || one == found.code.as_str())
         };
-        for found in findings.diagnostics.iter_mut().filter(|found| denied(found)) {
+        for found in findings
+            .diagnostics
+            .iter_mut()
+            .filter(|found| denied(found))
+        {
             found.severity = Severity::Error;
         }
     }
@@ -94,7 +109,9 @@ impl DiagnosticArgs {
             return;
         }
         let found = kit_compiler::check(&mut findings.sources, root);
-        let new = |one: &Diagnostic| one.severity == Severity::Warning && !findings.diagnostics.contains(one);
+        let new = |one: &Diagnostic| {
+            one.severity == Severity::Warning && !findings.diagnostics.contains(one)
+        };
         let new: Vec<Diagnostic> = found.diagnostics.into_iter().filter(new).collect();
         findings.diagnostics.extend(new);
     }
@@ -103,7 +120,10 @@ impl DiagnosticArgs {
     pub(crate) fn write(&self, all: &[Findings], console: &mut Console) -> Result<Exit, Failure> {
         match self.format {
             DiagnosticFormat::Human => {
-                for findings in all.iter().filter(|findings| !findings.diagnostics.is_empty()) {
+                for findings in all
+                    .iter()
+                    .filter(|findings| !findings.diagnostics.is_empty())
+                {
                     show(findings, console);
                     let _ = writeln!(console.err());
                 }
@@ -117,7 +137,11 @@ impl DiagnosticArgs {
                 let _ = writeln!(console.err(), "{}", summary(all));
             }
         }
-        Ok(if all.iter().any(Findings::has_errors) { Exit::Problem } else { Exit::Success })
+        Ok(if all.iter().any(Findings::has_errors) {
+            Exit::Problem
+        } else {
+            Exit::Success
+        })
     }
 }
 
@@ -127,7 +151,11 @@ pub(crate) fn show(findings: &Findings, console: &mut Console) -> Exit {
     let err = console.err();
     // An error on standard error does not change the result.
     let _ = render::render(findings, color, err);
-    if findings.has_errors() { Exit::Problem } else { Exit::Success }
+    if findings.has_errors() {
+        Exit::Problem
+    } else {
+        Exit::Success
+    }
 }
 
 fn summary(all: &[Findings]) -> String {
@@ -136,7 +164,11 @@ fn summary(all: &[Findings]) -> String {
     if warnings == 0 {
         return counted(errors, "error");
     }
-    format!("{}, {}", counted(errors, "error"), counted(warnings, "warning"))
+    format!(
+        "{}, {}",
+        counted(errors, "error"),
+        counted(warnings, "warning")
+    )
 }
 
 /// Formats a count: `no errors`, `1 error`, `2 errors`.

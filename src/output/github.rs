@@ -15,7 +15,11 @@ pub(crate) fn write(all: &[Findings], out: &mut impl Write) -> io::Result<()> {
         }
         if findings.omitted > 0 {
             let code = codes::NOT_LISTED;
-            writeln!(out, "::error title={code}::and {} more errors", findings.omitted)?;
+            writeln!(
+                out,
+                "::error title={code}::and {} more errors",
+                findings.omitted
+            )?;
         }
     }
     Ok(())
@@ -28,10 +32,13 @@ fn command(findings: &Findings, found: &Diagnostic) -> String {
     };
     let mut text = found.message.clone();
     for label in &found.labels {
-        let location = findings.sources.get(label.span.source).map_or_else(String::new, |source| {
-            let start = source.position(label.span.start);
-            format!("{}:{}:{}: ", source.name, start.line, start.column)
-        });
+        let location = findings
+            .sources
+            .get(label.span.source)
+            .map_or_else(String::new, |source| {
+                let start = source.position(label.span.start);
+                format!("{}:{}:{}: ", source.name, start.line, start.column)
+            });
         text.push_str(&format!("\n{location}{}", label.message));
     }
     if let Some(help) = &found.help {
@@ -39,7 +46,10 @@ fn command(findings: &Findings, found: &Diagnostic) -> String {
     }
     let mut properties = Vec::new();
     if let Some(source) = findings.sources.get(found.span.source) {
-        let (start, end) = (source.position(found.span.start), source.position(found.span.end.max(found.span.start)));
+        let (start, end) = (
+            source.position(found.span.start),
+            source.position(found.span.end.max(found.span.start)),
+        );
         properties.push(format!("file={}", property(&source.name)));
         properties.push(format!("line={},endLine={}", start.line, end.line));
         // GitHub accepts columns only within one line.
@@ -55,7 +65,9 @@ fn command(findings: &Findings, found: &Diagnostic) -> String {
 
 /// Escapes the message of a command.
 fn data(text: &str) -> String {
-    text.replace('%', "%25").replace('\r', "%0D").replace('\n', "%0A")
+    text.replace('%', "%25")
+        .replace('\r', "%0D")
+        .replace('\n', "%0A")
 }
 
 /// Escapes a property, which ends at a comma or a colon.
@@ -73,9 +85,20 @@ mod tests {
     fn no_text_of_a_file_ends_a_command_or_begins_one() {
         let mut findings = Findings::default();
         let source = findings.sources.add("a,b:c%.kit", "let a = 1\nlet ü = 2\n");
-        let span = Span { source, start: 14, end: 16 };
+        let span = Span {
+            source,
+            start: 14,
+            end: 16,
+        };
         let found = Diagnostic::error(codes::NOT_FOUND, span, "50% of `x`\r\n::error::no")
-            .with_label(Span { source, start: 0, end: 3 }, "first")
+            .with_label(
+                Span {
+                    source,
+                    start: 0,
+                    end: 3,
+                },
+                "first",
+            )
             .with_help("a: b, c");
         let line = command(&findings, &found);
         assert_eq!(

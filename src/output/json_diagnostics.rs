@@ -55,12 +55,21 @@ struct Location<'a> {
     column: u32,
 }
 
-/// Writes the diagnostics of all files. Lines and columns start at 1; columns count characters. The end is exclusive.
+/// Writes the diagnostics of all files. Lines and columns start at 1; columns count characters. The
+/// end is exclusive.
 pub(crate) fn write(all: &[Findings], out: &mut impl Write) -> io::Result<()> {
-    let rest: Vec<String> = all.iter().map(|one| format!("and {} more errors", one.omitted)).collect();
+    let rest: Vec<String> = all
+        .iter()
+        .map(|one| format!("and {} more errors", one.omitted))
+        .collect();
     let mut entries: Vec<Entry<'_>> = Vec::new();
     for (findings, rest) in all.iter().zip(&rest) {
-        entries.extend(findings.diagnostics.iter().map(|found| entry(findings, found)));
+        entries.extend(
+            findings
+                .diagnostics
+                .iter()
+                .map(|found| entry(findings, found)),
+        );
         if findings.omitted > 0
             && let Some(last) = findings.diagnostics.last()
         {
@@ -80,7 +89,11 @@ pub(crate) fn write(all: &[Findings], out: &mut impl Write) -> io::Result<()> {
 }
 
 fn entry<'a>(findings: &'a Findings, found: &'a Diagnostic) -> Entry<'a> {
-    let end = position(findings, found.span.source, found.span.end.max(found.span.start));
+    let end = position(
+        findings,
+        found.span.source,
+        found.span.end.max(found.span.start),
+    );
     let labels = found.labels.iter();
     Entry {
         code: found.code.as_str(),
@@ -89,7 +102,12 @@ fn entry<'a>(findings: &'a Findings, found: &'a Diagnostic) -> Entry<'a> {
         place: place(findings, found.span),
         end_line: end.line,
         end_column: end.column,
-        labels: labels.map(|label| Label { place: place(findings, label.span), message: &label.message }).collect(),
+        labels: labels
+            .map(|label| Label {
+                place: place(findings, label.span),
+                message: &label.message,
+            })
+            .collect(),
         help: found.help.as_deref(),
         fix: found.fix.as_deref().map(|fix| Fix {
             title: &fix.title,
@@ -111,11 +129,21 @@ fn edit<'a>(findings: &'a Findings, edit: &'a kit_lang::Edit) -> Edit<'a> {
 
 fn place(findings: &Findings, span: Span) -> Location<'_> {
     let start = position(findings, span.source, span.start);
-    let file = findings.sources.get(span.source).map_or("", |source| source.name.as_str());
-    Location { file, line: start.line, column: start.column }
+    let file = findings
+        .sources
+        .get(span.source)
+        .map_or("", |source| source.name.as_str());
+    Location {
+        file,
+        line: start.line,
+        column: start.column,
+    }
 }
 
 fn position(findings: &Findings, source: SourceId, offset: u32) -> LineColumn {
     let unknown = LineColumn { line: 1, column: 1 };
-    findings.sources.get(source).map_or(unknown, |source| source.position(offset))
+    findings
+        .sources
+        .get(source)
+        .map_or(unknown, |source| source.position(offset))
 }

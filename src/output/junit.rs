@@ -1,4 +1,5 @@
-//! Test results as JUnit XML, for CI systems. It has only four elements, so it needs no XML library.
+//! Test results as JUnit XML, for CI systems. It has only four elements, so it needs no XML
+//! library.
 
 use std::fmt::Write as _;
 
@@ -27,7 +28,10 @@ pub(crate) fn document(suites: &[Suite]) -> String {
     let errors = suites.iter().filter(|suite| suite.error.is_some()).count();
     let mut xml = String::from("<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n");
     // Writing to a String cannot fail, here and below.
-    let _ = writeln!(xml, r#"<testsuites tests="{tests}" failures="{failures}" errors="{errors}">"#);
+    let _ = writeln!(
+        xml,
+        r#"<testsuites tests="{tests}" failures="{failures}" errors="{errors}">"#
+    );
     for suite in suites {
         suite.write(&mut xml);
     }
@@ -42,13 +46,23 @@ impl Suite {
     }
 
     fn failures(&self) -> usize {
-        self.cases.iter().filter(|case| case.failure.is_some()).count()
+        self.cases
+            .iter()
+            .filter(|case| case.failure.is_some())
+            .count()
     }
 
     fn write(&self, xml: &mut String) {
         let file = escaped(&self.file);
-        let (tests, failures, errors) = (self.tests(), self.failures(), usize::from(self.error.is_some()));
-        let _ = writeln!(xml, r#"  <testsuite name="{file}" tests="{tests}" failures="{failures}" errors="{errors}">"#);
+        let (tests, failures, errors) = (
+            self.tests(),
+            self.failures(),
+            usize::from(self.error.is_some()),
+        );
+        let _ = writeln!(
+            xml,
+            r#"  <testsuite name="{file}" tests="{tests}" failures="{failures}" errors="{errors}">"#
+        );
         if let Some(error) = &self.error {
             let _ = writeln!(
                 xml,
@@ -75,7 +89,8 @@ impl Suite {
 /// Returns the line with the error message.
 fn message_of(drawing: &str) -> &str {
     let lines = drawing.lines().map(str::trim);
-    let mut messages = lines.filter_map(|line| line.strip_prefix('×').or_else(|| line.strip_prefix('x')));
+    let mut messages =
+        lines.filter_map(|line| line.strip_prefix('×').or_else(|| line.strip_prefix('x')));
     messages.next().map_or("test failed", str::trim)
 }
 
@@ -104,21 +119,43 @@ mod tests {
     #[test]
     fn texts_of_unmanaged_stay_texts() {
         let failure = Some("KIT5004\n\n  × \"a\" & <b> ]]>\u{1}\n".to_owned());
-        let cases =
-            vec![Case { name: "a <b> & \"c\"".to_owned(), failure }, Case { name: "d".to_owned(), failure: None }];
+        let cases = vec![
+            Case {
+                name: "a <b> & \"c\"".to_owned(),
+                failure,
+            },
+            Case {
+                name: "d".to_owned(),
+                failure: None,
+            },
+        ];
         let suites = [
-            Suite { file: "a.kit".to_owned(), error: None, cases },
-            Suite { file: "b.kit".to_owned(), error: Some("KIT3001".to_owned()), cases: Vec::new() },
+            Suite {
+                file: "a.kit".to_owned(),
+                error: None,
+                cases,
+            },
+            Suite {
+                file: "b.kit".to_owned(),
+                error: Some("KIT3001".to_owned()),
+                cases: Vec::new(),
+            },
         ];
         let xml = document(&suites);
-        assert!(xml.contains(r#"<testsuites tests="3" failures="1" errors="1">"#), "{xml}");
+        assert!(
+            xml.contains(r#"<testsuites tests="3" failures="1" errors="1">"#),
+            "{xml}"
+        );
         assert!(
             xml.contains(
                 r#"name="a &lt;b&gt; &amp; &quot;c&quot;"><failure message="&quot;a&quot; &amp; &lt;b&gt; ]]&gt;"#
             ),
             "{xml}"
         );
-        assert!(xml.contains(r#"<testcase classname="a.kit" name="d"/>"#), "{xml}");
+        assert!(
+            xml.contains(r#"<testcase classname="a.kit" name="d"/>"#),
+            "{xml}"
+        );
         assert!(!xml.contains('\u{1}') && !xml.contains("<b>"), "{xml}");
     }
 }

@@ -1,7 +1,9 @@
-//! Log of `kitc apply` and `kitc boot` on standard error: events of controllers, and their requests.
+//! Log of `kitc apply` and `kitc boot` on standard error: events of controllers, and their
+//! requests.
 //!
-//! The variable `KIT_LOG` sets the level, and `KIT_LOG_FORMAT` the format. Only Kit's own messages are logged: those of libraries could contain secrets.
-//! With `KIT_TRACE=FILE`, every command appends its requests to the provider to that file.
+//! The variable `KIT_LOG` sets the level, and `KIT_LOG_FORMAT` the format. Only Kit's own messages
+//! are logged: those of libraries could contain secrets. With `KIT_TRACE=FILE`, every command
+//! appends its requests to the provider to that file.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -54,15 +56,22 @@ enum LogFormat {
 impl LogOptions {
     /// Starts the log of this process.
     pub(crate) fn start(&self, color: bool) {
-        let level = EnvFilter::builder().with_default_directive(LevelFilter::INFO.into()).with_env_var("KIT_LOG");
-        let filter = level.from_env_lossy().and(filter_fn(|metadata| metadata.target().starts_with("kit")));
+        let level = EnvFilter::builder()
+            .with_default_directive(LevelFilter::INFO.into())
+            .with_env_var("KIT_LOG");
+        let filter = level
+            .from_env_lossy()
+            .and(filter_fn(|metadata| metadata.target().starts_with("kit")));
         let output = tracing_subscriber::fmt::layer().with_writer(|| Output);
         let layer = match self.log_format {
             LogFormat::Text => output.event_format(Text { color }).boxed(),
             LogFormat::Json => output.json().flatten_event(true).boxed(),
         };
         // Fails only if the log was started before.
-        let _ = tracing_subscriber::registry().with(layer.with_filter(filter)).with(trace_layer()).try_init();
+        let _ = tracing_subscriber::registry()
+            .with(layer.with_filter(filter))
+            .with(trace_layer())
+            .try_init();
     }
 }
 
@@ -73,14 +82,27 @@ pub(crate) fn start_trace() {
     }
 }
 
-/// Returns the layer that writes one JSON object for each request to the file in `KIT_TRACE`. A command also runs if it cannot open it.
+/// Returns the layer that writes one JSON object for each request to the file in `KIT_TRACE`. A
+/// command also runs if it cannot open it.
 fn trace_layer<S: Subscriber + for<'a> LookupSpan<'a>>() -> Option<impl Layer<S>> {
     let path = std::env::var_os("KIT_TRACE").filter(|path| !path.is_empty())?;
-    let file = OpenOptions::new().create(true).append(true).open(&path).inspect_err(|error| {
-        let _ = writeln!(io::stderr(), "warning: cannot write the trace to {}: {error}", path.display());
-    });
+    let file = OpenOptions::new()
+        .create(true)
+        .append(true)
+        .open(&path)
+        .inspect_err(|error| {
+            let _ = writeln!(
+                io::stderr(),
+                "warning: cannot write the trace to {}: {error}",
+                path.display()
+            );
+        });
     let output = tracing_subscriber::fmt::layer().with_writer(Mutex::new(file.ok()?));
-    let json = output.json().flatten_event(true).with_level(false).with_target(false);
+    let json = output
+        .json()
+        .flatten_event(true)
+        .with_level(false)
+        .with_target(false);
     Some(json.with_filter(filter_fn(|metadata| metadata.target() == TRACE_TARGET)))
 }
 
@@ -104,7 +126,12 @@ pub(crate) struct LoggedEvents;
 
 impl EventSink for LoggedEvents {
     fn event(&self, event: &EventRecord) {
-        let EventRecord { controller, code, report, .. } = event;
+        let EventRecord {
+            controller,
+            code,
+            report,
+            ..
+        } = event;
         let member = controller.as_ref().map(|member| member.as_str());
         let (kind, message) = (report.kind.as_str(), &report.message);
         let address = report.address.as_ref().map(|address| address.as_str());
@@ -141,11 +168,17 @@ where
         let mut fields = Fields::default();
         event.record(&mut fields);
         let mut take = |name: &str| fields.0.remove(name);
-        let (member, kind, address, code) = (take("member"), take("kind"), take("address"), take("code"));
+        let (member, kind, address, code) =
+            (take("member"), take("kind"), take("address"), take("code"));
         let mut message = take("message").unwrap_or_default();
         let mut span_name = "log";
         // Events of controllers have all fields themselves.
-        for span in context.event_scope().filter(|_| kind.is_none()).into_iter().flat_map(|scope| scope.from_root()) {
+        for span in context
+            .event_scope()
+            .filter(|_| kind.is_none())
+            .into_iter()
+            .flat_map(|scope| scope.from_root())
+        {
             span_name = span.name();
             if let Some(fields) = span.extensions().get::<FormattedFields<N>>() {
                 message.push_str(&format!(" {fields}"));
@@ -200,6 +233,10 @@ struct JsonEvents;
 impl EventSink for JsonEvents {
     fn event(&self, event: &EventRecord) {
         // The controller continues without a reader of its events.
-        let _ = writeln!(std::io::stdout(), "{}", serde_json::to_string(event).unwrap_or_default());
+        let _ = writeln!(
+            std::io::stdout(),
+            "{}",
+            serde_json::to_string(event).unwrap_or_default()
+        );
     }
 }

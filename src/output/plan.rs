@@ -16,15 +16,24 @@ use crate::output::printable::printable_line;
 pub(crate) const MAX_LINES: usize = 40;
 
 /// Prints a plan for people.
-pub(crate) fn write(plan: &DryRun, parameters: &[ParameterSource], console: &mut Console) -> Result<(), Failure> {
+pub(crate) fn write(
+    plan: &DryRun,
+    parameters: &[ParameterSource],
+    console: &mut Console,
+) -> Result<(), Failure> {
     let color = console.color_out();
     let out = console.out();
     let (cluster, new) = (printable_line(&plan.cluster), plan.revision.short());
     match &plan.base {
-        Some(base) if *base == plan.revision => writeln!(out, "Cluster {cluster}, revision {new} (committed)")?,
+        Some(base) if *base == plan.revision => {
+            writeln!(out, "Cluster {cluster}, revision {new} (committed)")?
+        }
         Some(base) => writeln!(out, "Cluster {cluster}, revision {} -> {new}", base.short())?,
         None if plan.restarts => {
-            writeln!(out, "Cluster {cluster}, revision {new}: it was destroyed and starts again on its volumes")?;
+            writeln!(
+                out,
+                "Cluster {cluster}, revision {new}: it was destroyed and starts again on its volumes"
+            )?;
         }
         None => writeln!(out, "New cluster {cluster}, revision {new}")?,
     }
@@ -32,14 +41,23 @@ pub(crate) fn write(plan: &DryRun, parameters: &[ParameterSource], console: &mut
         writeln!(out, "Warning: {}", printable_line(warning))?;
     }
     if let Some(refused) = &plan.refused {
-        writeln!(out, "Refused: {} [{}]", printable_line(&refused.why), refused.code)?;
+        writeln!(
+            out,
+            "Refused: {} [{}]",
+            printable_line(&refused.why),
+            refused.code
+        )?;
         if let Some(help) = &refused.help {
             writeln!(out, "  help: {}", printable_line(help))?;
         }
         return Ok(());
     }
     if let Some(why) = &plan.paused {
-        writeln!(out, "Paused: {}. Changes start after `kitc resume`.", printable_line(why))?;
+        writeln!(
+            out,
+            "Paused: {}. Changes start after `kitc resume`.",
+            printable_line(why)
+        )?;
     }
     if !parameters.is_empty() {
         writeln!(out, "Parameters:")?;
@@ -55,22 +73,47 @@ pub(crate) fn write(plan: &DryRun, parameters: &[ParameterSource], console: &mut
         }
         more(out, plan.values.len())?;
     }
-    if plan.is_empty() && !plan.conditions.iter().any(|condition| condition.action_required || !plan.formed) {
+    if plan.is_empty()
+        && !plan
+            .conditions
+            .iter()
+            .any(|condition| condition.action_required || !plan.formed)
+    {
         let is_new = plan.base.as_ref() != Some(&plan.revision);
-        writeln!(out, "{}", if is_new { "Plan: no changes to machines" } else { "Plan: no changes" })?;
+        writeln!(
+            out,
+            "{}",
+            if is_new {
+                "Plan: no changes to machines"
+            } else {
+                "Plan: no changes"
+            }
+        )?;
         return Ok(());
     }
     writeln!(out, "Plan: {}", counts(&plan.changes))?;
     for change in plan.changes.iter().take(MAX_LINES) {
         let (sign, _, paint) = sign_of(change.change);
         let (paint, plain) = if color { (paint, "\x1b[0m") } else { ("", "") };
-        let already = if change.under_way { " (in progress)" } else { "" };
+        let already = if change.under_way {
+            " (in progress)"
+        } else {
+            ""
+        };
         let address = printable_line(change.address.as_str());
-        writeln!(out, "  {paint}{sign:>3} {address:<16}{plain} {}{already}", printable_line(&change.why))?;
+        writeln!(
+            out,
+            "  {paint}{sign:>3} {address:<16}{plain} {}{already}",
+            printable_line(&change.why)
+        )?;
     }
     more(out, plan.changes.len())?;
     // Of a formed cluster, `kitc status` shows what is pending.
-    for cause in plan.causes().iter().filter(|cause| cause.action_required || !plan.formed) {
+    for cause in plan
+        .causes()
+        .iter()
+        .filter(|cause| cause.action_required || !plan.formed)
+    {
         writeln!(out, "{}", printable_line(&cause.text))?;
         for command in &cause.commands {
             writeln!(out, "  Run: {}", printable_line(command))?;
@@ -83,7 +126,10 @@ pub(crate) fn write(plan: &DryRun, parameters: &[ParameterSource], console: &mut
         writeln!(out, "{}", printable_line(&services.to_string()))?;
     }
     if plan.may_end_services() {
-        writeln!(out, "A change that may end a service needs --allow-outage [KIT7093]")?;
+        writeln!(
+            out,
+            "A change that may end a service needs --allow-outage [KIT7093]"
+        )?;
     }
     Ok(())
 }
@@ -101,11 +147,31 @@ const fn sign_of(change: ChangeKind) -> (&'static str, &'static str, &'static st
 
 /// `1 to create, 9 to replace`.
 fn counts(changes: &[PlannedChange]) -> String {
-    let kinds = [ChangeKind::Create, ChangeKind::Adopt, ChangeKind::Update, ChangeKind::Replace, ChangeKind::Delete];
-    let counted = kinds.map(|kind| (kind, changes.iter().filter(|change| change.change == kind).count()));
+    let kinds = [
+        ChangeKind::Create,
+        ChangeKind::Adopt,
+        ChangeKind::Update,
+        ChangeKind::Replace,
+        ChangeKind::Delete,
+    ];
+    let counted = kinds.map(|kind| {
+        (
+            kind,
+            changes
+                .iter()
+                .filter(|change| change.change == kind)
+                .count(),
+        )
+    });
     let texts = counted.iter().filter(|(_, count)| *count > 0);
-    let texts: Vec<String> = texts.map(|(kind, count)| format!("{count} to {}", sign_of(*kind).1)).collect();
-    if texts.is_empty() { "no changes to machines".to_owned() } else { texts.join(", ") }
+    let texts: Vec<String> = texts
+        .map(|(kind, count)| format!("{count} to {}", sign_of(*kind).1))
+        .collect();
+    if texts.is_empty() {
+        "no changes to machines".to_owned()
+    } else {
+        texts.join(", ")
+    }
 }
 
 /// Fails where the planned change would be refused.
@@ -113,7 +179,8 @@ pub(crate) fn refused(plan: &DryRun) -> Result<(), Failure> {
     match &plan.refused {
         None => Ok(()),
         Some(refused) => {
-            let code = kit_system::codes::code_of(&refused.code).unwrap_or(kit_system::codes::CHANGE_REFUSED);
+            let code = kit_system::codes::code_of(&refused.code)
+                .unwrap_or(kit_system::codes::CHANGE_REFUSED);
             let failure = Failure::new(Code(code), refused.why.clone());
             Err(match &refused.help {
                 Some(help) => failure.with_help(help.clone()),
@@ -132,7 +199,10 @@ fn given(parameter: &ParameterSource) -> String {
         kit_graph::Value::Secret(_) => "(secret)".to_owned(),
         value => json(&Some(value.clone())),
     };
-    let cut = value.char_indices().nth(MAX_VALUE_CHARS).map_or(value.clone(), |(at, _)| format!("{}…", &value[..at]));
+    let cut = value
+        .char_indices()
+        .nth(MAX_VALUE_CHARS)
+        .map_or(value.clone(), |(at, _)| format!("{}…", &value[..at]));
     let from = match &parameter.from {
         ValueFrom::Given => "given".to_owned(),
         ValueFrom::Revision(revision) => format!("kept from revision {}", revision.short()),
@@ -147,25 +217,46 @@ pub(crate) fn changed(value: &ChangedValue) -> String {
     if value.before == value.after {
         return format!("{address:<16} secret changed");
     }
-    let not_given = value.unset_parameter.as_ref().map_or_else(String::new, |name| {
-        format!(" (parameter {} was given before and is not now)", printable_line(name))
-    });
+    let not_given = value
+        .unset_parameter
+        .as_ref()
+        .map_or_else(String::new, |name| {
+            format!(
+                " (parameter {} was given before and is not now)",
+                printable_line(name)
+            )
+        });
     let scripts = match (&value.before, &value.after) {
-        (Some(Value::Script(before)), Some(Value::Script(after))) if before.variables == after.variables => {
+        (Some(Value::Script(before)), Some(Value::Script(after)))
+            if before.variables == after.variables =>
+        {
             Some((&*before.text, &*after.text))
         }
         (Some(Value::Script(before)), None) => Some((&*before.text, "")),
-        (None, Some(Value::Script(after))) if after.variables.is_empty() => Some(("", &*after.text)),
+        (None, Some(Value::Script(after))) if after.variables.is_empty() => {
+            Some(("", &*after.text))
+        }
         _ => None,
     };
     if let Some((before, after)) = scripts {
         let diff = TextDiff::from_lines(before, after);
-        let changes = diff.iter_all_changes().filter(|change| change.tag() != ChangeTag::Equal);
-        let lines =
-            changes.map(|change| format!("\n      {} {}", change.tag(), printable_line(change.value().trim_end())));
+        let changes = diff
+            .iter_all_changes()
+            .filter(|change| change.tag() != ChangeTag::Equal);
+        let lines = changes.map(|change| {
+            format!(
+                "\n      {} {}",
+                change.tag(),
+                printable_line(change.value().trim_end())
+            )
+        });
         return format!("{address}:{not_given}{}", lines.collect::<String>());
     }
-    format!("{address:<16} {} -> {}{not_given}", json(&value.before), json(&value.after))
+    format!(
+        "{address:<16} {} -> {}{not_given}",
+        json(&value.before),
+        json(&value.after)
+    )
 }
 
 /// Prints the outputs that have a value.
@@ -175,7 +266,10 @@ pub(crate) fn write_outputs(outputs: &Properties, console: &mut Console) -> Resu
         value.each_ref(&mut |_| refers = true);
         !refers
     };
-    let known: Vec<(&String, &Value)> = outputs.iter().filter(|(_, value)| is_known(value)).collect();
+    let known: Vec<(&String, &Value)> = outputs
+        .iter()
+        .filter(|(_, value)| is_known(value))
+        .collect();
     if known.is_empty() {
         return Ok(());
     }
@@ -185,20 +279,31 @@ pub(crate) fn write_outputs(outputs: &Properties, console: &mut Console) -> Resu
             Value::String(text) => text.clone(),
             value => serde_json::to_string(value).unwrap_or_default(),
         };
-        writeln!(console.out(), "  {:<16} {}", printable_line(name), printable_line(&text))?;
+        writeln!(
+            console.out(),
+            "  {:<16} {}",
+            printable_line(name),
+            printable_line(&text)
+        )?;
     }
     more(console.out(), known.len())
 }
 
 /// A value as JSON, or `none`.
 pub(crate) fn json(value: &Option<Value>) -> String {
-    let text = value.as_ref().map(|value| serde_json::to_string(value).unwrap_or_default());
+    let text = value
+        .as_ref()
+        .map(|value| serde_json::to_string(value).unwrap_or_default());
     printable_line(&text.unwrap_or_else(|| "none".to_owned())).into_owned()
 }
 
 pub(crate) fn more(out: &mut impl std::io::Write, count: usize) -> Result<(), Failure> {
     if count > MAX_LINES {
-        writeln!(out, "  and {} more (--format json lists all)", count - MAX_LINES)?;
+        writeln!(
+            out,
+            "  and {} more (--format json lists all)",
+            count - MAX_LINES
+        )?;
     }
     Ok(())
 }

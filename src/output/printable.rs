@@ -1,13 +1,14 @@
-//! Escapes untrusted text for terminals: a file must not move the cursor, ring the bell or change the direction of text.
+//! Escapes untrusted text for terminals: a file must not move the cursor, ring the bell or change
+//! the direction of text.
 
 use std::borrow::Cow;
 
-/// Returns true for control characters, and for characters that change the direction of text or end a line.
+/// Returns true for control characters, and for characters that change the direction of text or end
+/// a line.
 fn is_unprintable(character: char) -> bool {
     let commands = character.is_control() && !matches!(character, '\n' | '\t');
     // Unicode controls of the text direction.
-    let order =
-        matches!(character, '\u{202A}'..='\u{202E}' | '\u{2066}'..='\u{2069}' | '\u{200E}' | '\u{200F}' | '\u{061C}');
+    let order = matches!(character, '\u{202A}'..='\u{202E}' | '\u{2066}'..='\u{2069}' | '\u{200E}' | '\u{200F}' | '\u{061C}');
     commands || order || matches!(character, '\u{2028}' | '\u{2029}')
 }
 
@@ -18,12 +19,17 @@ pub(crate) fn printable(text: &str) -> Cow<'_, str> {
     }
     let mut escaped = String::with_capacity(text.len() + 16);
     for character in text.chars() {
-        if is_unprintable(character) { escaped.extend(character.escape_unicode()) } else { escaped.push(character) }
+        if is_unprintable(character) {
+            escaped.extend(character.escape_unicode())
+        } else {
+            escaped.push(character)
+        }
     }
     Cow::Owned(escaped)
 }
 
-/// Escapes unprintable characters and line breaks: text after a line break could look like a message of kitc.
+/// Escapes unprintable characters and line breaks: text after a line break could look like a
+/// message of kitc.
 pub(crate) fn printable_line(text: &str) -> Cow<'_, str> {
     match printable(text) {
         shown if shown.contains('\n') => Cow::Owned(shown.replace('\n', "\\n")),
@@ -31,8 +37,8 @@ pub(crate) fn printable_line(text: &str) -> Cow<'_, str> {
     }
 }
 
-/// Replaces unprintable characters by others of the same length, so that source positions stay valid. Keeps line ends, but not a
-/// carriage return alone.
+/// Replaces unprintable characters by others of the same length, so that source positions stay
+/// valid. Keeps line ends, but not a carriage return alone.
 pub(crate) fn same_length_printable(text: &str) -> Cow<'_, str> {
     if !text.contains(is_unprintable) {
         return Cow::Borrowed(text);
@@ -58,7 +64,10 @@ mod tests {
     #[test]
     fn control_characters_are_escaped() {
         let nasty = "a\x1b[2Jb\u{202E}c\u{9b}d\0\te\rf\r\n";
-        assert_eq!(printable(nasty), "a\\u{1b}[2Jb\\u{202e}c\\u{9b}d\\u{0}\te\\u{d}f\\u{d}\n");
+        assert_eq!(
+            printable(nasty),
+            "a\\u{1b}[2Jb\\u{202e}c\\u{9b}d\\u{0}\te\\u{d}f\\u{d}\n"
+        );
         assert_eq!(printable_line("a\x1b[m\nerror"), "a\\u{1b}[m\\nerror");
         assert_eq!(printable_line("a\u{61c}b\u{2028}c"), "a\\u{61c}b\\u{2028}c");
         let same = same_length_printable(nasty);

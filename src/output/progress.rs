@@ -40,8 +40,15 @@ impl ProgressLine {
             bar.enable_steady_tick(Duration::from_millis(200));
             bar
         });
-        SHOWN.lock().unwrap_or_else(PoisonError::into_inner).clone_from(&bar);
-        Self { bar, last: Mutex::new(String::new()), counted: Mutex::new(None) }
+        SHOWN
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .clone_from(&bar);
+        Self {
+            bar,
+            last: Mutex::new(String::new()),
+            counted: Mutex::new(None),
+        }
     }
 
     /// Removes the spinner.
@@ -72,7 +79,10 @@ impl Progress for ProgressLine {
         let counted = *self.counted.lock().unwrap_or_else(PoisonError::into_inner);
         let text = match counted {
             Some((done, total)) if message == "done" => format!("{done} of {total} up to date"),
-            Some((done, total)) => format!("{done} of {total} up to date; waiting for {}", printable_line(message)),
+            Some((done, total)) => format!(
+                "{done} of {total} up to date; waiting for {}",
+                printable_line(message)
+            ),
             None => format!("waiting: {}", printable_line(message)),
         };
         match &self.bar {

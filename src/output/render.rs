@@ -7,8 +7,8 @@ use std::io::{self, Write};
 
 use kit_lang::{Diagnostic, Severity, Source, SourceId, Span};
 use miette::{
-    GraphicalReportHandler, GraphicalTheme, LabeledSpan, MietteError, MietteSpanContents, SourceCode, SourceSpan,
-    SpanContents,
+    GraphicalReportHandler, GraphicalTheme, LabeledSpan, MietteError, MietteSpanContents,
+    SourceCode, SourceSpan, SpanContents,
 };
 
 use crate::output::findings::Findings;
@@ -25,7 +25,11 @@ const BYTES_BEFORE: usize = 60;
 
 /// Prints all diagnostics, and the number of those beyond the limit.
 pub(crate) fn render(findings: &Findings, color: bool, out: &mut impl Write) -> io::Result<()> {
-    let theme = if color { GraphicalTheme::unicode() } else { GraphicalTheme::unicode_nocolor() };
+    let theme = if color {
+        GraphicalTheme::unicode()
+    } else {
+        GraphicalTheme::unicode_nocolor()
+    };
     let handler = GraphicalReportHandler::new_themed(theme)
         .with_width(WIDTH)
         .with_context_lines(0)
@@ -37,11 +41,14 @@ pub(crate) fn render(findings: &Findings, color: bool, out: &mut impl Write) -> 
             writeln!(out)?;
         }
         for report in reports(diagnostic, findings, &mut texts) {
-            let Some(text) = texts.get(&report.source) else { continue };
+            let Some(text) = texts.get(&report.source) else {
+                continue;
+            };
             let report = MietteReport { text, report };
             let mut drawing = String::new();
             if handler.render_report(&mut drawing, &report).is_err() {
-                // Writing to a String does not fail. If it does, print the message without the source.
+                // Writing to a String does not fail. If it does, print the message without the
+                // source.
                 drawing = format!("{}: {}\n", diagnostic.code, report.report.message);
             }
             for line in drawing.trim_start_matches('\n').lines() {
@@ -65,13 +72,15 @@ struct Report {
     labels: Vec<(SourceSpan, Option<String>)>,
 }
 
-/// Returns the reports of a diagnostic: one for its position, and one for each label that does not fit into it.
+/// Returns the reports of a diagnostic: one for its position, and one for each label that does not
+/// fit into it.
 fn reports<'a>(
     diagnostic: &Diagnostic,
     findings: &'a Findings,
     texts: &mut BTreeMap<SourceId, Text<'a>>,
 ) -> Vec<Report> {
-    for source in std::iter::once(diagnostic.span.source).chain(diagnostic.labels.iter().map(|label| label.span.source))
+    for source in std::iter::once(diagnostic.span.source)
+        .chain(diagnostic.labels.iter().map(|label| label.span.source))
     {
         if let Some(found) = findings.sources.get(source) {
             texts.entry(source).or_insert_with(|| Text::new(found));
@@ -87,24 +96,36 @@ fn reports<'a>(
             Severity::Warning => miette::Severity::Warning,
         },
         message: printable(&diagnostic.message).into_owned(),
-        help: diagnostic.help.as_deref().map(|help| printable(help).into_owned()),
+        help: diagnostic
+            .help
+            .as_deref()
+            .map(|help| printable(help).into_owned()),
         labels: Vec::new(),
     };
     match place(diagnostic.span) {
         // Without a line to show, the message names the file.
         None => {
-            if let Some(source) = findings.sources.get(home).filter(|source| !main.message.contains(&source.name)) {
+            if let Some(source) = findings
+                .sources
+                .get(home)
+                .filter(|source| !main.message.contains(&source.name))
+            {
                 main.message = format!("{}: {}", printable(&source.name), main.message);
             }
         }
-        Some(span) => main.labels.push((span, (!diagnostic.labels.is_empty()).then(|| "here".to_owned()))),
+        Some(span) => main.labels.push((
+            span,
+            (!diagnostic.labels.is_empty()).then(|| "here".to_owned()),
+        )),
     }
     let mut reports = Vec::new();
     for label in &diagnostic.labels {
         let message = printable(&label.message).into_owned();
         let together = label.span.source == home
             && !main.labels.is_empty()
-            && texts.get(&home).is_some_and(|text| !text.is_long(label.span) && !text.is_long(diagnostic.span));
+            && texts
+                .get(&home)
+                .is_some_and(|text| !text.is_long(label.span) && !text.is_long(diagnostic.span));
         match place(label.span) {
             Some(span) if together => main.labels.push((span, Some(message))),
             found => reports.push(Report {
@@ -145,19 +166,33 @@ impl<'a> Text<'a> {
         if !printable_text.is_empty() && !printable_text.ends_with('\n') {
             printable_text.to_mut().push('\n');
         }
-        Text { source, name: printable(&source.name), shown: printable_text }
+        Text {
+            source,
+            name: printable(&source.name),
+            shown: printable_text,
+        }
     }
 
     /// Returns start and end of the line at an offset, without the line end.
     fn line(&self, at: usize) -> (usize, usize) {
         let text = self.shown.as_bytes();
         let at = at.min(text.len());
-        let number = self.source.position(u32::try_from(at).unwrap_or(u32::MAX)).line;
-        let column_start = self.source.lines().line(&self.shown, number).map_or(at, |line| {
-            // The slice is a part of the text: the distance of the pointers is its offset.
-            line.as_ptr() as usize - self.shown.as_ptr() as usize
-        });
-        let mut end = text[at..].iter().position(|byte| *byte == b'\n').map_or(text.len(), |more| at + more);
+        let number = self
+            .source
+            .position(u32::try_from(at).unwrap_or(u32::MAX))
+            .line;
+        let column_start = self
+            .source
+            .lines()
+            .line(&self.shown, number)
+            .map_or(at, |line| {
+                // The slice is a part of the text: the distance of the pointers is its offset.
+                line.as_ptr() as usize - self.shown.as_ptr() as usize
+            });
+        let mut end = text[at..]
+            .iter()
+            .position(|byte| *byte == b'\n')
+            .map_or(text.len(), |more| at + more);
         if end > column_start && text[end - 1] == b'\r' {
             end -= 1;
         }
@@ -176,7 +211,10 @@ impl<'a> Text<'a> {
         }
         let (line_start, line_end) = self.line(span.start as usize);
         let (shown_start, shown_end) = self.window(span.start as usize, line_start, line_end);
-        let start = floor(&self.shown, (span.start as usize).clamp(shown_start, shown_end));
+        let start = floor(
+            &self.shown,
+            (span.start as usize).clamp(shown_start, shown_end),
+        );
         let end = floor(&self.shown, (span.end as usize).clamp(start, shown_end));
         // An empty span is shown as one column.
         Some((start, (end - start).max(1)).into())
@@ -187,7 +225,10 @@ impl<'a> Text<'a> {
         if line_end - line_start <= MAX_LINE_BYTES {
             return (line_start, line_end);
         }
-        let start = floor(&self.shown, at.saturating_sub(BYTES_BEFORE).clamp(line_start, line_end));
+        let start = floor(
+            &self.shown,
+            at.saturating_sub(BYTES_BEFORE).clamp(line_start, line_end),
+        );
         let end = floor(&self.shown, (start + MAX_LINE_BYTES).min(line_end));
         (start, end)
     }
@@ -215,7 +256,9 @@ impl SourceCode for Text<'_> {
             // Several positions in short lines, shown together.
             end = self.line(span.offset() + span.len()).1;
         }
-        let position = self.source.position(u32::try_from(span.offset()).unwrap_or(u32::MAX));
+        let position = self
+            .source
+            .position(u32::try_from(span.offset()).unwrap_or(u32::MAX));
         // The end of the line can be a position too.
         if self.shown.as_bytes().get(end) == Some(&b'\r') {
             end += 1;
@@ -223,7 +266,11 @@ impl SourceCode for Text<'_> {
         if self.shown.as_bytes().get(end) == Some(&b'\n') {
             end += 1;
         }
-        let lines = self.shown[start..end].trim_end_matches('\n').bytes().filter(|byte| *byte == b'\n').count();
+        let lines = self.shown[start..end]
+            .trim_end_matches('\n')
+            .bytes()
+            .filter(|byte| *byte == b'\n')
+            .count();
         Ok(Box::new(MietteSpanContents::new_named(
             self.name.to_string(),
             self.shown[start..end].as_bytes(),
@@ -257,7 +304,9 @@ impl std::error::Error for MietteReport<'_> {}
 
 impl miette::Diagnostic for MietteReport<'_> {
     fn code<'a>(&'a self) -> Option<Box<dyn fmt::Display + 'a>> {
-        self.report.code.map(|code| Box::new(code) as Box<dyn fmt::Display>)
+        self.report
+            .code
+            .map(|code| Box::new(code) as Box<dyn fmt::Display>)
     }
 
     fn severity(&self) -> Option<miette::Severity> {
@@ -265,7 +314,10 @@ impl miette::Diagnostic for MietteReport<'_> {
     }
 
     fn help<'a>(&'a self) -> Option<Box<dyn fmt::Display + 'a>> {
-        self.report.help.as_ref().map(|help| Box::new(help) as Box<dyn fmt::Display>)
+        self.report
+            .help
+            .as_ref()
+            .map(|help| Box::new(help) as Box<dyn fmt::Display>)
     }
 
     fn source_code(&self) -> Option<&dyn SourceCode> {
@@ -273,13 +325,18 @@ impl miette::Diagnostic for MietteReport<'_> {
     }
 
     fn labels(&self) -> Option<Box<dyn Iterator<Item = LabeledSpan> + '_>> {
-        let labels = self.report.labels.iter().enumerate().map(|(index, (span, message))| {
-            if index == 0 {
-                LabeledSpan::new_primary_with_span(message.clone(), *span)
-            } else {
-                LabeledSpan::new_with_span(message.clone(), *span)
-            }
-        });
+        let labels = self
+            .report
+            .labels
+            .iter()
+            .enumerate()
+            .map(|(index, (span, message))| {
+                if index == 0 {
+                    LabeledSpan::new_primary_with_span(message.clone(), *span)
+                } else {
+                    LabeledSpan::new_with_span(message.clone(), *span)
+                }
+            });
         Some(Box::new(labels))
     }
 }

@@ -13,13 +13,23 @@ use crate::output::findings::Findings;
 const SCHEMA: &str = "https://json.schemastore.org/sarif-2.1.0.json";
 
 /// Characters that are encoded in the path of a URI.
-const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'/').remove(b'-').remove(b'.').remove(b'_').remove(b'~');
+const ENCODED: &AsciiSet = &NON_ALPHANUMERIC
+    .remove(b'/')
+    .remove(b'-')
+    .remove(b'.')
+    .remove(b'_')
+    .remove(b'~');
 
 /// Writes the diagnostics of all files as one run.
 pub(crate) fn write(all: &[Findings], out: &mut impl Write) -> io::Result<()> {
     let mut results = Vec::new();
     for findings in all {
-        results.extend(findings.diagnostics.iter().map(|found| result(findings, found)));
+        results.extend(
+            findings
+                .diagnostics
+                .iter()
+                .map(|found| result(findings, found)),
+        );
         if findings.omitted > 0 {
             let text = format!("and {} more errors", findings.omitted);
             results.push(json!({
@@ -29,8 +39,9 @@ pub(crate) fn write(all: &[Findings], out: &mut impl Write) -> io::Result<()> {
             }));
         }
     }
-    let rules: Vec<codes::Page> =
-        codes::all().filter(|info| results.iter().any(|one| one["ruleId"] == info.code)).collect();
+    let rules: Vec<codes::Page> = codes::all()
+        .filter(|info| results.iter().any(|one| one["ruleId"] == info.code))
+        .collect();
     for result in &mut results {
         let index = rules.iter().position(|info| result["ruleId"] == info.code);
         if let (Some(index), Some(result)) = (index, result.as_object_mut()) {
@@ -91,8 +102,13 @@ fn result(findings: &Findings, found: &Diagnostic) -> Value {
     }
     if let Some(fix) = &found.fix {
         // SARIF cannot mark a fix as unsafe. Viewers let the user review each fix.
-        let changes: Vec<Value> = fix.edits.iter().map(|edit| change(findings, edit)).collect();
-        result["fixes"] = json!([{ "description": { "text": fix.title }, "artifactChanges": changes }]);
+        let changes: Vec<Value> = fix
+            .edits
+            .iter()
+            .map(|edit| change(findings, edit))
+            .collect();
+        result["fixes"] =
+            json!([{ "description": { "text": fix.title }, "artifactChanges": changes }]);
     }
     result
 }
@@ -103,8 +119,13 @@ fn location_of(findings: &Findings, span: Span) -> Value {
 }
 
 fn region(findings: &Findings, span: Span) -> Value {
-    let Some(source) = findings.sources.get(span.source) else { return json!({ "startLine": 1 }) };
-    let (start, end) = (source.position(span.start), source.position(span.end.max(span.start)));
+    let Some(source) = findings.sources.get(span.source) else {
+        return json!({ "startLine": 1 });
+    };
+    let (start, end) = (
+        source.position(span.start),
+        source.position(span.end.max(span.start)),
+    );
     json!({
         "startLine": start.line,
         "startColumn": start.column,
@@ -124,7 +145,12 @@ fn change(findings: &Findings, edit: &Edit) -> Value {
 }
 
 fn uri(findings: &Findings, span: Span) -> String {
-    uri_of(findings.sources.get(span.source).map_or("", |source| source.name.as_str()))
+    uri_of(
+        findings
+            .sources
+            .get(span.source)
+            .map_or("", |source| source.name.as_str()),
+    )
 }
 
 /// Converts the name of a source to a URI reference.
@@ -142,9 +168,15 @@ mod tests {
 
     #[test]
     fn paths_are_encoded() {
-        assert_eq!(uri_of("clusters/a b%ü:1.kit"), "clusters/a%20b%25%C3%BC%3A1.kit");
+        assert_eq!(
+            uri_of("clusters/a b%ü:1.kit"),
+            "clusters/a%20b%25%C3%BC%3A1.kit"
+        );
         assert_eq!(uri_of("/etc/kit/a.kit"), "file:///etc/kit/a.kit");
-        assert_eq!(uri_of("https://example.com/a.kit?v=1"), "https://example.com/a.kit?v=1");
+        assert_eq!(
+            uri_of("https://example.com/a.kit?v=1"),
+            "https://example.com/a.kit?v=1"
+        );
         assert_eq!(uri_of("--set"), "--set");
     }
 }

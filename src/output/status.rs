@@ -14,7 +14,8 @@ const MAX_COMMANDS: usize = 5;
 /// Header lines up to this length get the quorum and the controller at their right.
 const MAX_LEFT: usize = 72;
 
-/// Prints the state for people. `complete` adds to a command what selects the cluster. `all` lists the nodes of large groups.
+/// Prints the state for people. `complete` adds to a command what selects the cluster. `all` lists
+/// the nodes of large groups.
 pub(crate) fn write(
     report: &Report,
     all: bool,
@@ -24,12 +25,30 @@ pub(crate) fn write(
     let color = console.color_out();
     let out = console.out();
     let mut line = |text: &str| writeln!(out, "{}", printable_line(text));
-    let left = [Some(format!("Cluster {}   {}", report.cluster, report.headline())), report.revision_line()];
-    let right = [report.quorum.map(|quorum| quorum.to_string()), report.controller_line()];
-    let width = left.iter().flatten().map(|text| text.chars().count()).max().unwrap_or_default();
+    let left = [
+        Some(format!(
+            "Cluster {}   {}",
+            report.cluster,
+            report.headline()
+        )),
+        report.revision_line(),
+    ];
+    let right = [
+        report.quorum.map(|quorum| quorum.to_string()),
+        report.controller_line(),
+    ];
+    let width = left
+        .iter()
+        .flatten()
+        .map(|text| text.chars().count())
+        .max()
+        .unwrap_or_default();
     if width <= MAX_LEFT {
         for (left, right) in left.iter().zip(&right) {
-            let (left, right) = (left.as_deref().unwrap_or_default(), right.as_deref().unwrap_or_default());
+            let (left, right) = (
+                left.as_deref().unwrap_or_default(),
+                right.as_deref().unwrap_or_default(),
+            );
             if !left.is_empty() || !right.is_empty() {
                 line(format!("{left:<width$}   {right}").trim_end())?;
             }
@@ -40,11 +59,20 @@ pub(crate) fn write(
         }
     }
     for cause in report.causes() {
-        line(&if cause.action_required { format!("Action required: {}", cause.text) } else { cause.text })?;
+        line(&if cause.action_required {
+            format!("Action required: {}", cause.text)
+        } else {
+            cause.text
+        })?;
         for command in cause.commands.iter().take(MAX_COMMANDS) {
             line(&format!("  Run: {}", complete(command)))?;
         }
-        if let Some(more) = cause.commands.len().checked_sub(MAX_COMMANDS).filter(|more| *more > 0) {
+        if let Some(more) = cause
+            .commands
+            .len()
+            .checked_sub(MAX_COMMANDS)
+            .filter(|more| *more > 0)
+        {
             line(&format!("  and the same for {more} more"))?;
         }
     }
@@ -55,7 +83,11 @@ pub(crate) fn write(
         line(&group.to_string())?;
     }
     for (address, balancer) in &report.load_balancers {
-        let (name, healthy, all) = (&balancer.dns_name, balancer.healthy(), balancer.targets.len());
+        let (name, healthy, all) = (
+            &balancer.dns_name,
+            balancer.healthy(),
+            balancer.targets.len(),
+        );
         line(&match &balancer.error {
             Some(why) => format!("Warning: cannot read load balancer {address}: {why}"),
             None => format!("Load balancer {address}: {name}, {healthy} of {all} targets healthy"),
@@ -69,14 +101,28 @@ pub(crate) fn write(
         let rows = report.rows(all);
         table(&rows, color, out)?;
         if rows.len() < report.members.len() + report.unmanaged_nodes.len() {
-            writeln!(out, "\nLarge groups have one row. `kitc status --all` lists each node.")?;
+            writeln!(
+                out,
+                "\nLarge groups have one row. `kitc status --all` lists each node."
+            )?;
         }
     }
     Ok(())
 }
 
 fn table(rows: &[Row], color: bool, out: &mut impl std::io::Write) -> Result<(), Failure> {
-    let header = ["NAME", "ROLE", "STATUS", "IP", "PUBLIC IP", "TYPE", "MACHINE", "VOLUME", "AGE"].map(str::to_owned);
+    let header = [
+        "NAME",
+        "ROLE",
+        "STATUS",
+        "IP",
+        "PUBLIC IP",
+        "TYPE",
+        "MACHINE",
+        "VOLUME",
+        "AGE",
+    ]
+    .map(str::to_owned);
     let cells = |row: &Row| {
         [
             &row.name,
@@ -93,7 +139,8 @@ fn table(rows: &[Row], color: bool, out: &mut impl std::io::Write) -> Result<(),
     };
     let values: Vec<[String; 9]> = rows.iter().map(cells).collect();
     // A column without any value is left out: Docker machines have no type.
-    let is_empty: [bool; 9] = std::array::from_fn(|column| values.iter().all(|cells| cells[column] == "-"));
+    let is_empty: [bool; 9] =
+        std::array::from_fn(|column| values.iter().all(|cells| cells[column] == "-"));
     let lines: Vec<[String; 9]> = std::iter::once(header).chain(values).collect();
     let mut widths = [0; 9];
     for line in &lines {
@@ -102,8 +149,14 @@ fn table(rows: &[Row], color: bool, out: &mut impl std::io::Write) -> Result<(),
         }
     }
     for (index, cells) in lines.iter().enumerate() {
-        let columns = cells.iter().zip(widths).zip(is_empty).filter(|(_, is_empty)| !is_empty);
-        let text: String = columns.map(|((cell, width), _)| format!("{cell:<width$}  ")).collect();
+        let columns = cells
+            .iter()
+            .zip(widths)
+            .zip(is_empty)
+            .filter(|(_, is_empty)| !is_empty);
+        let text: String = columns
+            .map(|((cell, width), _)| format!("{cell:<width$}  "))
+            .collect();
         let is_ready = index.checked_sub(1).is_none_or(|index| rows[index].ready);
         match color && !is_ready {
             true => writeln!(out, "\x1b[33m{}\x1b[0m", text.trim_end())?,

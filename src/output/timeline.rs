@@ -42,7 +42,11 @@ pub(crate) struct Page<'a> {
 impl<'a> Page<'a> {
     /// Creates the output of a run.
     pub(crate) fn new(run: &'a Run, color: bool) -> Page<'a> {
-        Page { run, color, whole_ms: run.ready_ms.unwrap_or(run.ended_ms) }
+        Page {
+            run,
+            color,
+            whole_ms: run.ready_ms.unwrap_or(run.ended_ms),
+        }
     }
 
     /// Formats a time as minutes and seconds since the cluster was ready.
@@ -50,19 +54,42 @@ impl<'a> Page<'a> {
         let before = at_ms < self.whole_ms;
         let tenths = at_ms.abs_diff(self.whole_ms) / 100;
         let sign = if before { "-" } else { "" };
-        format!("{sign}{}:{:02}.{}", tenths / 600, tenths / 10 % 60, tenths % 10)
+        format!(
+            "{sign}{}:{:02}.{}",
+            tenths / 600,
+            tenths / 10 % 60,
+            tenths % 10
+        )
     }
 
     fn paint(&self, style: &str, text: &str) -> String {
-        if self.color && !style.is_empty() { format!("\x1b[{style}m{text}\x1b[0m") } else { text.to_owned() }
+        if self.color && !style.is_empty() {
+            format!("\x1b[{style}m{text}\x1b[0m")
+        } else {
+            text.to_owned()
+        }
     }
 
     /// Writes the timeline and a summary.
-    pub(crate) fn show(&self, subject: &SimulatedCluster, verbose: bool, out: &mut impl Write) -> Result<(), Failure> {
+    pub(crate) fn show(
+        &self,
+        subject: &SimulatedCluster,
+        verbose: bool,
+        out: &mut impl Write,
+    ) -> Result<(), Failure> {
         let run = self.run;
         let spec = subject.spec();
-        let groups: Vec<String> = spec.groups.values().map(|group| format!("{} {}", group.name, group.count)).collect();
-        writeln!(out, "{}: {}, in virtual time (0:00: the cluster is ready)", spec.cluster, groups.join(", "))?;
+        let groups: Vec<String> = spec
+            .groups
+            .values()
+            .map(|group| format!("{} {}", group.name, group.count))
+            .collect();
+        writeln!(
+            out,
+            "{}: {}, in virtual time (0:00: the cluster is ready)",
+            spec.cluster,
+            groups.join(", ")
+        )?;
         if subject.is_substituted() {
             writeln!(out, "The simulated cloud replaces the file's provider.")?;
         }
@@ -79,10 +106,18 @@ impl<'a> Page<'a> {
             };
             let clock = format!("{:>9}", self.clock(line.at_ms));
             let what = match &line.address {
-                Some(address) if !line.what.contains(address.as_str()) => format!("{address}: {}", line.what),
+                Some(address) if !line.what.contains(address.as_str()) => {
+                    format!("{address}: {}", line.what)
+                }
                 _ => line.what.clone(),
             };
-            writeln!(out, "{}  {}  {}", self.paint("2", &clock), self.paint("1", &who), self.paint(style, &what))?;
+            writeln!(
+                out,
+                "{}  {}  {}",
+                self.paint("2", &clock),
+                self.paint("1", &who),
+                self.paint(style, &what)
+            )?;
         }
         writeln!(out)?;
         self.summary(out)
@@ -94,7 +129,9 @@ impl<'a> Page<'a> {
             let address = &recovery.address;
             match recovery.healthy_ms {
                 // A run converges only if all members of the last revision are healthy.
-                None if run.violation.is_none() => writeln!(out, "{address} was removed before it recovered.")?,
+                None if run.violation.is_none() => {
+                    writeln!(out, "{address} was removed before it recovered.")?
+                }
                 None => writeln!(out, "{address} has not recovered.")?,
                 Some(whole_ms) => {
                     let options: Vec<&str> = [
@@ -105,8 +142,16 @@ impl<'a> Page<'a> {
                     .into_iter()
                     .filter_map(|(options, what)| options.then_some(what))
                     .collect();
-                    let machine = if recovery.other_machine { "a new machine" } else { "its old machine" };
-                    let with = if options.is_empty() { String::new() } else { format!(" with {}", options.join(", ")) };
+                    let machine = if recovery.other_machine {
+                        "a new machine"
+                    } else {
+                        "its old machine"
+                    };
+                    let with = if options.is_empty() {
+                        String::new()
+                    } else {
+                        format!(" with {}", options.join(", "))
+                    };
                     writeln!(
                         out,
                         "{address} recovered in {}: {machine}{with}.",
@@ -118,23 +163,50 @@ impl<'a> Page<'a> {
         for outage in &run.outages {
             let service = printable_line(&outage.service);
             match outage {
-                ServiceOutage { first_tasks: 0, .. } => writeln!(out, "Service {service} had no task at the start.")?,
-                ServiceOutage { is_down: true, .. } => writeln!(out, "Service {service} is still down at the end.")?,
-                ServiceOutage { longest_ms: 0, fewest_tasks, first_tasks, .. } => {
-                    writeln!(out, "Service {service} stayed up, with at least {fewest_tasks} of {first_tasks} tasks.")?;
+                ServiceOutage { first_tasks: 0, .. } => {
+                    writeln!(out, "Service {service} had no task at the start.")?
+                }
+                ServiceOutage { is_down: true, .. } => {
+                    writeln!(out, "Service {service} is still down at the end.")?
+                }
+                ServiceOutage {
+                    longest_ms: 0,
+                    fewest_tasks,
+                    first_tasks,
+                    ..
+                } => {
+                    writeln!(
+                        out,
+                        "Service {service} stayed up, with at least {fewest_tasks} of {first_tasks} tasks."
+                    )?;
                 }
                 ServiceOutage { longest_ms, .. } => {
-                    writeln!(out, "Service {service} was down for {} at the longest.", span(*longest_ms))?;
+                    writeln!(
+                        out,
+                        "Service {service} was down for {} at the longest.",
+                        span(*longest_ms)
+                    )?;
                 }
             }
         }
-        for outage in run.outages.iter().filter(|outage| outage.unplaced_tasks > 0) {
+        for outage in run
+            .outages
+            .iter()
+            .filter(|outage| outage.unplaced_tasks > 0)
+        {
             let tasks = crate::output::formats::counted(outage.unplaced_tasks as usize, "task");
-            writeln!(out, "No node fits {tasks} of service {}: check its placement.", printable_line(&outage.service))?;
+            writeln!(
+                out,
+                "No node fits {tasks} of service {}: check its placement.",
+                printable_line(&outage.service)
+            )?;
         }
         if run.totals.stops > 0 {
             let times = crate::output::formats::counted(run.totals.stops as usize, "time");
-            writeln!(out, "Kit stopped {times} because of a service, until the simulated operator stepped in.")?;
+            writeln!(
+                out,
+                "Kit stopped {times} because of a service, until the simulated operator stepped in."
+            )?;
         }
         let census = &run.totals;
         match &run.violation {
@@ -146,13 +218,20 @@ impl<'a> Page<'a> {
                     self.clock(violation.at_ms),
                     violation.what
                 )?;
-                writeln!(out, "Invariant {}: never {}", violation.invariant, violation.never)?;
+                writeln!(
+                    out,
+                    "Invariant {}: never {}",
+                    violation.invariant, violation.never
+                )?;
                 writeln!(out, "`kitc explain {}` describes it.", violation.invariant)?;
             }
             None => {
                 let recovery_ms = run.ended_ms.saturating_sub(run.faults_over_ms);
                 let after = if run.faults.is_empty() {
-                    format!("Converged in {}", span(run.ready_ms.unwrap_or(run.ended_ms)))
+                    format!(
+                        "Converged in {}",
+                        span(run.ready_ms.unwrap_or(run.ended_ms))
+                    )
                 } else {
                     format!("Converged {} after the last fault", span(recovery_ms))
                 };

@@ -27,10 +27,16 @@ pub(crate) fn date_and_second(wall_ms: u64) -> String {
     written(wall_ms, "%Y-%m-%d %H:%M:%SZ")
 }
 
-/// Formats a timestamp. A time outside the calendar, from a wrong clock, is printed in milliseconds.
+/// Formats a timestamp. A time outside the calendar, from a wrong clock, is printed in
+/// milliseconds.
 fn written(wall_ms: u64, format: &str) -> String {
-    let timestamp = i64::try_from(wall_ms).ok().and_then(|ms| Timestamp::from_millisecond(ms).ok());
-    timestamp.map_or_else(|| format!("{wall_ms} ms"), |timestamp| timestamp.strftime(format).to_string())
+    let timestamp = i64::try_from(wall_ms)
+        .ok()
+        .and_then(|ms| Timestamp::from_millisecond(ms).ok());
+    timestamp.map_or_else(
+        || format!("{wall_ms} ms"),
+        |timestamp| timestamp.strftime(format).to_string(),
+    )
 }
 
 #[cfg(test)]

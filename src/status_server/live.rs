@@ -68,7 +68,10 @@ impl<'a> Live<'a> {
             controller_error,
             failed: status.failed.as_deref(),
             old_after_ms: millis(OLD_AFTER),
-            state: status.report.as_ref().map(|(begun, report)| State::of(*begun, report)),
+            state: status
+                .report
+                .as_ref()
+                .map(|(begun, report)| State::of(*begun, report)),
             events: status.events.iter().collect(),
         }
     }

@@ -8,7 +8,8 @@ use kit_operator::{ControllerStatus, Health, Report};
 
 use super::status_cache::ClusterStatus;
 
-/// Age at which metrics of the cluster are left out: Prometheus takes each value for the present one.
+/// Age at which metrics of the cluster are left out: Prometheus takes each value for the present
+/// one.
 const MAX_AGE: Duration = Duration::from_secs(60);
 
 /// Groups with series of their own. The others are counted as [`OTHER`].
@@ -21,36 +22,77 @@ const MAX_SERVICES: usize = 50;
 const OTHER: &str = "-other-";
 
 /// Returns the metrics.
-pub(super) fn text(cluster: &str, status: &ClusterStatus, controllers: &[ControllerStatus]) -> String {
+pub(super) fn text(
+    cluster: &str,
+    status: &ClusterStatus,
+    controllers: &[ControllerStatus],
+) -> String {
     let mut out = Exposition::default();
     out.family("kit_build_info", GAUGE, "Version of kitc; always 1.")
         .sample(&[("version", env!("CARGO_PKG_VERSION"))], 1);
-    out.family("kit_cluster_info", GAUGE, "Name of the cluster; always 1.").sample(&[("cluster", cluster)], 1);
+    out.family("kit_cluster_info", GAUGE, "Name of the cluster; always 1.")
+        .sample(&[("cluster", cluster)], 1);
 
     let each = |controller: &ControllerStatus| controller.member.to_string();
-    out.family("kit_controller_running", GAUGE, "1 if the controller reported its state in time.");
+    out.family(
+        "kit_controller_running",
+        GAUGE,
+        "1 if the controller reported its state in time.",
+    );
     for controller in controllers {
-        out.sample(&[("member", &each(controller))], u64::from(controller.running));
+        out.sample(
+            &[("member", &each(controller))],
+            u64::from(controller.running),
+        );
     }
-    out.family("kit_controller_leads", GAUGE, "1 if the controller's manager is the Swarm leader.");
+    out.family(
+        "kit_controller_leads",
+        GAUGE,
+        "1 if the controller's manager is the Swarm leader.",
+    );
     for controller in controllers {
-        out.sample(&[("member", &each(controller))], u64::from(controller.leads));
+        out.sample(
+            &[("member", &each(controller))],
+            u64::from(controller.leads),
+        );
     }
-    out.family("kit_controller_age_seconds", GAUGE, "Age of the controller's last report.");
+    out.family(
+        "kit_controller_age_seconds",
+        GAUGE,
+        "Age of the controller's last report.",
+    );
     for controller in controllers {
         if let Some(age_ms) = controller.age_ms {
-            out.sample(&[("member", &each(controller))], seconds(Duration::from_millis(age_ms)));
+            out.sample(
+                &[("member", &each(controller))],
+                seconds(Duration::from_millis(age_ms)),
+            );
         }
     }
-    out.family("kit_observation_failed", GAUGE, "1 if the last observation of the cluster failed.")
-        .sample(&[], u64::from(status.failed.is_some()));
-    out.family("kit_events_total", COUNTER, "Events of the controllers on this machine, by level.");
+    out.family(
+        "kit_observation_failed",
+        GAUGE,
+        "1 if the last observation of the cluster failed.",
+    )
+    .sample(&[], u64::from(status.failed.is_some()));
+    out.family(
+        "kit_events_total",
+        COUNTER,
+        "Events of the controllers on this machine, by level.",
+    );
     for level in ["info", "warn", "error"] {
-        out.sample(&[("level", level)], status.counted.get(level).copied().unwrap_or_default());
+        out.sample(
+            &[("level", level)],
+            status.counted.get(level).copied().unwrap_or_default(),
+        );
     }
     if let Some((begun, report)) = &status.report {
-        out.family("kit_observation_age_seconds", GAUGE, "Age of the cluster's metrics.")
-            .sample(&[], seconds(begun.elapsed()));
+        out.family(
+            "kit_observation_age_seconds",
+            GAUGE,
+            "Age of the cluster's metrics.",
+        )
+        .sample(&[], seconds(begun.elapsed()));
         if begun.elapsed() < MAX_AGE {
             cluster_of(report, &mut out);
         }
@@ -65,21 +107,44 @@ fn cluster_of(report: &Report, out: &mut Exposition) {
             "1 if a person should look: `kitc status` exits with 1.",
             report.health.needs_attention(),
         ),
-        ("kit_cluster_healthy", "1 if all nodes are ready and up to date.", report.health == Health::Healthy),
-        ("kit_cluster_has_leader", "1 if the Swarm has a leader.", report.via.is_some()),
-        ("kit_cluster_paused", "1 if a person paused the cluster.", report.paused.is_some()),
-        ("kit_cluster_controller_down", "1 if no controller repairs the cluster.", report.controller_down.is_some()),
+        (
+            "kit_cluster_healthy",
+            "1 if all nodes are ready and up to date.",
+            report.health == Health::Healthy,
+        ),
+        (
+            "kit_cluster_has_leader",
+            "1 if the Swarm has a leader.",
+            report.via.is_some(),
+        ),
+        (
+            "kit_cluster_paused",
+            "1 if a person paused the cluster.",
+            report.paused.is_some(),
+        ),
+        (
+            "kit_cluster_controller_down",
+            "1 if no controller repairs the cluster.",
+            report.controller_down.is_some(),
+        ),
     ] {
         out.family(name, GAUGE, help).sample(&[], u64::from(holds));
     }
     if let Some(epoch) = report.epoch {
-        out.family("kit_cluster_epoch", GAUGE, "Fencing token of the controller's last lease.").sample(&[], epoch);
+        out.family(
+            "kit_cluster_epoch",
+            GAUGE,
+            "Fencing token of the controller's last lease.",
+        )
+        .sample(&[], epoch);
     }
     out.family("kit_nodes", GAUGE, "Nodes by group and state.");
     let mut groups: BTreeMap<&str, BTreeMap<&str, u64>> = BTreeMap::new();
     for member in &report.members {
         let known = groups.contains_key(member.group.as_str()) || groups.len() < MAX_GROUPS;
-        let states = groups.entry(if known { &member.group } else { OTHER }).or_default();
+        let states = groups
+            .entry(if known { &member.group } else { OTHER })
+            .or_default();
         *states.entry(member.state.name()).or_default() += 1;
     }
     for (group, states) in groups {
@@ -87,27 +152,73 @@ fn cluster_of(report: &Report, out: &mut Exposition) {
             out.sample(&[("group", group), ("state", state)], count);
         }
     }
-    out.family("kit_nodes_outdated", GAUGE, "Nodes whose machine was created from an earlier revision.")
-        .sample(&[], report.members.iter().filter(|member| member.outdated).count());
-    out.family("kit_conditions", GAUGE, "Pending changes and problems, by code (`kitc explain CODE`).");
+    out.family(
+        "kit_nodes_outdated",
+        GAUGE,
+        "Nodes whose machine was created from an earlier revision.",
+    )
+    .sample(
+        &[],
+        report
+            .members
+            .iter()
+            .filter(|member| member.outdated)
+            .count(),
+    );
+    out.family(
+        "kit_conditions",
+        GAUGE,
+        "Pending changes and problems, by code (`kitc explain CODE`).",
+    );
     let mut conditions: BTreeMap<&str, u64> = BTreeMap::new();
-    for condition in report.conditions.iter().chain(report.members.iter().flat_map(|member| &member.conditions)) {
+    for condition in report
+        .conditions
+        .iter()
+        .chain(report.members.iter().flat_map(|member| &member.conditions))
+    {
         *conditions.entry(condition.code).or_default() += 1;
     }
     for (code, count) in conditions {
         out.sample(&[("code", code)], count);
     }
     if let Some(services) = &report.services {
-        out.family("kit_services", GAUGE, "Services of the Swarm, without jobs.").sample(&[], services.count);
-        out.family("kit_services_lacking_tasks", GAUGE, "Services with fewer healthy tasks than they should have.")
-            .sample(&[], services.lacking.len());
-        out.family("kit_service_missing_tasks", GAUGE, "Tasks that a service lacks, for the first 50 such services.");
+        out.family(
+            "kit_services",
+            GAUGE,
+            "Services of the Swarm, without jobs.",
+        )
+        .sample(&[], services.count);
+        out.family(
+            "kit_services_lacking_tasks",
+            GAUGE,
+            "Services with fewer healthy tasks than they should have.",
+        )
+        .sample(&[], services.lacking.len());
+        out.family(
+            "kit_service_missing_tasks",
+            GAUGE,
+            "Tasks that a service lacks, for the first 50 such services.",
+        );
         for shortage in services.lacking.iter().take(MAX_SERVICES) {
-            out.sample(&[("service", &shortage.service)], shortage.wanted.saturating_sub(shortage.running));
+            out.sample(
+                &[("service", &shortage.service)],
+                shortage.wanted.saturating_sub(shortage.running),
+            );
         }
     }
-    out.family("kit_failed_replacements", GAUGE, "Failed replacements in a row, summed over all members.")
-        .sample(&[], report.members.iter().map(|member| u64::from(member.failures)).sum::<u64>());
+    out.family(
+        "kit_failed_replacements",
+        GAUGE,
+        "Failed replacements in a row, summed over all members.",
+    )
+    .sample(
+        &[],
+        report
+            .members
+            .iter()
+            .map(|member| u64::from(member.failures))
+            .sum::<u64>(),
+    );
 }
 
 const GAUGE: &str = "gauge";
@@ -135,7 +246,10 @@ impl Exposition {
         self.0.push_str(self.1);
         for (index, (label, text)) in labels.iter().enumerate() {
             let open = if index == 0 { '{' } else { ',' };
-            let text = text.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n");
+            let text = text
+                .replace('\\', "\\\\")
+                .replace('"', "\\\"")
+                .replace('\n', "\\n");
             let _ = write!(self.0, "{open}{label}=\"{text}\"");
         }
         let close = if labels.is_empty() { "" } else { "}" };
@@ -151,7 +265,11 @@ mod tests {
     #[test]
     fn labels_are_escaped() {
         let mut out = Exposition::default();
-        out.family("kit_a", GAUGE, "A.").sample(&[("b", "x\"} 1\n\\"), ("c", "")], 0.5);
-        assert_eq!(out.0, "# HELP kit_a A.\n# TYPE kit_a gauge\nkit_a{b=\"x\\\"} 1\\n\\\\\",c=\"\"} 0.5\n");
+        out.family("kit_a", GAUGE, "A.")
+            .sample(&[("b", "x\"} 1\n\\"), ("c", "")], 0.5);
+        assert_eq!(
+            out.0,
+            "# HELP kit_a A.\n# TYPE kit_a gauge\nkit_a{b=\"x\\\"} 1\\n\\\\\",c=\"\"} 0.5\n"
+        );
     }
 }

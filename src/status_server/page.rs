@@ -19,7 +19,9 @@ impl Page {
     pub(super) fn new() -> Self {
         let hash = |text: &str| BASE64_STANDARD.encode(Sha256::digest(text.as_bytes()));
         Self {
-            html: FRAME.replace("{{style}}", STYLE).replace("{{script}}", SCRIPT),
+            html: FRAME
+                .replace("{{style}}", STYLE)
+                .replace("{{script}}", SCRIPT),
             // The only image is the tab icon, which the script draws.
             policy: format!(
                 "default-src 'none'; script-src 'sha256-{}'; style-src 'sha256-{}'; connect-src 'self'; img-src data:; \
@@ -38,11 +40,26 @@ mod tests {
     #[test]
     fn page_loads_nothing_and_shows_data_as_text() {
         let page = Page::new();
-        assert!(page.html.contains(STYLE) && page.html.contains(SCRIPT) && !page.html.contains("{{"));
+        assert!(
+            page.html.contains(STYLE) && page.html.contains(SCRIPT) && !page.html.contains("{{")
+        );
         let outside = ["http://", "https://", "src=", "@import", "url(", "style="];
-        assert!(outside.iter().all(|one| !page.html.contains(one)), "external resource");
-        for markup in ["innerHTML", "outerHTML", "insertAdjacentHTML", "document.write", "eval(", "setTimeout(\""] {
-            assert!(!SCRIPT.contains(markup), "{markup} can interpret data as markup");
+        assert!(
+            outside.iter().all(|one| !page.html.contains(one)),
+            "external resource"
+        );
+        for markup in [
+            "innerHTML",
+            "outerHTML",
+            "insertAdjacentHTML",
+            "document.write",
+            "eval(",
+            "setTimeout(\"",
+        ] {
+            assert!(
+                !SCRIPT.contains(markup),
+                "{markup} can interpret data as markup"
+            );
         }
     }
 }

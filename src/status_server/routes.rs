@@ -42,10 +42,18 @@ struct Health {
 
 impl ServerState {
     fn controllers(&self) -> (Vec<ControllerStatus>, Option<String>) {
-        let controllers: Vec<ControllerStatus> =
-            self.members.iter().filter_map(|member| self.operator.controller_status(member)).collect();
-        let error = match controllers.iter().find_map(|controller| controller.error.clone()) {
-            None if controllers.is_empty() => Some("another process runs the controllers".to_owned()),
+        let controllers: Vec<ControllerStatus> = self
+            .members
+            .iter()
+            .filter_map(|member| self.operator.controller_status(member))
+            .collect();
+        let error = match controllers
+            .iter()
+            .find_map(|controller| controller.error.clone())
+        {
+            None if controllers.is_empty() => {
+                Some("another process runs the controllers".to_owned())
+            }
             error => error,
         };
         (controllers, error)
@@ -59,8 +67,15 @@ impl ServerState {
             error.get_or_insert_with(|| report.headline());
         }
         let leader = report.and_then(|report| report.leader.as_ref());
-        let leads = controllers.iter().any(|controller| controller.leads && leader == Some(&controller.member));
-        Health { ok: error.is_none(), error, leads, controllers }
+        let leads = controllers
+            .iter()
+            .any(|controller| controller.leads && leader == Some(&controller.member));
+        Health {
+            ok: error.is_none(),
+            error,
+            leads,
+            controllers,
+        }
     }
 }
 
@@ -77,8 +92,10 @@ pub(super) fn routes(state: Arc<ServerState>) -> Router {
 }
 
 async fn page(State(state): State<Arc<ServerState>>) -> Response {
-    let headers =
-        [(CONTENT_TYPE, "text/html; charset=utf-8".to_owned()), (CONTENT_SECURITY_POLICY, state.page.policy.clone())];
+    let headers = [
+        (CONTENT_TYPE, "text/html; charset=utf-8".to_owned()),
+        (CONTENT_SECURITY_POLICY, state.page.policy.clone()),
+    ];
     (headers, state.page.html.clone()).into_response()
 }
 
@@ -87,7 +104,15 @@ async fn live_data(State(state): State<Arc<ServerState>>) -> Response {
     let (controllers, error) = state.controllers();
     // A process without managers of its own only shows the cluster.
     let error = error.filter(|_| !state.members.is_empty());
-    json(StatusCode::OK, &Live::of(state.operator.connection.cluster(), &status, &controllers, error))
+    json(
+        StatusCode::OK,
+        &Live::of(
+            state.operator.connection.cluster(),
+            &status,
+            &controllers,
+            error,
+        ),
+    )
 }
 
 async fn cluster_status(State(state): State<Arc<ServerState>>) -> Response {
@@ -104,17 +129,35 @@ async fn cluster_status(State(state): State<Arc<ServerState>>) -> Response {
 
 async fn metrics_text(State(state): State<Arc<ServerState>>) -> Response {
     let status = state.cache.latest().await;
-    let body = metrics::text(state.operator.connection.cluster(), &status, &state.controllers().0);
-    ([(CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], body).into_response()
+    let body = metrics::text(
+        state.operator.connection.cluster(),
+        &status,
+        &state.controllers().0,
+    );
+    (
+        [(CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")],
+        body,
+    )
+        .into_response()
 }
 
 async fn healthz(State(state): State<Arc<ServerState>>) -> Response {
     let health = state.health(&state.cache.latest().await);
-    json(if health.ok { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE }, &health)
+    json(
+        if health.ok {
+            StatusCode::OK
+        } else {
+            StatusCode::SERVICE_UNAVAILABLE
+        },
+        &health,
+    )
 }
 
 async fn not_found() -> Response {
-    text(StatusCode::NOT_FOUND, "not found; there are /, /healthz, /metrics, /status.json and /live.json\n".to_owned())
+    text(
+        StatusCode::NOT_FOUND,
+        "not found; there are /, /healthz, /metrics, /status.json and /live.json\n".to_owned(),
+    )
 }
 
 fn json<T: Serialize>(status: StatusCode, value: &T) -> Response {

@@ -1,4 +1,5 @@
-//! HTTP server with limits on its own thread, so that it can neither block nor crash the controller.
+//! HTTP server with limits on its own thread, so that it can neither block nor crash the
+//! controller.
 
 use std::convert::Infallible;
 use std::io;
@@ -7,7 +8,8 @@ use std::time::Duration;
 
 use axum::Router;
 use axum::http::header::{
-    ALLOW, CACHE_CONTROL, CONTENT_SECURITY_POLICY, HeaderName, REFERRER_POLICY, X_CONTENT_TYPE_OPTIONS,
+    ALLOW, CACHE_CONTROL, CONTENT_SECURITY_POLICY, HeaderName, REFERRER_POLICY,
+    X_CONTENT_TYPE_OPTIONS,
 };
 use axum::http::{HeaderValue, Method, StatusCode};
 use axum::response::Response;
@@ -39,7 +41,8 @@ const HEADER_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum duration of a connection, including a new observation and a slow transfer.
 const CONNECTION_WITHIN: Duration = Duration::from_secs(20);
 
-/// Maximum size of the request headers: hyper's minimum, which is enough for a browser's cookies for localhost.
+/// Maximum size of the request headers: hyper's minimum, which is enough for a browser's cookies
+/// for localhost.
 const MAX_STATE_BYTES: usize = 8 * 1024;
 
 /// Maximum number of request headers: several times what a browser sends.
@@ -58,8 +61,8 @@ pub(crate) struct Server {
 }
 
 impl Server {
-    /// Starts the server. `spec` describes the cluster while nothing is committed; `members` are the managers whose controllers this
-    /// process runs.
+    /// Starts the server. `spec` describes the cluster while nothing is committed; `members` are
+    /// the managers whose controllers this process runs.
     pub(super) fn start(
         listener: Listener,
         operator: Operator,
@@ -68,7 +71,10 @@ impl Server {
     ) -> Result<Self, Failure> {
         let address = listener.address();
         let (stop, stopped) = watch::channel(());
-        let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(THREADS).enable_all().build();
+        let runtime = tokio::runtime::Builder::new_multi_thread()
+            .worker_threads(THREADS)
+            .enable_all()
+            .build();
         let started = runtime.and_then(|runtime| {
             std::thread::Builder::new().name("status-server".to_owned()).spawn(move || {
                 if let Err(error) = runtime.block_on(serve(listener, operator, spec, members, stopped)) {
@@ -93,11 +99,19 @@ async fn serve(
 ) -> io::Result<()> {
     let socket = TcpListener::from_std(listener.socket)?;
     let cache = StatusCache::start(operator.clone(), spec);
-    let routes = routes(Arc::new(ServerState { operator, members, cache, page: Page::new() }));
+    let routes = routes(Arc::new(ServerState {
+        operator,
+        members,
+        cache,
+        page: Page::new(),
+    }));
     let free = Arc::new(Semaphore::new(MAX_CONNECTIONS));
     loop {
         let accepted = async {
-            let permit = Arc::clone(&free).acquire_owned().await.map_err(io::Error::other)?;
+            let permit = Arc::clone(&free)
+                .acquire_owned()
+                .await
+                .map_err(io::Error::other)?;
             Ok((socket.accept().await, permit))
         };
         let accepted: io::Result<_> = tokio::select! {
@@ -116,7 +130,9 @@ async fn serve(
 
 /// Answers one request per connection. Errors of the client are ignored.
 async fn answer(stream: TcpStream, routes: Router, _permit: OwnedSemaphorePermit) {
-    let Ok(local) = stream.local_addr() else { return };
+    let Ok(local) = stream.local_addr() else {
+        return;
+    };
     let routes = TowerToHyperService::new(routes);
     let service = service_fn(move |request: Request<Incoming>| {
         let routes = routes.clone();
@@ -125,8 +141,13 @@ async fn answer(stream: TcpStream, routes: Router, _permit: OwnedSemaphorePermit
             let mut answer = match refusal {
                 Some(why) => text(StatusCode::MISDIRECTED_REQUEST, why.to_owned()),
                 None if !matches!(*request.method(), Method::GET | Method::HEAD) => {
-                    let mut answer = text(StatusCode::METHOD_NOT_ALLOWED, "read-only: use GET or HEAD\n".to_owned());
-                    answer.headers_mut().insert(ALLOW, HeaderValue::from_static("GET, HEAD"));
+                    let mut answer = text(
+                        StatusCode::METHOD_NOT_ALLOWED,
+                        "read-only: use GET or HEAD\n".to_owned(),
+                    );
+                    answer
+                        .headers_mut()
+                        .insert(ALLOW, HeaderValue::from_static("GET, HEAD"));
                     answer
                 }
                 None => match routes.call(request).await {
@@ -156,12 +177,20 @@ fn add_headers(answer: &mut Response) {
         (CACHE_CONTROL, "no-store"),
         (X_CONTENT_TYPE_OPTIONS, "nosniff"),
         (REFERRER_POLICY, "no-referrer"),
-        (HeaderName::from_static("cross-origin-resource-policy"), "same-origin"),
-        (HeaderName::from_static("cross-origin-opener-policy"), "same-origin"),
+        (
+            HeaderName::from_static("cross-origin-resource-policy"),
+            "same-origin",
+        ),
+        (
+            HeaderName::from_static("cross-origin-opener-policy"),
+            "same-origin",
+        ),
     ] {
         headers.insert(name, HeaderValue::from_static(value));
     }
     headers
         .entry(CONTENT_SECURITY_POLICY)
-        .or_insert(HeaderValue::from_static("default-src 'none'; frame-ancestors 'none'"));
+        .or_insert(HeaderValue::from_static(
+            "default-src 'none'; frame-ancestors 'none'",
+        ));
 }

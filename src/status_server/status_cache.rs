@@ -1,4 +1,5 @@
-//! Observation of the cluster on demand, with the data of `kitc status` and `kitc events`. All requests share the latest one.
+//! Observation of the cluster on demand, with the data of `kitc status` and `kitc events`. All
+//! requests share the latest one.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -13,7 +14,8 @@ use tokio::time::{Instant, sleep, timeout};
 /// Minimum time between two observations, because cloud providers limit the request rate.
 const MIN_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Maximum time that a request waits for a new observation. After that it gets the previous one, with its age.
+/// Maximum time that a request waits for a new observation. After that it gets the previous one,
+/// with its age.
 const MAX_WAIT: Duration = Duration::from_secs(3);
 
 /// Maximum number of events on the page. `kitc events` shows all.
@@ -53,7 +55,10 @@ impl StatusCache {
     /// Returns the latest observation, after a new one if that finishes in time.
     pub(super) async fn latest(&self) -> ClusterStatus {
         let mut status = self.status.clone();
-        let fresh = status.borrow_and_update().ended.is_some_and(|ended| ended.elapsed() < MIN_INTERVAL);
+        let fresh = status
+            .borrow_and_update()
+            .ended
+            .is_some_and(|ended| ended.elapsed() < MIN_INTERVAL);
         if !fresh {
             self.wanted.notify_one();
             // After a timeout, the previous observation is returned.
@@ -63,7 +68,12 @@ impl StatusCache {
     }
 }
 
-async fn observe(operator: Operator, spec: Arc<Spec>, sender: watch::Sender<ClusterStatus>, wanted: Arc<Notify>) {
+async fn observe(
+    operator: Operator,
+    spec: Arc<Spec>,
+    sender: watch::Sender<ClusterStatus>,
+    wanted: Arc<Notify>,
+) {
     let mut reader = EventReader::new(operator.connection.directory());
     let mut others = reader.of_copies();
     let mut status = ClusterStatus::default();
@@ -72,7 +82,10 @@ async fn observe(operator: Operator, spec: Arc<Spec>, sender: watch::Sender<Clus
         wanted.notified().await;
         let begun = Instant::now();
         // As soon as a revision is committed, it describes the cluster.
-        let committed = status.report.as_ref().is_some_and(|(_, report)| report.revision.is_some());
+        let committed = status
+            .report
+            .as_ref()
+            .is_some_and(|(_, report)| report.revision.is_some());
         match operator.report((!committed).then_some(&*spec)).await {
             Ok(report) => {
                 status.report = Some((begun, Arc::new(report)));
@@ -80,14 +93,22 @@ async fn observe(operator: Operator, spec: Arc<Spec>, sender: watch::Sender<Clus
             }
             Err(error) => status.failed = Some(error.in_one_line()),
         }
-        match reader.new_events().and_then(|own| Ok((own, others.new_events()?))) {
+        match reader
+            .new_events()
+            .and_then(|own| Ok((own, others.new_events()?)))
+        {
             Ok((own, copied)) if !own.is_empty() || !copied.is_empty() => {
                 // Each manager's metrics count its own events, so that their sum is right.
                 for event in &own {
-                    *status.counted.entry(level_name(event.report.level)).or_insert(0) += 1;
+                    *status
+                        .counted
+                        .entry(level_name(event.report.level))
+                        .or_insert(0) += 1;
                 }
                 events.extend(own.into_iter().chain(copied));
-                events.make_contiguous().sort_by_key(|event: &EventRecord| event.wall_ms);
+                events
+                    .make_contiguous()
+                    .sort_by_key(|event: &EventRecord| event.wall_ms);
                 events.drain(..events.len().saturating_sub(MAX_EVENTS));
                 status.events = Arc::new(events.clone());
             }

@@ -1,4 +1,5 @@
-//! Transcripts of the command line in `tests/cli`. `TRYCMD=overwrite cargo test --test integration cli::` updates them.
+//! Transcripts of the command line in `tests/cli`. `TRYCMD=overwrite cargo test --test integration
+//! cli::` updates them.
 
 #[test]
 fn transcripts_match() {

@@ -27,9 +27,28 @@ const MAY_USE: &[(&str, &[&str])] = &[
     ("kit-provider", &["kit-graph", "kit-model", "kit-system"]),
     (
         "kit-controller",
-        &["kit-graph", "kit-model", "kit-planner", "kit-conformance", "kit-swarm", "kit-system", "kit-join"],
+        &[
+            "kit-graph",
+            "kit-model",
+            "kit-planner",
+            "kit-conformance",
+            "kit-swarm",
+            "kit-system",
+            "kit-join",
+        ],
     ),
-    ("kit-agent", &["kit-graph", "kit-model", "kit-planner", "kit-swarm", "kit-system", "kit-join", "kit-provider"]),
+    (
+        "kit-agent",
+        &[
+            "kit-graph",
+            "kit-model",
+            "kit-planner",
+            "kit-swarm",
+            "kit-system",
+            "kit-join",
+            "kit-provider",
+        ],
+    ),
     (
         "kit-operator",
         &[
@@ -43,10 +62,43 @@ const MAY_USE: &[(&str, &[&str])] = &[
             "kit-controller",
         ],
     ),
-    ("kit-aws", &["kit-graph", "kit-model", "kit-conformance", "kit-system", "kit-provider"]),
-    ("kit-docker", &["kit-graph", "kit-model", "kit-conformance", "kit-swarm", "kit-system", "kit-provider"]),
-    ("kit-ssh", &["kit-graph", "kit-model", "kit-planner", "kit-swarm", "kit-system", "kit-provider", "kit-agent"]),
-    ("kit-simulator", &["kit-graph", "kit-model", "kit-planner", "kit-sim"]),
+    (
+        "kit-aws",
+        &[
+            "kit-graph",
+            "kit-model",
+            "kit-conformance",
+            "kit-system",
+            "kit-provider",
+        ],
+    ),
+    (
+        "kit-docker",
+        &[
+            "kit-graph",
+            "kit-model",
+            "kit-conformance",
+            "kit-swarm",
+            "kit-system",
+            "kit-provider",
+        ],
+    ),
+    (
+        "kit-ssh",
+        &[
+            "kit-graph",
+            "kit-model",
+            "kit-planner",
+            "kit-swarm",
+            "kit-system",
+            "kit-provider",
+            "kit-agent",
+        ],
+    ),
+    (
+        "kit-simulator",
+        &["kit-graph", "kit-model", "kit-planner", "kit-sim"],
+    ),
     (
         "kitc",
         &[
@@ -73,11 +125,21 @@ const MAY_USE: &[(&str, &[&str])] = &[
 ];
 
 /// Crates without I/O, clock, randomness, threads and hash order.
-const PURE: &[&str] = &["kit-lang", "kit-graph", "kit-compiler", "kit-model", "kit-planner", "kit-simulator"];
+const PURE: &[&str] = &[
+    "kit-lang",
+    "kit-graph",
+    "kit-compiler",
+    "kit-model",
+    "kit-planner",
+    "kit-simulator",
+];
 
 /// The same for modules. Their tests may read files.
-const PURE_MODULES: &[&str] =
-    &["src/commands/import/infrakit", "runtime/providers/aws/src/userdata", "runtime/providers/aws/src/userdata.rs"];
+const PURE_MODULES: &[&str] = &[
+    "src/commands/import/infrakit",
+    "runtime/providers/aws/src/userdata",
+    "runtime/providers/aws/src/userdata.rs",
+];
 
 /// Paths that no pure module may use.
 const IMPURE_PATHS: &[&str] = &[
@@ -93,8 +155,18 @@ const IMPURE_PATHS: &[&str] = &[
 ];
 
 /// Crates that no pure crate may depend on, directly or indirectly.
-const IMPURE: &[&str] =
-    &["tokio", "tracing", "rand", "getrandom", "reqwest", "hyper", "bollard", "miette", "clap", "rayon"];
+const IMPURE: &[&str] = &[
+    "tokio",
+    "tracing",
+    "rand",
+    "getrandom",
+    "reqwest",
+    "hyper",
+    "bollard",
+    "miette",
+    "clap",
+    "rayon",
+];
 
 /// Crates that may use these dependencies directly.
 const BELONGS_TO: &[(&str, &[&str])] = &[
@@ -117,7 +189,10 @@ const BELONGS_TO: &[(&str, &[&str])] = &[
 ];
 
 /// Files that may use these paths.
-const PATHS: &[(&str, &[&str])] = &[("pest::", &["lang/src/parse.rs"]), ("miette::", &["src/output/render.rs"])];
+const PATHS: &[(&str, &[&str])] = &[
+    ("pest::", &["lang/src/parse.rs"]),
+    ("miette::", &["src/output/render.rs"]),
+];
 
 /// Crates that call C code, which is unsafe. They are not part of `kitc`.
 const CALLS_C: &[&str] = &["tree-sitter-kit"];
@@ -131,16 +206,28 @@ struct Package {
 }
 
 fn text<'a>(value: &'a Value, key: &str) -> &'a str {
-    value[key].as_str().unwrap_or_else(|| panic!("cargo metadata has no `{key}` here"))
+    value[key]
+        .as_str()
+        .unwrap_or_else(|| panic!("cargo metadata has no `{key}` here"))
 }
 
 fn list<'a>(value: &'a Value, key: &str) -> &'a [Value] {
-    value[key].as_array().unwrap_or_else(|| panic!("cargo metadata has no list `{key}` here"))
+    value[key]
+        .as_array()
+        .unwrap_or_else(|| panic!("cargo metadata has no list `{key}` here"))
 }
 
 fn answer_of(program: &str, arguments: &[&str]) -> Vec<u8> {
-    let output = Command::new(program).args(arguments).current_dir(root()).output().expect("the toolchain runs");
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    let output = Command::new(program)
+        .args(arguments)
+        .current_dir(root())
+        .output()
+        .expect("the toolchain runs");
+    assert!(
+        output.status.success(),
+        "{}",
+        String::from_utf8_lossy(&output.stderr)
+    );
     output.stdout
 }
 
@@ -150,24 +237,45 @@ fn packages() -> &'static BTreeMap<String, Package> {
 }
 
 fn read_packages() -> BTreeMap<String, Package> {
-    let version = String::from_utf8(answer_of("rustc", &["--version", "--verbose"])).expect("UTF-8");
-    let host = version.lines().find_map(|line| line.strip_prefix("host: ")).expect("the host");
+    let version =
+        String::from_utf8(answer_of("rustc", &["--version", "--verbose"])).expect("UTF-8");
+    let host = version
+        .lines()
+        .find_map(|line| line.strip_prefix("host: "))
+        .expect("the host");
     // Only crates for this platform were downloaded.
-    let arguments = ["metadata", "--format-version", "1", "--offline", "--filter-platform", host];
-    let metadata: Value =
-        serde_json::from_slice(&answer_of(env!("CARGO"), &arguments)).expect("cargo metadata is JSON");
-    let names: BTreeMap<&str, &str> =
-        list(&metadata, "packages").iter().map(|package| (text(package, "id"), text(package, "name"))).collect();
+    let arguments = [
+        "metadata",
+        "--format-version",
+        "1",
+        "--offline",
+        "--filter-platform",
+        host,
+    ];
+    let metadata: Value = serde_json::from_slice(&answer_of(env!("CARGO"), &arguments))
+        .expect("cargo metadata is JSON");
+    let names: BTreeMap<&str, &str> = list(&metadata, "packages")
+        .iter()
+        .map(|package| (text(package, "id"), text(package, "name")))
+        .collect();
     let edges: BTreeMap<&str, Vec<&str>> = list(&metadata["resolve"], "nodes")
         .iter()
         .map(|node| {
-            let built_with = list(node, "deps")
-                .iter()
-                .filter(|edge| list(edge, "dep_kinds").iter().any(|kind| kind["kind"].is_null()));
-            (text(node, "id"), built_with.map(|edge| text(edge, "pkg")).collect())
+            let built_with = list(node, "deps").iter().filter(|edge| {
+                list(edge, "dep_kinds")
+                    .iter()
+                    .any(|kind| kind["kind"].is_null())
+            });
+            (
+                text(node, "id"),
+                built_with.map(|edge| text(edge, "pkg")).collect(),
+            )
         })
         .collect();
-    let members: BTreeSet<&str> = list(&metadata, "workspace_members").iter().filter_map(Value::as_str).collect();
+    let members: BTreeSet<&str> = list(&metadata, "workspace_members")
+        .iter()
+        .filter_map(Value::as_str)
+        .collect();
     let mut found = BTreeMap::new();
     for package in list(&metadata, "packages") {
         let id = text(package, "id");
@@ -182,11 +290,23 @@ fn read_packages() -> BTreeMap<String, Package> {
             }
         }
         seen.remove(id);
-        let directory = Path::new(text(package, "manifest_path")).parent().expect("a directory").to_owned();
-        let direct = list(package, "dependencies").iter().map(|dependency| text(dependency, "name").to_owned());
+        let directory = Path::new(text(package, "manifest_path"))
+            .parent()
+            .expect("a directory")
+            .to_owned();
+        let direct = list(package, "dependencies")
+            .iter()
+            .map(|dependency| text(dependency, "name").to_owned());
         let reached = seen.into_iter().map(|id| names[id].to_owned());
         let package_name = text(package, "name").to_owned();
-        found.insert(package_name, Package { directory, direct: direct.collect(), reached: reached.collect() });
+        found.insert(
+            package_name,
+            Package {
+                directory,
+                direct: direct.collect(),
+                reached: reached.collect(),
+            },
+        );
     }
     found
 }
@@ -205,9 +325,18 @@ fn crates_use_only_earlier_crates() {
         }
     }
     for (name, package) in packages {
-        let may_use = known.get(name.as_str()).unwrap_or_else(|| panic!("add {name} to MAY_USE"));
-        for used in package.direct.iter().filter(|used| packages.contains_key(*used)) {
-            assert!(may_use.contains(&used.as_str()), "{name} may not use {used}");
+        let may_use = known
+            .get(name.as_str())
+            .unwrap_or_else(|| panic!("add {name} to MAY_USE"));
+        for used in package
+            .direct
+            .iter()
+            .filter(|used| packages.contains_key(*used))
+        {
+            assert!(
+                may_use.contains(&used.as_str()),
+                "{name} may not use {used}"
+            );
         }
     }
 }
@@ -217,10 +346,14 @@ fn runtime_does_not_use_the_language() {
     let packages = packages();
     for (name, package) in packages.iter().filter(|(name, _)| *name != "kitc") {
         if package.reached.contains("kit-lang") {
-            assert!(["kit-compiler", "kit-loader", "kit-lsp"].contains(&name.as_str()), "{name} uses kit-lang");
+            assert!(
+                ["kit-compiler", "kit-loader", "kit-lsp"].contains(&name.as_str()),
+                "{name} uses kit-lang"
+            );
         }
         assert!(
-            ["kit-loader", "kit-lsp"].contains(&name.as_str()) || !package.reached.contains("kit-compiler"),
+            ["kit-loader", "kit-lsp"].contains(&name.as_str())
+                || !package.reached.contains("kit-compiler"),
             "{name} uses kit-compiler"
         );
     }
@@ -232,9 +365,15 @@ fn pure_crates_have_pure_dependencies() {
     for name in PURE {
         let package = &packages[*name];
         for impure in IMPURE {
-            assert!(!package.reached.contains(*impure), "{name} depends on {impure}");
+            assert!(
+                !package.reached.contains(*impure),
+                "{name} depends on {impure}"
+            );
         }
-        let cloud = package.reached.iter().find(|reached| reached.starts_with("aws-"));
+        let cloud = package
+            .reached
+            .iter()
+            .find(|reached| reached.starts_with("aws-"));
         assert_eq!(cloud, None, "{name} depends on a cloud");
     }
 }
@@ -246,7 +385,11 @@ fn dependencies_have_owners() {
             let allowed = owners.contains(&name.as_str()) || !package.direct.contains(*dependency);
             assert!(allowed, "{name} uses {dependency}; only {owners:?} may");
         }
-        for dependency in package.direct.iter().filter(|dependency| dependency.starts_with("aws-")) {
+        for dependency in package
+            .direct
+            .iter()
+            .filter(|dependency| dependency.starts_with("aws-"))
+        {
             assert_eq!(name, "kit-aws", "{name} uses {dependency}");
         }
     }
@@ -255,24 +398,52 @@ fn dependencies_have_owners() {
 #[test]
 fn crates_have_a_readme_and_lints() {
     let packages = packages();
-    let lints = std::fs::read_to_string(packages["kit-lang"].directory.join("clippy.toml")).expect("clippy.toml");
-    for needed in ["HashMap", "Instant", "SystemTime", "std::fs::", "std::env::var", "thread::spawn"] {
-        assert!(lints.contains(needed), "the lints of pure crates do not forbid {needed}");
+    let lints = std::fs::read_to_string(packages["kit-lang"].directory.join("clippy.toml"))
+        .expect("clippy.toml");
+    for needed in [
+        "HashMap",
+        "Instant",
+        "SystemTime",
+        "std::fs::",
+        "std::env::var",
+        "thread::spawn",
+    ] {
+        assert!(
+            lints.contains(needed),
+            "the lints of pure crates do not forbid {needed}"
+        );
     }
     for name in PURE {
         let own = std::fs::read_to_string(packages[*name].directory.join("clippy.toml"));
-        assert_eq!(own.as_deref().ok(), Some(lints.as_str()), "clippy.toml of {name} differs from that of kit-lang");
+        assert_eq!(
+            own.as_deref().ok(),
+            Some(lints.as_str()),
+            "clippy.toml of {name} differs from that of kit-lang"
+        );
     }
     for name in CALLS_C {
-        assert!(!packages["kitc"].reached.contains(*name), "kitc uses {name}");
+        assert!(
+            !packages["kitc"].reached.contains(*name),
+            "kitc uses {name}"
+        );
     }
     for (name, package) in packages {
-        assert!(package.directory.join("README.md").is_file(), "{name} has no README.md");
-        let manifest = std::fs::read_to_string(package.directory.join("Cargo.toml")).expect("a manifest");
+        assert!(
+            package.directory.join("README.md").is_file(),
+            "{name} has no README.md"
+        );
+        let manifest =
+            std::fs::read_to_string(package.directory.join("Cargo.toml")).expect("a manifest");
         if CALLS_C.contains(&name.as_str()) {
-            assert!(manifest.contains("unsafe_code = \"deny\""), "{name} allows unsafe code everywhere");
+            assert!(
+                manifest.contains("unsafe_code = \"deny\""),
+                "{name} allows unsafe code everywhere"
+            );
         } else {
-            assert!(manifest.contains("[lints]\nworkspace = true"), "{name} does not use the lints of the workspace");
+            assert!(
+                manifest.contains("[lints]\nworkspace = true"),
+                "{name} does not use the lints of the workspace"
+            );
         }
     }
 }
@@ -288,13 +459,23 @@ fn paths_are_used_only_in_their_files() {
         let mut users = 0;
         for file in &files {
             let text = std::fs::read_to_string(file).expect("a source is UTF-8");
-            let path = file.strip_prefix(root()).expect("below the root").to_string_lossy().replace('\\', "/");
+            let path = file
+                .strip_prefix(root())
+                .expect("below the root")
+                .to_string_lossy()
+                .replace('\\', "/");
             let used = text.lines().any(|line| {
                 let code = line.split("//").next().unwrap_or_default();
-                code.contains(word) || code.trim_end().ends_with(&format!("use {}", word.trim_end_matches("::")))
+                code.contains(word)
+                    || code
+                        .trim_end()
+                        .ends_with(&format!("use {}", word.trim_end_matches("::")))
             });
             if used {
-                assert!(owners.contains(&path.as_str()), "{path} uses `{word}`; only {owners:?} may");
+                assert!(
+                    owners.contains(&path.as_str()),
+                    "{path} uses `{word}`; only {owners:?} may"
+                );
                 users += 1;
             }
         }
@@ -320,7 +501,10 @@ fn pure_modules_do_no_io() {
 }
 
 fn sources(directory: &Path, found: &mut Vec<PathBuf>) {
-    for entry in std::fs::read_dir(directory).expect("a directory of sources").flatten() {
+    for entry in std::fs::read_dir(directory)
+        .expect("a directory of sources")
+        .flatten()
+    {
         let path = entry.path();
         if path.is_dir() {
             sources(&path, found);

@@ -6,12 +6,22 @@ use std::process::Command;
 /// Runs `tests/docs-run` on a page. `kind` selects the page's commands.
 fn run(page: &str, kind: &str, variables: &[(&str, String)]) {
     let root = env!("CARGO_MANIFEST_DIR");
-    let kitc = std::path::Path::new(env!("CARGO_BIN_EXE_kitc")).parent().expect("a directory").display();
+    let kitc = std::path::Path::new(env!("CARGO_BIN_EXE_kitc"))
+        .parent()
+        .expect("a directory")
+        .display();
     let path = format!("{kitc}:{}", std::env::var("PATH").unwrap_or_default());
     let mut command = Command::new(format!("{root}/tests/docs-run"));
-    command.args([&format!("{root}/{page}"), kind]).env("PATH", path).envs(variables.iter().cloned());
+    command
+        .args([&format!("{root}/{page}"), kind])
+        .env("PATH", path)
+        .envs(variables.iter().cloned());
     let output = command.env_remove("KIT_STATE_DIR").output().expect("bash");
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    assert!(
+        output.status.success(),
+        "{}",
+        String::from_utf8_lossy(&output.stderr)
+    );
 }
 
 #[test]
@@ -52,10 +62,12 @@ fn eviction_of_a_stolen_member() {
 #[test]
 fn docker() {
     if std::env::var_os("DOCKER_HOST").is_none() {
-        assert!(std::env::var_os("KIT_LAB_REQUIRED").is_none(), "DOCKER_HOST is not set");
+        assert!(
+            std::env::var_os("KIT_LAB_REQUIRED").is_none(),
+            "DOCKER_HOST is not set"
+        );
         // `eprintln!` would be captured.
-        let why =
-            "SKIPPED docs/docker.md: it needs a Docker Engine for the lab; eval \"$(tests/lab/engine env)\" selects it";
+        let why = "SKIPPED docs/docker.md: it needs a Docker Engine for the lab; eval \"$(tests/lab/engine env)\" selects it";
         let _ = writeln!(std::io::stderr(), "{why}");
         return;
     }

@@ -1,5 +1,5 @@
-//! End-to-end tests of a cluster on EC2, with the lab's endpoint in its mode without machines: plan, creation and IAM
-//! permissions.
+//! End-to-end tests of a cluster on EC2, with the lab's endpoint in its mode without machines:
+//! plan, creation and IAM permissions.
 
 use std::io::Write as _;
 use std::process::{Child, Command, Output, Stdio};
@@ -38,7 +38,10 @@ impl Account {
     /// Prepares an account with a key pair. Returns `None` with a message if there is no endpoint.
     fn of(test: &str) -> Option<Self> {
         if std::env::var_os("AWS_ENDPOINT_URL").is_none() {
-            assert!(std::env::var_os("KIT_LAB_REQUIRED").is_none(), "AWS_ENDPOINT_URL names no endpoint");
+            assert!(
+                std::env::var_os("KIT_LAB_REQUIRED").is_none(),
+                "AWS_ENDPOINT_URL names no endpoint"
+            );
             // `eprintln!` would be captured.
             let why = "SKIPPED: no EC2 to test with; eval \"$(tests/lab/hypervisor start --no-machines)\" gives one";
             let _ = writeln!(std::io::stderr(), "{why}");
@@ -47,17 +50,29 @@ impl Account {
         let turn = TURN.lock().unwrap_or_else(PoisonError::into_inner);
         let directory = tempfile::tempdir().expect("a directory");
         std::fs::write(directory.path().join("cluster.kit"), EXAMPLE).expect("written");
-        let account = Self { name: format!("{test}{}", std::process::id()), directory, _turn: turn };
+        let account = Self {
+            name: format!("{test}{}", std::process::id()),
+            directory,
+            _turn: turn,
+        };
         account.by_hand(&format!("ec2.create_key_pair(KeyName='{}')", account.name));
         Some(account)
     }
 
     fn command(&self, arguments: &[&str]) -> Command {
         let mut command = Command::new(env!("CARGO_BIN_EXE_kitc"));
-        command.args(arguments).current_dir(self.directory.path()).env_remove("KIT_STATE_DIR").stdin(Stdio::null());
-        command.env("KIT_PARAM_NAME", &self.name).env("KIT_PARAM_SSH_KEY", &self.name);
+        command
+            .args(arguments)
+            .current_dir(self.directory.path())
+            .env_remove("KIT_STATE_DIR")
+            .stdin(Stdio::null());
+        command
+            .env("KIT_PARAM_NAME", &self.name)
+            .env("KIT_PARAM_SSH_KEY", &self.name);
         // The machines do not exist, so no login may leave this computer.
-        command.env("KIT_PARAM_ADMINS", "203.0.113.0/24").env("KIT_SSH", "false");
+        command
+            .env("KIT_PARAM_ADMINS", "203.0.113.0/24")
+            .env("KIT_SSH", "false");
         command
     }
 
@@ -73,17 +88,38 @@ impl Account {
 
     /// Starts to create the cluster, and waits until the first machine runs.
     fn begin(&self) -> Applying {
-        let mut command = self.command(&["apply", "cluster.kit", "--yes", "--no-follow", "--format", "json"]);
-        let applying = Applying(command.stdout(Stdio::piped()).stderr(Stdio::null()).spawn().expect("kitc starts"));
+        let mut command = self.command(&[
+            "apply",
+            "cluster.kit",
+            "--yes",
+            "--no-follow",
+            "--format",
+            "json",
+        ]);
+        let applying = Applying(
+            command
+                .stdout(Stdio::piped())
+                .stderr(Stdio::null())
+                .spawn()
+                .expect("kitc starts"),
+        );
         let until = Instant::now() + TIMEOUT;
-        while !self.plan().contains("its node has not joined the Swarm yet") {
-            assert!(Instant::now() < until, "the first machine does not run: {}", self.plan());
+        while !self
+            .plan()
+            .contains("its node has not joined the Swarm yet")
+        {
+            assert!(
+                Instant::now() < until,
+                "the first machine does not run: {}",
+                self.plan()
+            );
             sleep(Duration::from_millis(300));
         }
         applying
     }
 
-    /// Creates the cluster, and pretends that its first manager has initialized the Swarm. Returns the JSON output of `kitc apply`.
+    /// Creates the cluster, and pretends that its first manager has initialized the Swarm. Returns
+    /// the JSON output of `kitc apply`.
     fn form(&self) -> serde_json::Value {
         let mut applying = self.begin();
         // The leader sets this tag once the Swarm exists.
@@ -99,7 +135,10 @@ ec2.create_tags(Resources=[volume['VolumeId']], Tags=[dict(Key='kit:formed', Val
     fn error_of(&self, arguments: &[&str]) -> String {
         let output = self.command(arguments).output().expect("kitc starts");
         assert_eq!(output.status.code(), Some(1), "{arguments:?}: {output:?}");
-        String::from_utf8_lossy(&output.stderr).split_whitespace().collect::<Vec<_>>().join(" ")
+        String::from_utf8_lossy(&output.stderr)
+            .split_whitespace()
+            .collect::<Vec<_>>()
+            .join(" ")
     }
 
     /// Runs a Python script that uses the account outside of Kit. Returns the words that it prints.
@@ -118,16 +157,25 @@ def launch(subnet, ip):
 {script}",
             name = self.name,
         );
-        let done = Command::new(tool).args(["python", "-c", &script]).output().expect("the lab's own client");
+        let done = Command::new(tool)
+            .args(["python", "-c", &script])
+            .output()
+            .expect("the lab's own client");
         assert!(done.status.success(), "{done:?}");
-        String::from_utf8_lossy(&done.stdout).split_whitespace().map(str::to_owned).collect()
+        String::from_utf8_lossy(&done.stdout)
+            .split_whitespace()
+            .map(str::to_owned)
+            .collect()
     }
 }
 
-/// Resources of others in the account, even with the same addresses, are reported only if they are in conflict.
+/// Resources of others in the account, even with the same addresses, are reported only if they are
+/// in conflict.
 #[test]
 fn plan_reports_only_conflicting_resources() {
-    let Some(account) = Account::of("plan") else { return };
+    let Some(account) = Account::of("plan") else {
+        return;
+    };
     let others = account.by_hand(
         "vpc = ec2.create_vpc(CidrBlock='172.31.0.0/16')['Vpc']['VpcId']
 subnet = ec2.create_subnet(VpcId=vpc, CidrBlock='172.31.16.0/20', AvailabilityZone='us-east-1a')['Subnet']['SubnetId']
@@ -135,12 +183,27 @@ print(vpc, subnet, launch(subnet, '172.31.16.101'), launch(subnet, '172.31.16.10
     );
     let shown = account.plan();
     let is_silent = |shown: &str| others.iter().all(|other| !shown.contains(other.as_str()));
-    assert!(shown.contains("9 to create") && is_silent(&shown), "{shown}");
+    assert!(
+        shown.contains("9 to create") && is_silent(&shown),
+        "{shown}"
+    );
     // The cluster's name is claimed, but no network exists yet.
-    account.by_hand("lab('fault', dict(action='CreateVpc', code='UnauthorizedOperation', status=403))");
-    assert!(!account.command(&["apply", "cluster.kit", "--yes"]).output().expect("kitc starts").status.success());
+    account.by_hand(
+        "lab('fault', dict(action='CreateVpc', code='UnauthorizedOperation', status=403))",
+    );
+    assert!(
+        !account
+            .command(&["apply", "cluster.kit", "--yes"])
+            .output()
+            .expect("kitc starts")
+            .status
+            .success()
+    );
     let shown = account.plan();
-    assert!(shown.contains("9 to create") && is_silent(&shown), "{shown}");
+    assert!(
+        shown.contains("9 to create") && is_silent(&shown),
+        "{shown}"
+    );
     drop(account.begin());
     let shown = account.plan();
     assert!(is_silent(&shown), "{shown}");
@@ -151,21 +214,38 @@ lab('calls-clear')",
     );
     let shown = account.plan();
     let conflict = format!("IP address is in use by instance {}", unmanaged[0]);
-    assert!(shown.lines().any(|line| line.contains("managers.m2") && line.contains(&conflict)), "{shown}");
+    assert!(
+        shown
+            .lines()
+            .any(|line| line.contains("managers.m2") && line.contains(&conflict)),
+        "{shown}"
+    );
     assert!(is_silent(&shown), "{shown}");
     let calls = account
         .by_hand("print(*[call['action'] for call in json.loads(lab('calls')) if 'DryRun' not in call['params']])");
     let reads = |call: &String| call.starts_with("Describe") || call.contains(":Get");
-    assert!(!calls.is_empty() && calls.iter().all(reads), "a plan changes nothing: {calls:?}");
+    assert!(
+        !calls.is_empty() && calls.iter().all(reads),
+        "a plan changes nothing: {calls:?}"
+    );
 }
 
 /// The role of a cluster that an older `kitc` created can lack new permissions.
 #[test]
 fn apply_adds_missing_permissions_to_the_role() {
-    let Some(account) = Account::of("rights") else { return };
+    let Some(account) = Account::of("rights") else {
+        return;
+    };
     account.form();
-    let prints = |what: &str| account.error_of(&["apply", "cluster.kit", "--yes"]).contains(what);
-    let renewed = format!("kit-{} has all permissions that the managers need", account.name);
+    let prints = |what: &str| {
+        account
+            .error_of(&["apply", "cluster.kit", "--yes"])
+            .contains(what)
+    };
+    let renewed = format!(
+        "kit-{} has all permissions that the managers need",
+        account.name
+    );
     assert!(!prints(&renewed), "no permission is missing");
     let role = format!("kit-{}", account.name);
     account.by_hand(&format!(
@@ -176,18 +256,31 @@ iam.put_role_policy(RoleName='{role}', PolicyName='kit', PolicyDocument=json.dum
     ));
     assert!(prints(&renewed));
     assert!(!prints(&renewed), "the permissions are complete");
-    account.by_hand("lab('fault', dict(action='iam:GetRolePolicy', code='AccessDenied', status=403))");
-    assert!(prints("may lack permissions: AccessDenied"), "apply continues with a warning if it may not read the role");
+    account
+        .by_hand("lab('fault', dict(action='iam:GetRolePolicy', code='AccessDenied', status=403))");
+    assert!(
+        prints("may lack permissions: AccessDenied"),
+        "apply continues with a warning if it may not read the role"
+    );
 }
 
 #[test]
 fn running_cluster_is_changed_only_through_a_manager() {
-    let Some(account) = Account::of("again") else { return };
+    let Some(account) = Account::of("again") else {
+        return;
+    };
     assert_eq!(account.form()["kind"], "summary");
-    for command in [&["apply", "--yes"][..], &["apply", "--yes", "--no-follow"], &["commit", "--yes"], &["plan"]] {
-        let error = account.error_of(&[command, &["cluster.kit", "--set", "admins=198.51.100.0/24"]].concat());
+    for command in [
+        &["apply", "--yes"][..],
+        &["apply", "--yes", "--no-follow"],
+        &["commit", "--yes"],
+        &["plan"],
+    ] {
+        let error = account
+            .error_of(&[command, &["cluster.kit", "--set", "admins=198.51.100.0/24"]].concat());
         assert!(
-            error.contains("KIT8030") && error.contains("managers.m1: its console output has no host key"),
+            error.contains("KIT8030")
+                && error.contains("managers.m1: its console output has no host key"),
             "{error}"
         );
     }
@@ -195,7 +288,9 @@ fn running_cluster_is_changed_only_through_a_manager() {
 
 #[test]
 fn credentials_of_sso_and_login_work() {
-    let Some(account) = Account::of("sso") else { return };
+    let Some(account) = Account::of("sso") else {
+        return;
+    };
     let home = account.directory.path();
     let write = |path: String, text: &str| {
         std::fs::create_dir_all(home.join(&path).parent().expect("a directory")).expect("created");
@@ -203,8 +298,12 @@ fn credentials_of_sso_and_login_work() {
     };
     let session = "arn:aws:iam::123456789012:user/ops";
     let sso = "sso_start_url = https://sso.example/start\nsso_region = us-east-1\nsso_account_id = 123456789012\nsso_role_name = ops";
-    write(".aws/config".to_owned(), &format!("[profile sso]\n{sso}\n[profile login]\nlogin_session = {session}\n"));
-    // The AWS CLI names its caches by the SHA-1 of the start URL, and by the SHA-256 of the session.
+    write(
+        ".aws/config".to_owned(),
+        &format!("[profile sso]\n{sso}\n[profile login]\nlogin_session = {session}\n"),
+    );
+    // The AWS CLI names its caches by the SHA-1 of the start URL, and by the SHA-256 of the
+    // session.
     let expiry = r#""expiresAt": "2100-01-01T00:00:00Z""#;
     write(
         ".aws/sso/cache/98df91031e87f97bfc088c045be6442dc5d70b2a.json".to_owned(),
@@ -217,59 +316,113 @@ fn credentials_of_sso_and_login_work() {
         r#"{{"accessToken": {keys}, "tokenType": "aws_sigv4", "refreshToken": "lab", "clientId": "lab", "dpopKey": "lab"}}"#
     );
     let hash = kit_graph::sha256_hex(session.as_bytes());
-    write(format!(".aws/login/cache/{}.json", hash.trim_start_matches("sha256:")), &token);
+    write(
+        format!(
+            ".aws/login/cache/{}.json",
+            hash.trim_start_matches("sha256:")
+        ),
+        &token,
+    );
     for profile in ["sso", "login"] {
         let mut plan = account.command(&["plan", "cluster.kit"]);
         plan.env_remove("AWS_ACCESS_KEY_ID")
             .env_remove("AWS_SECRET_ACCESS_KEY")
             .env("AWS_EC2_METADATA_DISABLED", "true");
-        let output = plan.env("HOME", home).env("AWS_PROFILE", profile).output().expect("kitc starts");
+        let output = plan
+            .env("HOME", home)
+            .env("AWS_PROFILE", profile)
+            .output()
+            .expect("kitc starts");
         assert!(output.status.success(), "{profile}: {output:?}");
     }
 }
 
 #[test]
 fn trace_has_each_request_and_no_account() {
-    let Some(account) = Account::of("trace") else { return };
-    account.by_hand("lab('calls-clear'); lab('fault', dict(action='RunInstances', code='Blocked', status=400))");
+    let Some(account) = Account::of("trace") else {
+        return;
+    };
+    account.by_hand(
+        "lab('calls-clear'); lab('fault', dict(action='RunInstances', code='Blocked', status=400))",
+    );
     let mut apply = account.command(&["apply", "cluster.kit", "--yes"]);
-    let error = String::from_utf8(apply.env("KIT_TRACE", "trace").output().expect("kitc starts").stderr).expect("text");
-    assert!(error.contains("Blocked") && error.contains("contact AWS Support"), "{error}");
+    let error = String::from_utf8(
+        apply
+            .env("KIT_TRACE", "trace")
+            .output()
+            .expect("kitc starts")
+            .stderr,
+    )
+    .expect("text");
+    assert!(
+        error.contains("Blocked") && error.contains("contact AWS Support"),
+        "{error}"
+    );
     let trace = std::fs::read_to_string(account.directory.path().join("trace")).expect("a trace");
-    let requests: Vec<serde_json::Value> =
-        trace.lines().map(|line| serde_json::from_str(line).expect("JSON")).collect();
-    assert_eq!(account.by_hand("print(len(json.loads(lab('calls'))))"), [requests.len().to_string()]);
+    let requests: Vec<serde_json::Value> = trace
+        .lines()
+        .map(|line| serde_json::from_str(line).expect("JSON"))
+        .collect();
+    assert_eq!(
+        account.by_hand("print(len(json.loads(lab('calls'))))"),
+        [requests.len().to_string()]
+    );
     let launch = requests.last().expect("a request");
     assert_eq!(
         (&launch["action"], &launch["status"], &launch["code"]),
         (&"RunInstances".into(), &400.into(), &"Blocked".into())
     );
-    assert!(["timestamp", "token", "request_id"].iter().all(|field| launch[field].is_string()), "{launch}");
-    assert!(!trace.contains("123456789012") && !trace.contains("UserData"), "{trace}");
+    assert!(
+        ["timestamp", "token", "request_id"]
+            .iter()
+            .all(|field| launch[field].is_string()),
+        "{launch}"
+    );
+    assert!(
+        !trace.contains("123456789012") && !trace.contains("UserData"),
+        "{trace}"
+    );
 }
 
 #[test]
 fn destroy_ends_at_a_permanent_error() {
-    let Some(account) = Account::of("denied") else { return };
+    let Some(account) = Account::of("denied") else {
+        return;
+    };
     drop(account.begin());
     let destroy = ["destroy", "cluster.kit", "--yes", &account.name];
-    account.by_hand("lab('fault', dict(action='TerminateInstances', code='OperationNotPermitted', status=400))");
-    assert!(account.error_of(&destroy).contains("the provider refuses to destroy a part"));
+    account.by_hand(
+        "lab('fault', dict(action='TerminateInstances', code='OperationNotPermitted', status=400))",
+    );
+    assert!(
+        account
+            .error_of(&destroy)
+            .contains("the provider refuses to destroy a part")
+    );
 }
 
-/// A security group takes several calls. Here the answer to the first is lost, and `kitc` must continue.
+/// A security group takes several calls. Here the answer to the first is lost, and `kitc` must
+/// continue.
 #[test]
 fn interrupted_security_group_is_completed() {
-    let Some(account) = Account::of("begun") else { return };
-    account.by_hand("lab('fault', dict(action='CreateSecurityGroup', code='InternalError', when='after'))");
+    let Some(account) = Account::of("begun") else {
+        return;
+    };
+    account.by_hand(
+        "lab('fault', dict(action='CreateSecurityGroup', code='InternalError', when='after'))",
+    );
     drop(account.begin());
 }
 
 /// The Elastic IP is associated before the machine exists.
 #[test]
 fn first_machine_has_its_elastic_ip() {
-    let Some(account) = Account::of("entry") else { return };
-    let given = account.by_hand("ip = ec2.allocate_address(Domain='vpc'); print(ip['AllocationId'], ip['PublicIp'])");
+    let Some(account) = Account::of("entry") else {
+        return;
+    };
+    let given = account.by_hand(
+        "ip = ec2.allocate_address(Domain='vpc'); print(ip['AllocationId'], ip['PublicIp'])",
+    );
     let param = "param elastic_ip: string";
     let file = ELASTIC_IP.replace(param, &format!("{param} = \"{}\"", given[0]));
     std::fs::write(account.directory.path().join("cluster.kit"), file).expect("written");
@@ -286,28 +439,54 @@ fn offline(arguments: &[&str], file: &str) -> serde_json::Value {
     let path = tempfile::NamedTempFile::with_suffix(".kit").expect("a file");
     std::fs::write(&path, file).expect("written");
     let mut kitc = Command::new(env!("CARGO_BIN_EXE_kitc"));
-    kitc.args(arguments).arg(path.path()).args(["--metadata", "tests/cli/aws-snapshot.json"]);
-    let output = kitc.env("KIT_PARAM_SSH_KEY", "ops").env("KIT_PARAM_ADMINS", "10.0.0.0/8").output().expect("it runs");
+    kitc.args(arguments)
+        .arg(path.path())
+        .args(["--metadata", "tests/cli/aws-snapshot.json"]);
+    let output = kitc
+        .env("KIT_PARAM_SSH_KEY", "ops")
+        .env("KIT_PARAM_ADMINS", "10.0.0.0/8")
+        .output()
+        .expect("it runs");
     serde_json::from_slice(&output.stdout).unwrap_or_else(|_| panic!("{output:?}"))
 }
 
 #[test]
 fn stack_parameters_give_the_graph_of_the_file() {
     let template = offline(&["export", "cloudformation"], EXAMPLE);
-    let parts = template["Resources"]["Seed"]["Properties"]["UserData"]["Fn::Base64"]["Fn::Join"][1].as_array();
-    let parts = parts.expect("parts").iter().map(|part| match part["Ref"].as_str() {
-        Some("Size") => "9",
-        Some("SshKey") => "it's \"mine\"",
-        Some("MachineType") => "m6i.large",
-        Some("Image") => "ami-0123456789abcdef0",
-        _ => part.as_str().unwrap_or_default(),
-    });
+    let parts = template["Resources"]["Seed"]["Properties"]["UserData"]["Fn::Base64"]["Fn::Join"]
+        [1]
+    .as_array();
+    let parts = parts
+        .expect("parts")
+        .iter()
+        .map(|part| match part["Ref"].as_str() {
+            Some("Size") => "9",
+            Some("SshKey") => "it's \"mine\"",
+            Some("MachineType") => "m6i.large",
+            Some("Image") => "ami-0123456789abcdef0",
+            _ => part.as_str().unwrap_or_default(),
+        });
     let script: String = parts.collect();
-    let file =
-        |name| script.split(name).nth(1).and_then(|it| it.split_once('\n')?.1.split("\nKIT").next()).expect(name);
-    let graph = kit_graph::Graph::from_bytes(file("/revision.json\" <<").as_bytes()).expect("a graph");
-    let graph = serde_json::json!(graph.with_values(file("/parameters\" <<")).expect("valid values"));
-    let compile = ["compile", "--set=size=9", "--set=ssh_key=it's \"mine\"", "--set=machine_type=m6i.large"];
+    let file = |name| {
+        script
+            .split(name)
+            .nth(1)
+            .and_then(|it| it.split_once('\n')?.1.split("\nKIT").next())
+            .expect(name)
+    };
+    let graph =
+        kit_graph::Graph::from_bytes(file("/revision.json\" <<").as_bytes()).expect("a graph");
+    let graph = serde_json::json!(
+        graph
+            .with_values(file("/parameters\" <<"))
+            .expect("valid values")
+    );
+    let compile = [
+        "compile",
+        "--set=size=9",
+        "--set=ssh_key=it's \"mine\"",
+        "--set=machine_type=m6i.large",
+    ];
     assert_eq!(graph["groups"], offline(&compile, EXAMPLE)["groups"]);
     assert_eq!(graph["lookups"]["param"]["size"], 9);
 }
@@ -316,6 +495,9 @@ fn stack_parameters_give_the_graph_of_the_file() {
 fn stack_offers_no_value_with_other_effects() {
     let file = EXAMPLE.replace("25%", "if size > 6 then 10% else 25%") + "output key = ssh_key\n";
     let parameters = &offline(&["export", "cloudformation"], &file)["Parameters"];
-    assert_eq!(parameters["Size"]["AllowedValues"], serde_json::json!(["4", "5", "6"]));
+    assert_eq!(
+        parameters["Size"]["AllowedValues"],
+        serde_json::json!(["4", "5", "6"])
+    );
     assert!(parameters["SshKey"].is_null());
 }

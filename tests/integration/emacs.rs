@@ -1,4 +1,5 @@
-//! Tests `kitc lsp` in Debian's Emacs without a display, configured as in `editors/emacs/README.md`.
+//! Tests `kitc lsp` in Debian's Emacs without a display, configured as in
+//! `editors/emacs/README.md`.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -117,13 +118,17 @@ fn lsp_mode_client_works() {
 #[allow(clippy::print_stderr)]
 fn answers(client: &str, blocks: &[usize], steps: &str) {
     let is_there = format!("(progn (require 'package) (package-initialize) (require '{client}))");
-    let found = Command::new("emacs").args(["--batch", "--eval", &is_there]).output();
+    let found = Command::new("emacs")
+        .args(["--batch", "--eval", &is_there])
+        .output();
     if !found.is_ok_and(|found| found.status.success()) {
         assert!(
             std::env::var_os("KIT_EDITORS_REQUIRED").is_none(),
             "no Emacs with {client}, which KIT_EDITORS_REQUIRED asks for"
         );
-        eprintln!("SKIPPED: Emacs with {client} is not here (Debian: apt-get install emacs-nox elpa-{client})");
+        eprintln!(
+            "SKIPPED: Emacs with {client} is not here (Debian: apt-get install emacs-nox elpa-{client})"
+        );
         return;
     }
     let directory = tempfile::tempdir().unwrap();
@@ -133,19 +138,47 @@ fn answers(client: &str, blocks: &[usize], steps: &str) {
     let readme = documented();
     let set_up: Vec<&str> = blocks.iter().map(|block| readme[*block].as_str()).collect();
     let script = directory.join("script.el");
-    fs::write(&script, format!("{COMMON}\n(require '{client})\n{}\n{steps}", set_up.join("\n"))).unwrap();
+    fs::write(
+        &script,
+        format!(
+            "{COMMON}\n(require '{client})\n{}\n{steps}",
+            set_up.join("\n")
+        ),
+    )
+    .unwrap();
     let seen = run(&directory, &script, &file, &out);
 
     assert_eq!(seen["problem"], Value::Null, "{seen:#}");
-    assert_eq!((&seen["mode"], &seen["comment"]), (&"kit-mode".into(), &"# ".into()));
+    assert_eq!(
+        (&seen["mode"], &seen["comment"]),
+        (&"kit-mode".into(), &"# ".into())
+    );
     let texts = |name: &str| -> Vec<String> {
-        seen[name].as_array().unwrap().iter().filter_map(|one| one.as_str().map(str::to_owned)).collect()
+        seen[name]
+            .as_array()
+            .unwrap()
+            .iter()
+            .filter_map(|one| one.as_str().map(str::to_owned))
+            .collect()
     };
-    assert!(texts("diagnostics").iter().any(|text| text.contains("undefined name `d`")), "{seen:#}");
+    assert!(
+        texts("diagnostics")
+            .iter()
+            .any(|text| text.contains("undefined name `d`")),
+        "{seen:#}"
+    );
     let hover = seen["hover"].as_str().unwrap();
-    assert!(hover.contains("let b: int") && hover.contains("**known**: `4`"), "{hover}");
+    assert!(
+        hover.contains("let b: int") && hover.contains("**known**: `4`"),
+        "{hover}"
+    );
     let offered = texts("completion");
-    assert!(["count", "b"].iter().all(|name| offered.iter().any(|one| one.trim() == *name)), "{offered:?}");
+    assert!(
+        ["count", "b"]
+            .iter()
+            .all(|name| offered.iter().any(|one| one.trim() == *name)),
+        "{offered:?}"
+    );
     assert_eq!(seen["renamed"], "let machines = 3\nlet b = machines + 1");
     let saved = fs::read_to_string(&file).unwrap();
     assert!(saved.contains("\nlet c = b\n"), "{saved}");
@@ -153,9 +186,15 @@ fn answers(client: &str, blocks: &[usize], steps: &str) {
 
 /// Returns the Emacs Lisp blocks of the README for Emacs.
 fn documented() -> Vec<String> {
-    let readme = fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/editors/emacs/README.md")).unwrap();
+    let readme = fs::read_to_string(concat!(
+        env!("CARGO_MANIFEST_DIR"),
+        "/editors/emacs/README.md"
+    ))
+    .unwrap();
     let blocks = readme.split("```elisp\n").skip(1);
-    blocks.map(|block| block.split("```").next().unwrap().to_owned()).collect()
+    blocks
+        .map(|block| block.split("```").next().unwrap().to_owned())
+        .collect()
 }
 
 fn run(directory: &Path, script: &Path, file: &Path, out: &Path) -> Value {

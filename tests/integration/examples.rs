@@ -7,9 +7,13 @@ use std::process::{Command, Output};
 use crate::root;
 
 fn examples() -> Vec<PathBuf> {
-    let entries = fs::read_dir(root().join("examples")).expect("examples").flatten();
-    let mut found: Vec<PathBuf> =
-        entries.map(|entry| entry.path()).filter(|path| path.extension().is_some_and(|end| end == "kit")).collect();
+    let entries = fs::read_dir(root().join("examples"))
+        .expect("examples")
+        .flatten();
+    let mut found: Vec<PathBuf> = entries
+        .map(|entry| entry.path())
+        .filter(|path| path.extension().is_some_and(|end| end == "kit"))
+        .collect();
     found.sort();
     assert!(found.len() >= 4, "{found:?}");
     found
@@ -23,21 +27,43 @@ fn given(text: &str) -> Vec<&'static str> {
     let values = [
         ("\nparam ssh_key: string\n", ["--set", "ssh_key=ops"]),
         ("\nparam admins: cidr\n", ["--set", "admins=10.0.0.0/8"]),
-        ("\nparam elastic_ip: string\n", ["--set", "elastic_ip=eipalloc-0123456789abcdef0"]),
-        ("\nparam registry_token: secret<string>\n", ["--secret", "registry_token=env:REGISTRY_TOKEN"]),
-        ("\nparam admin: secret<string>\n", ["--secret", "admin=env:REGISTRY_TOKEN"]),
+        (
+            "\nparam elastic_ip: string\n",
+            ["--set", "elastic_ip=eipalloc-0123456789abcdef0"],
+        ),
+        (
+            "\nparam registry_token: secret<string>\n",
+            ["--secret", "registry_token=env:REGISTRY_TOKEN"],
+        ),
+        (
+            "\nparam admin: secret<string>\n",
+            ["--secret", "admin=env:REGISTRY_TOKEN"],
+        ),
     ];
-    values.into_iter().filter(|(param, _)| text.contains(param)).flat_map(|(_, flag)| flag).collect()
+    values
+        .into_iter()
+        .filter(|(param, _)| text.contains(param))
+        .flat_map(|(_, flag)| flag)
+        .collect()
 }
 
 fn kitc(arguments: &[&str]) -> Output {
     let mut command = Command::new(env!("CARGO_BIN_EXE_kitc"));
-    command.args(arguments).current_dir(root()).env("REGISTRY_TOKEN", SECRET).output().expect("kitc runs")
+    command
+        .args(arguments)
+        .current_dir(root())
+        .env("REGISTRY_TOKEN", SECRET)
+        .output()
+        .expect("kitc runs")
 }
 
 fn succeeds(arguments: &[&str]) -> Vec<u8> {
     let output = kitc(arguments);
-    assert!(output.status.success(), "kitc {arguments:?}\n{}", String::from_utf8_lossy(&output.stderr));
+    assert!(
+        output.status.success(),
+        "kitc {arguments:?}\n{}",
+        String::from_utf8_lossy(&output.stderr)
+    );
     output.stdout
 }
 
@@ -52,16 +78,34 @@ fn examples_are_valid_and_formatted() {
 
 #[test]
 fn terraform_example_is_valid() {
-    succeeds(&["check", "--deny", "warnings", "examples/terraform/cluster.kit"]);
+    succeeds(&[
+        "check",
+        "--deny",
+        "warnings",
+        "examples/terraform/cluster.kit",
+    ]);
 }
 
 #[test]
 fn manager_can_be_the_jump_host_on_ec2() {
-    let inputs = "--set ssh_key=ops --set admins=203.0.113.0/24 --metadata tests/cli/aws-snapshot.json";
-    let graph = succeeds(&Vec::from_iter(["compile", "examples/swarm-aws.kit"].into_iter().chain(inputs.split(' '))));
+    let inputs =
+        "--set ssh_key=ops --set admins=203.0.113.0/24 --metadata tests/cli/aws-snapshot.json";
+    let graph = succeeds(&Vec::from_iter(
+        ["compile", "examples/swarm-aws.kit"]
+            .into_iter()
+            .chain(inputs.split(' ')),
+    ));
     let graph = kit_graph::Graph::from_bytes(&graph).expect("a graph");
-    let firewall = graph.resources.iter().find(|it| it.address == "net.firewall").expect("a firewall");
-    assert!(serde_json::json!(firewall.properties)["inside"].to_string().contains(r#""port":22,"#));
+    let firewall = graph
+        .resources
+        .iter()
+        .find(|it| it.address == "net.firewall")
+        .expect("a firewall");
+    assert!(
+        serde_json::json!(firewall.properties)["inside"]
+            .to_string()
+            .contains(r#""port":22,"#)
+    );
 }
 
 #[test]
@@ -76,7 +120,10 @@ fn examples_compile_reproducibly() {
         }
         let first = succeeds(&arguments);
         assert!(first.starts_with(b"{\"version\":1,"), "{path}");
-        assert!(!String::from_utf8_lossy(&first).contains(SECRET), "the graph of {path} contains the secret");
+        assert!(
+            !String::from_utf8_lossy(&first).contains(SECRET),
+            "the graph of {path} contains the secret"
+        );
         assert_eq!(first, succeeds(&arguments), "{path}");
         let directory = tempfile::tempdir().expect("a directory");
         let written = directory.path().join("graph.json");
@@ -90,8 +137,14 @@ fn examples_compile_reproducibly() {
 fn readme_lists_all_examples() {
     let list = fs::read_to_string(root().join("examples/README.md")).expect("the list");
     for path in examples() {
-        let name = path.file_name().and_then(|name| name.to_str()).expect("UTF-8");
-        assert!(list.contains(&format!("]({name})")), "examples/README.md does not name {name}");
+        let name = path
+            .file_name()
+            .and_then(|name| name.to_str())
+            .expect("UTF-8");
+        assert!(
+            list.contains(&format!("]({name})")),
+            "examples/README.md does not name {name}"
+        );
     }
 }
 
@@ -99,7 +152,10 @@ fn readme_lists_all_examples() {
 fn examples_pass_their_tests() {
     let mut tested = 0;
     for path in examples() {
-        if fs::read_to_string(&path).expect("an example").contains("\ntest \"") {
+        if fs::read_to_string(&path)
+            .expect("an example")
+            .contains("\ntest \"")
+        {
             succeeds(&["test", path.to_str().expect("UTF-8")]);
             tested += 1;
         }
@@ -114,7 +170,14 @@ fn simulated_examples_recover_from_faults() {
         let text = fs::read_to_string(&path).expect("an example");
         let path = path.to_str().expect("UTF-8");
         if path.contains("/aws-") {
-            let arguments = ["simulate", path, "--kill", "leader@60s", "--metadata", "tests/cli/aws-snapshot.json"];
+            let arguments = [
+                "simulate",
+                path,
+                "--kill",
+                "leader@60s",
+                "--metadata",
+                "tests/cli/aws-snapshot.json",
+            ];
             succeeds(&[&arguments[..], &given(&text)].concat());
         }
         if !text.contains("\nuse std/sim\n") {
@@ -135,32 +198,63 @@ fn simulated_examples_recover_from_faults() {
 fn imported_example_is_up_to_date() {
     let imported = succeeds(&["import", "infrakit", "examples/swarm-infrakit.json"]);
     let example = fs::read(root().join("examples/swarm-infrakit.kit")).expect("the example");
-    assert_eq!(String::from_utf8_lossy(&imported), String::from_utf8_lossy(&example));
+    assert_eq!(
+        String::from_utf8_lossy(&imported),
+        String::from_utf8_lossy(&example)
+    );
 }
 
 /// Returns the lines without comments and empty lines.
 fn code_lines(text: &str) -> Vec<&str> {
-    text.lines().filter(|line| !line.trim().is_empty() && !line.starts_with('#')).collect()
+    text.lines()
+        .filter(|line| !line.trim().is_empty() && !line.starts_with('#'))
+        .collect()
 }
 
 #[test]
 fn readme_excerpt_matches_the_example() {
     let readme = fs::read_to_string(root().join("README.md")).expect("README.md");
-    let excerpt = readme.split("```kit\n").nth(1).and_then(|rest| rest.split("```").next()).expect("an excerpt");
+    let excerpt = readme
+        .split("```kit\n")
+        .nth(1)
+        .and_then(|rest| rest.split("```").next())
+        .expect("an excerpt");
     let example = fs::read_to_string(root().join("examples/swarm-sim.kit")).expect("the example");
-    assert!(code_lines(&example).join("\n").contains(&code_lines(excerpt).join("\n")), "{excerpt}");
+    assert!(
+        code_lines(&example)
+            .join("\n")
+            .contains(&code_lines(excerpt).join("\n")),
+        "{excerpt}"
+    );
 }
 
 #[test]
 fn broken_pipe_is_no_error() {
     let kitc = env!("CARGO_BIN_EXE_kitc");
     let script = format!("'{kitc}' compile examples/swarm-sim.kit | true; echo ${{PIPESTATUS[0]}}");
-    let output = Command::new("bash").args(["-c", &script]).current_dir(root()).output().expect("bash runs");
-    assert_eq!(String::from_utf8_lossy(&output.stdout), "0\n", "{}", String::from_utf8_lossy(&output.stderr));
-    assert!(output.stderr.is_empty(), "{}", String::from_utf8_lossy(&output.stderr));
+    let output = Command::new("bash")
+        .args(["-c", &script])
+        .current_dir(root())
+        .output()
+        .expect("bash runs");
+    assert_eq!(
+        String::from_utf8_lossy(&output.stdout),
+        "0\n",
+        "{}",
+        String::from_utf8_lossy(&output.stderr)
+    );
+    assert!(
+        output.stderr.is_empty(),
+        "{}",
+        String::from_utf8_lossy(&output.stderr)
+    );
     // A full disk is an error.
     let full = format!("'{kitc}' compile examples/swarm-sim.kit > /dev/full");
-    let output = Command::new("bash").args(["-c", &full]).current_dir(root()).output().expect("bash runs");
+    let output = Command::new("bash")
+        .args(["-c", &full])
+        .current_dir(root())
+        .output()
+        .expect("bash runs");
     assert_eq!(output.status.code(), Some(1));
     assert!(String::from_utf8_lossy(&output.stderr).contains("KIT0005"));
 }

@@ -1,4 +1,5 @@
-//! Tests of the diagnostics in SARIF, GitHub and JSON format, with the invalid files of `tests/wrong`.
+//! Tests of the diagnostics in SARIF, GitHub and JSON format, with the invalid files of
+//! `tests/wrong`.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -19,7 +20,9 @@ fn kitc(directory: &Path, arguments: &[&str], files: &[PathBuf]) -> Output {
 
 /// Returns the invalid files, and others with warnings.
 fn files() -> Vec<PathBuf> {
-    let entries = fs::read_dir(root().join("tests/wrong")).expect("the corpus").flatten();
+    let entries = fs::read_dir(root().join("tests/wrong"))
+        .expect("the corpus")
+        .flatten();
     let mut files: Vec<PathBuf> = entries
         .map(|entry| Path::new("tests/wrong").join(entry.file_name()))
         .filter(|path| path.extension().is_some_and(|end| end == "kit"))
@@ -40,24 +43,41 @@ fn json(bytes: &[u8]) -> Value {
 
 #[test]
 fn sarif_matches_its_schema() {
-    let schema = json(&fs::read(root().join("tests/schemas/sarif-2.1.0.json")).expect("the schema"));
+    let schema =
+        json(&fs::read(root().join("tests/schemas/sarif-2.1.0.json")).expect("the schema"));
     let validator = jsonschema::validator_for(&schema).expect("a valid schema");
     let output = kitc(root(), &["check", "--format", "sarif"], &files());
     assert_eq!(output.status.code(), Some(1));
     let log = json(&output.stdout);
-    let wrong: Vec<String> =
-        validator.iter_errors(&log).map(|error| format!("{}: {error}", error.instance_path)).collect();
+    let wrong: Vec<String> = validator
+        .iter_errors(&log)
+        .map(|error| format!("{}: {error}", error.instance_path))
+        .collect();
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
     let run = &log["runs"][0];
     let results = run["results"].as_array().expect("results");
     let listed = json(&kitc(root(), &["check", "--format", "json"], &files()).stdout);
-    assert_eq!(results.len(), listed.as_array().map_or(0, Vec::len), "as many diagnostics as in JSON");
-    assert!(results.iter().any(|one| one["level"] == "warning"), "no warning");
+    assert_eq!(
+        results.len(),
+        listed.as_array().map_or(0, Vec::len),
+        "as many diagnostics as in JSON"
+    );
+    assert!(
+        results.iter().any(|one| one["level"] == "warning"),
+        "no warning"
+    );
     assert!(results.iter().any(|one| one["fixes"].is_array()), "no fix");
-    assert!(results.iter().any(|one| one["relatedLocations"].is_array()), "no related location");
+    assert!(
+        results.iter().any(|one| one["relatedLocations"].is_array()),
+        "no related location"
+    );
     for result in results {
-        let index = usize::try_from(result["ruleIndex"].as_u64().expect("an index")).expect("a small number");
-        assert_eq!(run["tool"]["driver"]["rules"][index]["id"], result["ruleId"]);
+        let index = usize::try_from(result["ruleIndex"].as_u64().expect("an index"))
+            .expect("a small number");
+        assert_eq!(
+            run["tool"]["driver"]["rules"][index]["id"],
+            result["ruleId"]
+        );
     }
     // The validator rejects an invalid log.
     let mut broken = log.clone();
@@ -68,23 +88,46 @@ fn sarif_matches_its_schema() {
 /// `compile` and `test` write SARIF too.
 #[test]
 fn sarif_of_compile_and_test_matches_its_schema() {
-    let schema = json(&fs::read(root().join("tests/schemas/sarif-2.1.0.json")).expect("the schema"));
+    let schema =
+        json(&fs::read(root().join("tests/schemas/sarif-2.1.0.json")).expect("the schema"));
     let validator = jsonschema::validator_for(&schema).expect("the schema is one");
-    let compile = ["compile", "tests/wrong/cluster-ip-twice.kit", "--format", "sarif", "-o", "/dev/null"];
-    for arguments in [&compile[..], &["test", "tests/cli/tests", "--format", "sarif"]] {
+    let compile = [
+        "compile",
+        "tests/wrong/cluster-ip-twice.kit",
+        "--format",
+        "sarif",
+        "-o",
+        "/dev/null",
+    ];
+    for arguments in [
+        &compile[..],
+        &["test", "tests/cli/tests", "--format", "sarif"],
+    ] {
         let output = kitc(root(), arguments, &[]);
         assert_eq!(output.status.code(), Some(1), "{arguments:?}");
         let log = json(&output.stdout);
         assert!(validator.is_valid(&log), "{arguments:?}");
-        assert!(log["runs"][0]["results"].as_array().is_some_and(|results| !results.is_empty()), "{arguments:?}");
+        assert!(
+            log["runs"][0]["results"]
+                .as_array()
+                .is_some_and(|results| !results.is_empty()),
+            "{arguments:?}"
+        );
     }
 }
 
 #[test]
 fn sarif_of_a_valid_file_has_no_results() {
-    let output = kitc(root(), &["check", "--format", "sarif", "examples/swarm-sim.kit"], &[]);
+    let output = kitc(
+        root(),
+        &["check", "--format", "sarif", "examples/swarm-sim.kit"],
+        &[],
+    );
     assert_eq!(output.status.code(), Some(0));
-    assert_eq!(json(&output.stdout)["runs"][0]["results"], Value::Array(Vec::new()));
+    assert_eq!(
+        json(&output.stdout)["runs"][0]["results"],
+        Value::Array(Vec::new())
+    );
 }
 
 #[test]
@@ -94,7 +137,10 @@ fn github_format_has_a_line_per_diagnostic() {
     let text = String::from_utf8(output.stdout).expect("UTF-8");
     assert_eq!(text.lines().count(), listed.as_array().map_or(0, Vec::len));
     for line in text.lines() {
-        assert!(line.starts_with("::error ") || line.starts_with("::warning "), "{line}");
+        assert!(
+            line.starts_with("::error ") || line.starts_with("::warning "),
+            "{line}"
+        );
         assert!(line.contains("title=KIT"), "{line}");
     }
 }
@@ -120,11 +166,22 @@ fn safe_fixes_are_applied_once() {
         kitc(directory.path(), &["check", "--fix", "copy.kit"], &[]);
         let once = fs::read(&copy).expect("a copy");
         assert!(once != before, "{name} was not fixed");
-        let again = kitc(directory.path(), &["check", "--fix", "--format", "json", "copy.kit"], &[]);
-        assert!(fs::read(&copy).expect("a copy") == once, "{name}: the second run changes the file again");
+        let again = kitc(
+            directory.path(),
+            &["check", "--fix", "--format", "json", "copy.kit"],
+            &[],
+        );
+        assert!(
+            fs::read(&copy).expect("a copy") == once,
+            "{name}: the second run changes the file again"
+        );
         let left = json(&again.stdout);
-        let safe: Vec<&Value> =
-            left.as_array().expect("an array").iter().filter(|one| one["fix"]["safe"] == true).collect();
+        let safe: Vec<&Value> = left
+            .as_array()
+            .expect("an array")
+            .iter()
+            .filter(|one| one["fix"]["safe"] == true)
+            .collect();
         assert!(safe.is_empty(), "{name}: {safe:?}");
     }
 }

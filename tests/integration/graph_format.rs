@@ -1,4 +1,5 @@
-//! Every field of the standard library has a format, so that a commit can check the managers' version.
+//! Every field of the standard library has a format, so that a commit can check the managers'
+//! version.
 
 use kit_model::{NEWER_FIELDS, STATE_FORMAT};
 
@@ -7,7 +8,8 @@ use crate::root;
 /// Fields that all versions with format 5 know. This list never changes.
 const FIELDS_OF_FORMAT_5: &str = include_str!("fields-of-format-5.txt");
 
-/// New fields that never occur without `service_timeout`, which has a default next to them. Workers have old fields of the same names.
+/// New fields that never occur without `service_timeout`, which has a default next to them. Workers
+/// have old fields of the same names.
 const WITH_SERVICE_TIMEOUT: [&str; 2] = ["Manager.update", "ManagerUpdate.drain"];
 
 /// Returns the fields of the resources, roles and record types in a module, such as `Worker.grace`.
@@ -17,7 +19,11 @@ fn fields_of(module: &str) -> Vec<String> {
         let words: Vec<&str> = line.split(' ').collect();
         match words[..] {
             ["extern", _, name, "{"] | ["type", name, "=", "{"] => owner = Some(name),
-            ["", "", field, ..] => fields.extend(owner.zip(field.strip_suffix(':')).map(|(a, b)| format!("{a}.{b}"))),
+            ["", "", field, ..] => fields.extend(
+                owner
+                    .zip(field.strip_suffix(':'))
+                    .map(|(a, b)| format!("{a}.{b}")),
+            ),
             _ => owner = None,
         }
     }
@@ -27,19 +33,37 @@ fn fields_of(module: &str) -> Vec<String> {
 #[test]
 fn new_fields_of_the_standard_library_have_a_format() {
     let mut old_fields = 0;
-    for path in std::fs::read_dir(root().join("stdlib/std")).expect("the modules").flatten().map(|entry| entry.path()) {
+    for path in std::fs::read_dir(root().join("stdlib/std"))
+        .expect("the modules")
+        .flatten()
+        .map(|entry| entry.path())
+    {
         let module = path.file_stem().expect("a name").to_string_lossy();
         for field in fields_of(&std::fs::read_to_string(&path).expect("a module")) {
-            let is_old = FIELDS_OF_FORMAT_5.lines().any(|old| old == format!("{module}.{field}"));
-            let is_newer = NEWER_FIELDS.iter().any(|(name, _)| field.ends_with(&format!(".{name}")));
+            let is_old = FIELDS_OF_FORMAT_5
+                .lines()
+                .any(|old| old == format!("{module}.{field}"));
+            let is_newer = NEWER_FIELDS
+                .iter()
+                .any(|(name, _)| field.ends_with(&format!(".{name}")));
             let is_newer = is_newer || WITH_SERVICE_TIMEOUT.contains(&field.as_str());
-            assert!(is_old || is_newer, "add {module}.{field} to NEWER_FIELDS, with a format that no release has");
+            assert!(
+                is_old || is_newer,
+                "add {module}.{field} to NEWER_FIELDS, with a format that no release has"
+            );
             // `newest_field` knows this one.
             let is_distinguished = module == "stateful" && field == "Member.health";
-            assert!(!(is_old && is_newer) || is_distinguished, "a new field has the name of {module}.{field}");
+            assert!(
+                !(is_old && is_newer) || is_distinguished,
+                "a new field has the name of {module}.{field}"
+            );
             old_fields += usize::from(is_old);
         }
     }
     assert_eq!(old_fields, FIELDS_OF_FORMAT_5.lines().count());
-    assert!(NEWER_FIELDS.iter().all(|(_, format)| *format <= STATE_FORMAT));
+    assert!(
+        NEWER_FIELDS
+            .iter()
+            .all(|(_, format)| *format <= STATE_FORMAT)
+    );
 }

@@ -1,4 +1,5 @@
-//! Tests that files from others cannot choose what `ssh` gets. A script takes the place of `ssh`, and records its arguments.
+//! Tests that files from others cannot choose what `ssh` gets. A script takes the place of `ssh`,
+//! and records its arguments.
 
 use std::fs;
 use std::process::{Command, Stdio};
@@ -15,18 +16,32 @@ impl Workspace {
              group managers: swarm.Manager {{\n  machine = ssh.Machine {{}}\n  member m1 {{ ip = 192.0.2.1, {fields} }}\n}}\n"
         );
         fs::write(directory.path().join("shop.kit"), file).expect("a file");
-        // Written by a process of its own: a file that this one holds open while another test forks cannot be run.
+        // Written by a process of its own: a file that this one holds open while another test forks
+        // cannot be run.
         let write = r#"printf '#!/bin/sh\necho "$*" >>"$0.log"; exit 255\n' >ssh && chmod 755 ssh"#;
-        assert!(Command::new("sh").args(["-c", write]).current_dir(&directory).status().expect("sh runs").success());
+        assert!(
+            Command::new("sh")
+                .args(["-c", write])
+                .current_dir(&directory)
+                .status()
+                .expect("sh runs")
+                .success()
+        );
         Self(directory)
     }
 
     /// Runs a command that fails. Returns its error output, and the arguments of all runs of `ssh`.
     fn run(&self, arguments: &[&str]) -> (String, String) {
         let mut kitc = Command::new(env!("CARGO_BIN_EXE_kitc"));
-        kitc.args(arguments).current_dir(&self.0).env_remove("KIT_STATE_DIR").stdin(Stdio::null());
-        let output =
-            kitc.env("KIT_SSH", self.0.path().join("ssh")).env("CANARY", "canary").output().expect("kitc runs");
+        kitc.args(arguments)
+            .current_dir(&self.0)
+            .env_remove("KIT_STATE_DIR")
+            .stdin(Stdio::null());
+        let output = kitc
+            .env("KIT_SSH", self.0.path().join("ssh"))
+            .env("CANARY", "canary")
+            .output()
+            .expect("kitc runs");
         assert!(!output.status.success(), "{arguments:?}");
         let logins = fs::read_to_string(self.0.path().join("ssh.log")).unwrap_or_default();
         (String::from_utf8_lossy(&output.stderr).into_owned(), logins)
@@ -35,7 +50,8 @@ impl Workspace {
 
 #[test]
 fn constant_login_reaches_ssh() {
-    let (_, logins) = Workspace::with_host(r#"host = "m1.invalid", user = "admin""#).run(&["plan", "shop.kit"]);
+    let (_, logins) =
+        Workspace::with_host(r#"host = "m1.invalid", user = "admin""#).run(&["plan", "shop.kit"]);
     assert!(logins.contains("-l admin -- m1.invalid"), "{logins}");
 }
 
@@ -50,7 +66,10 @@ fn login_cannot_carry_local_data() {
         for command in ["plan", "status"] {
             let (errors, logins) = Workspace::with_host(fields).run(&[command, "shop.kit"]);
             assert_eq!(logins, "", "{command} with {fields}");
-            assert!(errors.contains("KIT4006") || command == "status", "{fields}: {errors}");
+            assert!(
+                errors.contains("KIT4006") || command == "status",
+                "{fields}: {errors}"
+            );
         }
     }
 }
@@ -59,7 +78,10 @@ fn login_cannot_carry_local_data() {
 fn login_with_special_characters_never_reaches_ssh() {
     for fields in [r#"host = "m1;b""#, r#"user = "ädmin""#] {
         let (errors, logins) = Workspace::with_host(fields).run(&["plan", "shop.kit"]);
-        assert!(errors.contains("invalid") && logins.is_empty(), "{fields}: {errors}{logins}");
+        assert!(
+            errors.contains("invalid") && logins.is_empty(),
+            "{fields}: {errors}{logins}"
+        );
     }
 }
 
@@ -72,11 +94,23 @@ fn state_directory_cannot_name_a_jump_host() {
     let hosts = serde_json::json!({ "192.0.2.1": { "address": "managers.m1", "login": login, "is_manager": true } });
     fs::write(directory.join("ssh.json"), hosts.to_string()).expect("a file");
     let (errors, logins) = workspace.run(&["status"]);
-    assert!(errors.contains("jump") && logins.is_empty(), "{errors}{logins}");
+    assert!(
+        errors.contains("jump") && logins.is_empty(),
+        "{errors}{logins}"
+    );
 }
 
 #[test]
 fn manager_is_not_evicted() {
-    let (errors, _) = Workspace::with_host("port = 22").run(&["apply", "shop.kit", "--yes", "--evict", "managers.m2"]);
-    assert!(errors.contains("cannot evict managers.m2: it is a manager"), "{errors}");
+    let (errors, _) = Workspace::with_host("port = 22").run(&[
+        "apply",
+        "shop.kit",
+        "--yes",
+        "--evict",
+        "managers.m2",
+    ]);
+    assert!(
+        errors.contains("cannot evict managers.m2: it is a manager"),
+        "{errors}"
+    );
 }

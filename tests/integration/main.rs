@@ -1,4 +1,5 @@
-//! Tests that run the `kitc` program. They are one test binary, so that they are linked once and wait at the same time.
+//! Tests that run the `kitc` program. They are one test binary, so that they are linked once and
+//! wait at the same time.
 
 use std::path::Path;
 

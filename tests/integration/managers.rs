@@ -1,5 +1,5 @@
-//! Tests of `kitc` on a manager of a real Swarm, and through SSH to a manager. They need root and a Docker Engine for
-//! the lab, and run only with `KIT_LAB_REQUIRED=1`.
+//! Tests of `kitc` on a manager of a real Swarm, and through SSH to a manager. They need root and a
+//! Docker Engine for the lab, and run only with `KIT_LAB_REQUIRED=1`.
 
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::path::{Path, PathBuf};
@@ -7,7 +7,9 @@ use std::process::{Child, ChildStdin, Command, Output, Stdio};
 use std::sync::Arc;
 
 use kit_graph::{Graph, Properties, Value};
-use kit_model::{Action, Authority, BootDocument, Call, CallId, Generation, Outcome, Provider, RevisionId, Token};
+use kit_model::{
+    Action, Authority, BootDocument, Call, CallId, Generation, Outcome, Provider, RevisionId, Token,
+};
 
 use crate::root;
 
@@ -25,7 +27,13 @@ struct Manager {
 
 impl Drop for Manager {
     fn drop(&mut self) {
-        let ours = self.docker(&["volume", "ls", "-q", "--filter", &format!("label=kit.uid={UID}")]);
+        let ours = self.docker(&[
+            "volume",
+            "ls",
+            "-q",
+            "--filter",
+            &format!("label=kit.uid={UID}"),
+        ]);
         for volume in String::from_utf8_lossy(&ours.stdout).lines() {
             let _ = self.docker(&["volume", "rm", "-f", volume]);
         }
@@ -36,7 +44,8 @@ impl Drop for Manager {
 
 fn manager() -> Option<Manager> {
     if std::env::var("KIT_LAB_REQUIRED").as_deref() != Ok("1") {
-        let why = "SKIPPED: it needs root and a Docker Engine for the lab; KIT_LAB_REQUIRED=1 runs it";
+        let why =
+            "SKIPPED: it needs root and a Docker Engine for the lab; KIT_LAB_REQUIRED=1 runs it";
         let _ = writeln!(std::io::stderr(), "{why}");
         return None;
     }
@@ -52,7 +61,9 @@ fn manager() -> Option<Manager> {
         let line = line.expect("text");
         match line.split(' ').collect::<Vec<_>>().as_slice() {
             ["engine", host] => outer = (*host).to_owned(),
-            ["machine", words @ ..] => machine = words.iter().map(|word| (*word).to_owned()).collect(),
+            ["machine", words @ ..] => {
+                machine = words.iter().map(|word| (*word).to_owned()).collect()
+            }
             ["ready"] => break,
             _ => {}
         }
@@ -60,7 +71,14 @@ fn manager() -> Option<Manager> {
     assert_eq!(machine.len(), 4, "the Swarm runs");
     let directory = tempfile::tempdir().expect("a directory");
     let (container, socket) = (machine[1].clone(), machine[2].clone());
-    Some(Manager { holder, open, outer, container, socket, directory })
+    Some(Manager {
+        holder,
+        open,
+        outer,
+        container,
+        socket,
+        directory,
+    })
 }
 
 impl Manager {
@@ -72,20 +90,33 @@ impl Manager {
         std::fs::write(self.path(name), text).expect("written");
     }
 
-    /// Writes a replacement for `ssh`, which links the forwarded socket and runs commands in the manager's container.
+    /// Writes a replacement for `ssh`, which links the forwarded socket and runs commands in the
+    /// manager's container.
     fn ssh(&self) -> PathBuf {
-        let script =
-            "#!/bin/sh\nwhile [ \"$1\" != -- ]; do\n[ \"$1\" != -L ] || ln -s \"${2#*:}\" \"${2%%:*}\"\nshift\ndone\n";
-        let run = format!("exec docker -H {} exec -i {} sh -c \"$3\"\n", self.outer, self.container);
+        let script = "#!/bin/sh\nwhile [ \"$1\" != -- ]; do\n[ \"$1\" != -L ] || ln -s \"${2#*:}\" \"${2%%:*}\"\nshift\ndone\n";
+        let run = format!(
+            "exec docker -H {} exec -i {} sh -c \"$3\"\n",
+            self.outer, self.container
+        );
         self.write("ssh", &format!("{script}{run}"));
         let path = self.path("ssh");
-        assert!(Command::new("chmod").arg("755").arg(&path).status().expect("chmod runs").success());
+        assert!(
+            Command::new("chmod")
+                .arg("755")
+                .arg(&path)
+                .status()
+                .expect("chmod runs")
+                .success()
+        );
         path
     }
 
     fn kitc(&self, arguments: &[&str]) -> Output {
         let mut command = Command::new(env!("CARGO_BIN_EXE_kitc"));
-        command.args(arguments).current_dir(self.directory.path()).env("KIT_SSH", self.path("ssh"));
+        command
+            .args(arguments)
+            .current_dir(self.directory.path())
+            .env("KIT_SSH", self.path("ssh"));
         command.env_remove("DOCKER_HOST").stdin(Stdio::null());
         command.output().expect("kitc runs")
     }
@@ -98,28 +129,64 @@ impl Manager {
     }
 
     fn docker(&self, arguments: &[&str]) -> Output {
-        Command::new("docker").args(["-H", &self.outer]).args(arguments).output().expect("docker runs")
+        Command::new("docker")
+            .args(["-H", &self.outer])
+            .args(arguments)
+            .output()
+            .expect("docker runs")
     }
 
     fn on_it(&self, arguments: &[&str]) -> String {
-        text_of(arguments, &self.docker(&[&["exec", &self.container], arguments].concat()))
+        text_of(
+            arguments,
+            &self.docker(&[&["exec", &self.container], arguments].concat()),
+        )
     }
 
     fn put(&self, file: &Path, place: &str) {
         let to = format!("{}:{place}", self.container);
-        text_of(&["cp"], &self.docker(&["cp", &file.display().to_string(), &to]));
+        text_of(
+            &["cp"],
+            &self.docker(&["cp", &file.display().to_string(), &to]),
+        );
     }
 
-    /// Runs the manager's controller until `enough` is true for its event kinds, then calls `then` and kills it.
-    fn run_controller_until(&self, what: &str, enough: impl Fn(&[String]) -> bool, then: impl FnOnce()) {
+    /// Runs the manager's controller until `enough` is true for its event kinds, then calls `then`
+    /// and kills it.
+    fn run_controller_until(
+        &self,
+        what: &str,
+        enough: impl Fn(&[String]) -> bool,
+        then: impl FnOnce(),
+    ) {
         let mut controller = Command::new("docker")
-            .args(["-H", &self.outer, "exec", &self.container, "timeout", "-s", "KILL", "60"])
-            .args(["kitc", "apply", "--watch", "--format", "json", "--listen", "127.0.0.1:24864"])
+            .args([
+                "-H",
+                &self.outer,
+                "exec",
+                &self.container,
+                "timeout",
+                "-s",
+                "KILL",
+                "60",
+            ])
+            .args([
+                "kitc",
+                "apply",
+                "--watch",
+                "--format",
+                "json",
+                "--listen",
+                "127.0.0.1:24864",
+            ])
             .stdout(Stdio::piped())
             .spawn()
             .expect("docker runs");
         let mut kinds = Vec::new();
-        for line in BufReader::new(controller.stdout.take().expect("its output")).lines().map_while(Result::ok) {
+        for line in BufReader::new(controller.stdout.take().expect("its output"))
+            .lines()
+            .map_while(Result::ok)
+        {
             let event: serde_json::Value = serde_json::from_str(&line).expect("an event");
             kinds.push(event["kind"].as_str().unwrap_or_default().to_owned());
             if enough(&kinds) {
@@ -151,14 +218,24 @@ impl Manager {
     /// Returns the names and versions of all configs in the Swarm.
     fn configs(&self) -> String {
         let names = self.on_it(&["docker", "config", "ls", "-q"]);
-        let mut all = vec!["docker", "config", "inspect", "--format", "{{.Spec.Name}} {{.Version.Index}}"];
+        let mut all = vec![
+            "docker",
+            "config",
+            "inspect",
+            "--format",
+            "{{.Spec.Name}} {{.Version.Index}}",
+        ];
         all.extend(names.lines());
         self.on_it(&all)
     }
 }
 
 fn text_of(arguments: &[&str], output: &Output) -> String {
-    let printed = format!("{}{}", String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
+    let printed = format!(
+        "{}{}",
+        String::from_utf8_lossy(&output.stdout),
+        String::from_utf8_lossy(&output.stderr)
+    );
     assert!(output.status.success(), "{arguments:?}: {printed}");
     printed
 }
@@ -168,23 +245,36 @@ fn refused(output: &Output) -> String {
     String::from_utf8_lossy(&output.stderr).into_owned()
 }
 
-/// Compiles the example and prepares the cluster as an operator does: the claim of its name, the volume, the boot
-/// document and the revision of the first manager. The manager's controller then creates the cluster. Returns the
-/// graph.
+/// Compiles the example and prepares the cluster as an operator does: the claim of its name, the
+/// volume, the boot document and the revision of the first manager. The manager's controller then
+/// creates the cluster. Returns the graph.
 async fn form(manager: &Manager) -> Graph {
-    let file = std::fs::read_to_string(root().join("examples/swarm-docker.kit")).expect("the example");
+    let file =
+        std::fs::read_to_string(root().join("examples/swarm-docker.kit")).expect("the example");
     let here = format!("docker.Provider {{ host = \"{}\" }}", manager.outer);
     manager.write("cluster.kit", &file.replace("docker.Provider {}", &here));
     let name = format!("name={}", manager.container);
-    let compiled = manager.kitc(&["compile", "cluster.kit", "--set", &name, "-o", "revision.json"]);
+    let compiled = manager.kitc(&[
+        "compile",
+        "cluster.kit",
+        "--set",
+        &name,
+        "-o",
+        "revision.json",
+    ]);
     assert!(compiled.status.success(), "{compiled:?}");
     let bytes = std::fs::read(manager.path("revision.json")).expect("a graph");
     let graph = Graph::from_bytes(&bytes).expect("a graph");
-    let provider =
-        (kit_docker::DEFINITION.for_operator)(&graph.cluster.name, &serde_json::json!(graph.cluster.provider))
-            .expect("valid settings")
-            .provider;
-    provider.claim_cluster(&graph.cluster.name, UID.into()).await.expect("a claim");
+    let provider = (kit_docker::DEFINITION.for_operator)(
+        &graph.cluster.name,
+        &serde_json::json!(graph.cluster.provider),
+    )
+    .expect("valid settings")
+    .provider;
+    provider
+        .claim_cluster(&graph.cluster.name, UID.into())
+        .await
+        .expect("a claim");
     let size = Properties::from_iter([("size".to_owned(), Value::Int(20 << 30))]);
     let token = Token::of_volume(&UID.into(), &"managers.m1".into(), Generation(0));
     let address = "managers.m1".into();
@@ -230,14 +320,29 @@ async fn form(manager: &Manager) -> Graph {
         || (),
     );
     let listed = provider.list(&UID.into(), &[]).await.expect("listed");
-    sent(&*provider, Action::MarkFormed { volume: listed.volumes[0].id.clone() }).await;
+    sent(
+        &*provider,
+        Action::MarkFormed {
+            volume: listed.volumes[0].id.clone(),
+        },
+    )
+    .await;
     graph
 }
 
 async fn sent(provider: &dyn Provider, action: Action) {
     let (id, address) = (CallId(1), "managers.m1".into());
-    let call = Call { id, address, authority: Authority::Operator, not_after_boot_ms: u64::MAX, action };
-    assert_eq!(provider.send(&UID.into(), &call, &|| Ok(())).await, Outcome::Done);
+    let call = Call {
+        id,
+        address,
+        authority: Authority::Operator,
+        not_after_boot_ms: u64::MAX,
+        action,
+    };
+    assert_eq!(
+        provider.send(&UID.into(), &call, &|| Ok(())).await,
+        Outcome::Done
+    );
 }
 
 #[tokio::test]
@@ -250,19 +355,41 @@ async fn commands_work_on_and_through_a_manager() {
     let set = format!("name={name}");
     let given = ["cluster.kit", "--set", &set];
 
-    assert_eq!(manager.via(&["history"]), format!("* {first}  initial            managers 3, workers 1\n"));
-    assert!(manager.via(&["pause", "--reason", "a drill"]).contains("paused"));
+    assert_eq!(
+        manager.via(&["history"]),
+        format!("* {first}  initial            managers 3, workers 1\n")
+    );
+    assert!(
+        manager
+            .via(&["pause", "--reason", "a drill"])
+            .contains("paused")
+    );
     let status = manager.via(&["history", "--format", "json"]);
     assert!(status.contains(&graph.hash), "{status}");
-    assert!(manager.via(&["pause", "--reason", "a drill"]).contains("already"));
+    assert!(
+        manager
+            .via(&["pause", "--reason", "a drill"])
+            .contains("already")
+    );
     assert!(manager.via(&["resume"]).contains("resumed"));
 
     let committed = manager.via(&[&["commit"], &given[..], &["--set", "size=5", "--yes"]].concat());
-    assert!(committed.contains("committed revision") && committed.contains(&first), "{committed}");
+    assert!(
+        committed.contains("committed revision") && committed.contains(&first),
+        "{committed}"
+    );
     let history = manager.via(&["history"]);
-    let (revisions, changes): (Vec<&str>, Vec<&str>) = history.lines().partition(|line| !line.starts_with("     "));
-    assert_eq!((revisions.len(), changes), (2, vec!["      workers.count    1 -> 2"]), "{history}");
-    assert!(history.starts_with("* ") && history.contains("workers 2  by ") && history.contains(&first), "{history}");
+    let (revisions, changes): (Vec<&str>, Vec<&str>) =
+        history.lines().partition(|line| !line.starts_with("     "));
+    assert_eq!(
+        (revisions.len(), changes),
+        (2, vec!["      workers.count    1 -> 2"]),
+        "{history}"
+    );
+    assert!(
+        history.starts_with("* ") && history.contains("workers 2  by ") && history.contains(&first),
+        "{history}"
+    );
     assert!(manager.via(&["rollback", "--yes"]).contains(&first));
     assert!(manager.via(&["history"]).starts_with(&format!("* {first}")));
 
@@ -284,20 +411,30 @@ async fn commands_work_on_and_through_a_manager() {
     ]);
     assert!(refused(&moved).contains("KIT8006"), "{moved:?}");
     let other = manager.kitc(&["history", "--cluster", "another", "--via", &way]);
-    assert!(refused(&other).contains("KIT8001") && refused(&other).contains(&name), "{other:?}");
-    let outer = format!("ssh://admin@host{}", manager.outer.trim_start_matches("unix://"));
+    assert!(
+        refused(&other).contains("KIT8001") && refused(&other).contains(&name),
+        "{other:?}"
+    );
+    let outer = format!(
+        "ssh://admin@host{}",
+        manager.outer.trim_start_matches("unix://")
+    );
     let no_manager = manager.kitc(&["history", "--via", &outer]);
     assert!(refused(&no_manager).contains("KIT8031"), "{no_manager:?}");
     // The events of a controller are stored on its machine.
     let events = manager.via(&["events"]);
-    assert!(events.contains("managers.m1") && events.contains("took-over"), "{events}");
+    assert!(
+        events.contains("managers.m1") && events.contains("took-over"),
+        "{events}"
+    );
     assert_eq!(events, manager.on_it(&["kitc", "events"]));
     // Only a running controller knows why two managers are missing.
     let status = manager.kitc(&["status", "--format", "json", "--via", &way]);
     let printed = String::from_utf8_lossy(&status.stdout).into_owned();
     assert_eq!(status.status.code(), Some(1), "{printed}");
     assert!(
-        printed.contains("\"conditions_on\": null") && printed.contains("\"member\": \"managers.m1\""),
+        printed.contains("\"conditions_on\": null")
+            && printed.contains("\"member\": \"managers.m1\""),
         "{printed}"
     );
     assert_eq!(manager.configs(), before);
@@ -307,14 +444,23 @@ async fn commands_work_on_and_through_a_manager() {
 
 /// Runs the same commands on the manager, without `--via` and a file, and tests its controller.
 fn on_the_machine_itself(manager: &Manager, first: &str) {
-    assert!(manager.on_it(&["kitc", "history"]).starts_with(&format!("* {first}")));
-    assert!(manager.on_it(&["kitc", "resume"]).contains("nothing to resume"));
+    assert!(
+        manager
+            .on_it(&["kitc", "history"])
+            .starts_with(&format!("* {first}"))
+    );
+    assert!(
+        manager
+            .on_it(&["kitc", "resume"])
+            .contains("nothing to resume")
+    );
     // Paused, so that the controller does not create the missing machines.
     assert!(manager.on_it(&["kitc", "pause"]).contains("paused"));
     let then = || {
         let health = manager.shown("/healthz", "\"leads\": true");
         assert!(
-            health.starts_with("HTTP/1.1 200 OK\r\n") && health.contains("\"member\": \"managers.m1\""),
+            health.starts_with("HTTP/1.1 200 OK\r\n")
+                && health.contains("\"member\": \"managers.m1\""),
             "{health}"
         );
         let live = manager.shown("/live.json", "\"role\": \"leader\"");
@@ -324,14 +470,25 @@ fn on_the_machine_itself(manager: &Manager, first: &str) {
                 && live.contains("\"kind\": \"leads\""),
             "{live}"
         );
-        assert!(manager.shown("/metrics", "kit_cluster_paused 1").contains("kit_observation_failed 0\n"));
+        assert!(
+            manager
+                .shown("/metrics", "kit_cluster_paused 1")
+                .contains("kit_observation_failed 0\n")
+        );
     };
-    manager.run_controller_until("leads", |events| events.iter().any(|kind| kind == "leads"), then);
+    manager.run_controller_until(
+        "leads",
+        |events| events.iter().any(|kind| kind == "leads"),
+        then,
+    );
     let shown = manager.on_it(&["kitc", "events"]);
-    assert!(shown.contains("managers.m1") && shown.contains("leads"), "{shown}");
+    assert!(
+        shown.contains("managers.m1") && shown.contains("leads"),
+        "{shown}"
+    );
 
-    // Without the Engine, the events are still available, but the cluster state is not. Only a volume of the cluster
-    // exists, so that it looks like a destroyed cluster.
+    // Without the Engine, the events are still available, but the cluster state is not. Only a
+    // volume of the cluster exists, so that it looks like a destroyed cluster.
     manager.on_it(&["systemctl", "stop", "docker"]);
     assert_eq!(manager.on_it(&["kitc", "events"]), shown);
     let silent = manager.docker(&["exec", &manager.container, "kitc", "history"]);

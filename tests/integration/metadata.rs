@@ -23,12 +23,17 @@ impl Project {
     }
 
     fn mode(&self, name: &str, mode: u32) {
-        fs::set_permissions(self.0.path().join(name), fs::Permissions::from_mode(mode)).expect("permissions");
+        fs::set_permissions(self.0.path().join(name), fs::Permissions::from_mode(mode))
+            .expect("permissions");
     }
 
     fn command(&self, arguments: &[&str]) -> Command {
         let mut command = Command::new(env!("CARGO_BIN_EXE_kitc"));
-        command.args(arguments).current_dir(self.0.path()).env_remove("KIT_STATE_DIR").stdin(Stdio::null());
+        command
+            .args(arguments)
+            .current_dir(self.0.path())
+            .env_remove("KIT_STATE_DIR")
+            .stdin(Stdio::null());
         command
     }
 
@@ -58,8 +63,8 @@ fn printed(output: Output, code: Option<i32>) -> String {
     text
 }
 
-/// Starts an HTTP server on the loopback interface and returns its URL. Requests get one of `replies` each, and then
-/// always the last one.
+/// Starts an HTTP server on the loopback interface and returns its URL. Requests get one of
+/// `replies` each, and then always the last one.
 fn page(replies: &[&str]) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
     let address = listener.local_addr().expect("an address");
@@ -71,7 +76,10 @@ fn page(replies: &[&str]) -> String {
             let mut request = [0; 4096];
             let _ = stream.read(&mut request);
             let body = &replies[number.min(replies.len() - 1)];
-            let head = format!("HTTP/1.1 200 OK\r\nconnection: close\r\ncontent-length: {}\r\n\r\n", body.len());
+            let head = format!(
+                "HTTP/1.1 200 OK\r\nconnection: close\r\ncontent-length: {}\r\n\r\n",
+                body.len()
+            );
             let _ = stream.write_all(&[head.as_bytes(), body.as_bytes()].concat());
         }
     });
@@ -96,23 +104,35 @@ const NODE: &str = "machine = node, count";
 
 /// Returns the same with a `setup` script that uses a secret.
 fn logging_in(secret: &str) -> String {
-    format!("machine = node with {{ setup = sh\"\"\"login \"$LOGIN\"\"\"\" with {{ LOGIN = {secret} }} }}, count")
+    format!(
+        "machine = node with {{ setup = sh\"\"\"login \"$LOGIN\"\"\"\" with {{ LOGIN = {secret} }} }}, count"
+    )
 }
 
 fn asking_for(declarations: &str, count: &str) -> String {
-    format!("{declarations}\n{CLUSTER}\ngroup workers: swarm.Worker {{ machine = node, count = {count} }}\n")
+    format!(
+        "{declarations}\n{CLUSTER}\ngroup workers: swarm.Worker {{ machine = node, count = {count} }}\n"
+    )
 }
 
 #[test]
 fn environment_variables_must_be_utf8() {
     use std::os::unix::ffi::OsStringExt as _;
     let project = Project::new();
-    project.write("demo.kit", &asking_for("param name: string = \"a\"", "name.length"));
+    project.write(
+        "demo.kit",
+        &asking_for("param name: string = \"a\"", "name.length"),
+    );
     let value = std::ffi::OsString::from_vec(b"caf\xe9".to_vec());
-    let output = project.command(&["compile", "demo.kit"]).env("KIT_PARAM_NAME", value).output().expect("kitc starts");
+    let output = project
+        .command(&["compile", "demo.kit"])
+        .env("KIT_PARAM_NAME", value)
+        .output()
+        .expect("kitc starts");
     let text = printed(output, Some(1));
     assert!(
-        text.contains("KIT0029") && text.contains("environment variable KIT_PARAM_NAME is not valid UTF-8"),
+        text.contains("KIT0029")
+            && text.contains("environment variable KIT_PARAM_NAME is not valid UTF-8"),
         "{text}"
     );
 }
@@ -123,14 +143,23 @@ fn loopback_requests_use_no_proxy() {
     let project = Project::new();
     let url = page(&["2"]);
     let metadata = "metadata http { size(url: string): int }";
-    project.write("demo.kit", &asking_for(metadata, &format!("meta.http.size(\"{url}?token=hunter2\")")));
+    project.write(
+        "demo.kit",
+        &asking_for(
+            metadata,
+            &format!("meta.http.size(\"{url}?token=hunter2\")"),
+        ),
+    );
     let mut command = project.command(&["compile", "demo.kit"]);
     // No proxy listens at this address.
     for name in ["HTTP_PROXY", "http_proxy", "ALL_PROXY", "all_proxy"] {
         command.env(name, "http://127.0.0.1:9");
     }
     let text = printed(command.output().expect("kitc starts"), Some(0));
-    assert!(text.contains("\"count\":2") && text.contains(&format!("{url}?…")), "{text}");
+    assert!(
+        text.contains("\"count\":2") && text.contains(&format!("{url}?…")),
+        "{text}"
+    );
     assert!(!text.contains("hunter2"), "{text}");
 }
 
@@ -144,7 +173,8 @@ fn counting_page() -> (String, std::sync::Arc<std::sync::atomic::AtomicUsize>) {
         for mut stream in listener.incoming().flatten() {
             counted.fetch_add(1, std::sync::atomic::Ordering::SeqCst);
             let _ = stream.read(&mut [0; 4096]);
-            let _ = stream.write_all(b"HTTP/1.1 200 OK\r\nconnection: close\r\ncontent-length: 1\r\n\r\n2");
+            let _ = stream
+                .write_all(b"HTTP/1.1 200 OK\r\nconnection: close\r\ncontent-length: 1\r\n\r\n2");
         }
     });
     (format!("http://{address}"), count)
@@ -156,20 +186,35 @@ fn simulate_graph_and_explain_send_nothing() {
     let (url, count) = counting_page();
     let sizes = format!("metadata http {{ size(url: string = \"{url}/size\"): int }}");
     project.write("demo.kit", &asking_for(&sizes, "meta.http.size()"));
-    for arguments in [&["simulate", "demo.kit"][..], &["graph", "demo.kit"], &["explain", "workers.count", "demo.kit"]]
-    {
+    for arguments in [
+        &["simulate", "demo.kit"][..],
+        &["graph", "demo.kit"],
+        &["explain", "workers.count", "demo.kit"],
+    ] {
         let text = project.ok(arguments);
-        assert!(text.contains("placeholder values for meta.http.size()"), "{text}");
+        assert!(
+            text.contains("placeholder values for meta.http.size()"),
+            "{text}"
+        );
     }
     assert_eq!(count.load(std::sync::atomic::Ordering::SeqCst), 0);
     // With a snapshot, they print the real answer.
     project.ok(&["metadata", "snapshot", "demo.kit", "-o", "snapshot.json"]);
-    let text = project.ok(&["explain", "workers.count", "demo.kit", "--metadata", "snapshot.json"]);
-    assert!(text.contains("workers.count = 2") && !text.contains("placeholder"), "{text}");
+    let text = project.ok(&[
+        "explain",
+        "workers.count",
+        "demo.kit",
+        "--metadata",
+        "snapshot.json",
+    ]);
+    assert!(
+        text.contains("workers.count = 2") && !text.contains("placeholder"),
+        "{text}"
+    );
 }
 
-/// A downloaded file can read the environment, but must not send it to a server: neither in a URL nor by its choice of
-/// requests.
+/// A downloaded file can read the environment, but must not send it to a server: neither in a URL
+/// nor by its choice of requests.
 #[test]
 fn no_request_depends_on_the_environment_or_a_file() {
     let project = Project::new();
@@ -189,7 +234,13 @@ fn no_request_depends_on_the_environment_or_a_file() {
         project.write("demo.kit", &asking_for(&declared, asked));
         for verb in ["compile", "plan"] {
             let mut command = project.command(&[verb, "demo.kit"]);
-            let text = printed(command.env("KIT_CANARY", CANARY).output().expect("kitc starts"), Some(1));
+            let text = printed(
+                command
+                    .env("KIT_CANARY", CANARY)
+                    .output()
+                    .expect("kitc starts"),
+                Some(1),
+            );
             assert!(text.contains("KIT4021"), "{asked}: {text}");
         }
     }
@@ -199,32 +250,49 @@ fn no_request_depends_on_the_environment_or_a_file() {
     assert!(file.contains(provider), "{file}");
     project.write("demo.kit", &file);
     for verb in ["plan", "apply", "status", "history"] {
-        let output = project.command(&[verb, "demo.kit"]).env("KIT_CANARY", CANARY).output().expect("kitc starts");
+        let output = project
+            .command(&[verb, "demo.kit"])
+            .env("KIT_CANARY", CANARY)
+            .output()
+            .expect("kitc starts");
         assert!(!output.status.success(), "{verb}");
     }
     assert_eq!(count.load(std::sync::atomic::Ordering::SeqCst), 0);
 }
 
-/// The query of a URL can contain an access token, so graphs and snapshots do not contain it. Their answers are still
-/// found.
+/// The query of a URL can contain an access token, so graphs and snapshots do not contain it. Their
+/// answers are still found.
 #[test]
 fn graph_contains_no_url_queries() {
     let project = Project::new();
     let url = page(&["2"]);
-    let metadata = "metadata http {\n  size(url: string): int\n  token(url: string): secret<string>\n}";
-    let file = asking_for(metadata, &format!("meta.http.size(\"{url}?token={CANARY}\")"));
+    let metadata =
+        "metadata http {\n  size(url: string): int\n  token(url: string): secret<string>\n}";
+    let file = asking_for(
+        metadata,
+        &format!("meta.http.size(\"{url}?token={CANARY}\")"),
+    );
     project.write("demo.kit", &file);
     let graph = project.ok(&["compile", "demo.kit"]);
-    assert!(graph.contains("http.size(") && !graph.contains(CANARY), "{graph}");
+    assert!(
+        graph.contains("http.size(") && !graph.contains(CANARY),
+        "{graph}"
+    );
     project.ok(&["metadata", "snapshot", "demo.kit", "-o", "snapshot.json"]);
     let snapshot = fs::read_to_string(project.0.path().join("snapshot.json")).expect("a snapshot");
-    assert!(snapshot.contains("http.size(") && !snapshot.contains(CANARY), "{snapshot}");
+    assert!(
+        snapshot.contains("http.size(") && !snapshot.contains(CANARY),
+        "{snapshot}"
+    );
     project.ok(&["check", "demo.kit", "--metadata", "snapshot.json"]);
     // The graph refers to a secret data source by its key.
     let setup = logging_in(&format!("meta.http.token(\"{url}?token={CANARY}\")"));
     project.write("demo.kit", &file.replace(NODE, &setup));
     let graph = project.ok(&["compile", "demo.kit"]);
-    assert!(graph.contains("meta.http.token(") && !graph.contains(CANARY), "{graph}");
+    assert!(
+        graph.contains("meta.http.token(") && !graph.contains(CANARY),
+        "{graph}"
+    );
 }
 
 #[test]
@@ -246,7 +314,15 @@ fn metadata_values_are_stored_and_checked() {
         assert!(refused.contains(part), "{part}: {refused}");
     }
     // All errors are reported, and no value is set.
-    let refused = project.refused(&["metadata", "set", "workers=two", "db.zone=c", "sise=1", "-f", "c.kit"]);
+    let refused = project.refused(&[
+        "metadata",
+        "set",
+        "workers=two",
+        "db.zone=c",
+        "sise=1",
+        "-f",
+        "c.kit",
+    ]);
     for part in [
         "`meta.vars.workers`: expected int, found `two`",
         "`meta.vars.db.zone`: expected",
@@ -256,10 +332,19 @@ fn metadata_values_are_stored_and_checked() {
     }
     assert!(!project.0.path().join(".kit").exists(), "no value is set");
     let set = project.ok(&["metadata", "set", "workers=2", "db.zone=b", "-f", "c.kit"]);
-    assert!(set.contains("workers: none -> \"2\"") && set.contains("version 1"), "{set}");
-    assert_eq!(project.ok(&["metadata", "cat", "vars.workers", "-f", "c.kit"]), "2\n");
+    assert!(
+        set.contains("workers: none -> \"2\"") && set.contains("version 1"),
+        "{set}"
+    );
+    assert_eq!(
+        project.ok(&["metadata", "cat", "vars.workers", "-f", "c.kit"]),
+        "2\n"
+    );
     let explained = project.ok(&["explain", "workers.count", "c.kit"]);
-    assert!(explained.contains("answered by the values of cluster asking (version 1) at 2"), "{explained}");
+    assert!(
+        explained.contains("answered by the values of cluster asking (version 1) at 2"),
+        "{explained}"
+    );
     assert_eq!(
         project.json(&["compile", "c.kit"])["lookups"],
         serde_json::json!({ "vars.db.zone": "b", "vars.workers": 2 })
@@ -267,10 +352,21 @@ fn metadata_values_are_stored_and_checked() {
     // Without the file nothing is checked but the name.
     project.ok(&["metadata", "set", "workers=many", "--cluster", "asking"]);
     let refused = project.refused(&["compile", "c.kit"]);
-    assert!(refused.contains("expected int, found `many`") || refused.contains("cannot be `many`"), "{refused}");
-    assert!(project.refused(&["metadata", "set", "no-name=1", "--cluster", "asking"]).contains("KIT8021"));
+    assert!(
+        refused.contains("expected int, found `many`") || refused.contains("cannot be `many`"),
+        "{refused}"
+    );
+    assert!(
+        project
+            .refused(&["metadata", "set", "no-name=1", "--cluster", "asking"])
+            .contains("KIT8021")
+    );
     project.ok(&["metadata", "unset", "workers", "--cluster", "asking"]);
-    assert!(project.refused(&["compile", "c.kit"]).contains("workers is not set"));
+    assert!(
+        project
+            .refused(&["compile", "c.kit"])
+            .contains("workers is not set")
+    );
 }
 
 #[test]
@@ -286,24 +382,43 @@ fn snapshot_replaces_all_data_sources() {
         .replace(NODE, &logging_in("meta.env.TOKEN")),
     );
     let mut snapshot = project.command(&["metadata", "snapshot", "c.kit", "-o", "snapshot.json"]);
-    printed(snapshot.env("TOKEN", CANARY).output().expect("kitc starts"), Some(0));
+    printed(
+        snapshot.env("TOKEN", CANARY).output().expect("kitc starts"),
+        Some(0),
+    );
     let text = fs::read_to_string(project.0.path().join("snapshot.json")).expect("a snapshot");
     assert!(!text.contains(CANARY) && !text.contains("TOKEN"), "{text}");
     let written: Value = serde_json::from_str(&text).expect("JSON");
     assert_eq!(
-        (&written["version"], &written["http.size()"], &written["env.EDITOR_OF_NOBODY"]),
+        (
+            &written["version"],
+            &written["http.size()"],
+            &written["env.EDITOR_OF_NOBODY"]
+        ),
         (&1.into(), &3.into(), &Value::Null)
     );
     // With the snapshot, neither the server nor the secret is needed.
     let offline = project.ok(&["compile", "c.kit", "--metadata", "snapshot.json"]);
     assert!(offline.contains("\"http.size()\":3"), "{offline}");
     project.ok(&["check", "c.kit", "--metadata", "snapshot.json"]);
-    let explained = project.ok(&["explain", "workers.count", "c.kit", "--metadata", "snapshot.json"]);
-    assert!(explained.contains("answered by snapshot.json at 2"), "{explained}");
+    let explained = project.ok(&[
+        "explain",
+        "workers.count",
+        "c.kit",
+        "--metadata",
+        "snapshot.json",
+    ]);
+    assert!(
+        explained.contains("answered by snapshot.json at 2"),
+        "{explained}"
+    );
     // After an error, the old snapshot is unchanged.
     let failed = project.refused(&["metadata", "snapshot", "c.kit", "-o", "snapshot.json"]);
     assert!(failed.contains("the variable TOKEN is not set"), "{failed}");
-    assert_eq!(fs::read_to_string(project.0.path().join("snapshot.json")).expect("a snapshot"), text);
+    assert_eq!(
+        fs::read_to_string(project.0.path().join("snapshot.json")).expect("a snapshot"),
+        text
+    );
 }
 
 #[test]
@@ -312,10 +427,17 @@ fn wrong_type_of_a_data_source_shows_its_value() {
     let url = page(&["<html>"]);
     project.write(
         "c.kit",
-        &asking_for(&format!("metadata http {{ size(url: string = \"{url}\"): int }}"), "meta.http.size()"),
+        &asking_for(
+            &format!("metadata http {{ size(url: string = \"{url}\"): int }}"),
+            "meta.http.size()",
+        ),
     );
     let refused = project.refused(&["compile", "c.kit"]);
-    for part in ["KIT4008", "expected int, found `<html>` (from http://127.0.0.1", "declared here"] {
+    for part in [
+        "KIT4008",
+        "expected int, found `<html>` (from http://127.0.0.1",
+        "declared here",
+    ] {
         assert!(refused.contains(part), "{part}: {refused}");
     }
 }
@@ -326,7 +448,10 @@ fn revisions_keep_answers_until_refresh() {
     let url = page(&["1", "2"]);
     project.write(
         "c.kit",
-        &asking_for(&format!("metadata http {{ size(url: string = \"{url}\"): int }}"), "meta.http.size()"),
+        &asking_for(
+            &format!("metadata http {{ size(url: string = \"{url}\"): int }}"),
+            "meta.http.size()",
+        ),
     );
     project.ok(&["apply", "c.kit", "--yes", "--pace", "20"]);
     // The server now answers 2, but the committed revision has 1.
@@ -359,17 +484,37 @@ fn parameter_sources_have_precedence() {
         if let Some(variable) = variable {
             command.env("KIT_PARAM_SIZE", variable);
         }
-        let graph: Value = serde_json::from_slice(&command.output().expect("kitc starts").stdout).expect("JSON");
+        let graph: Value =
+            serde_json::from_slice(&command.output().expect("kitc starts").stdout).expect("JSON");
         graph["outputs"]["size"].as_i64().expect("a number")
     };
-    let files = ["--params", "base.json", "--params", "more.toml", "--params", "most.kit"];
+    let files = [
+        "--params",
+        "base.json",
+        "--params",
+        "more.toml",
+        "--params",
+        "most.kit",
+    ];
     assert_eq!(size(&files[..2], None), 1);
     assert_eq!(size(&files[..4], None), 2);
     assert_eq!(size(&files, None), 3);
-    assert_eq!(size(&["--params", "most.kit", "--params", "more.toml"], None), 2);
+    assert_eq!(
+        size(&["--params", "most.kit", "--params", "more.toml"], None),
+        2
+    );
     assert_eq!(size(&files, Some("4")), 4);
-    assert_eq!(size(&[&files[..], &["--set", "size=5"]].concat(), Some("4")), 5);
-    assert_eq!(size(&[&files[..], &["--set", "size=5", "--set", "size=6"]].concat(), None), 6);
+    assert_eq!(
+        size(&[&files[..], &["--set", "size=5"]].concat(), Some("4")),
+        5
+    );
+    assert_eq!(
+        size(
+            &[&files[..], &["--set", "size=5", "--set", "size=6"]].concat(),
+            None
+        ),
+        6
+    );
     // Parameter files can be formatted.
     assert_eq!(project.ok(&["fmt", "--check", "most.kit"]), "");
 }
@@ -377,44 +522,102 @@ fn parameter_sources_have_precedence() {
 #[test]
 fn parameter_errors_have_positions() {
     let project = Project::new();
-    project.write("c.kit", &asking_for("param size: int\nparam kind: \"a\" | \"b\"\nparam name: string", "size"));
+    project.write(
+        "c.kit",
+        &asking_for(
+            "param size: int\nparam kind: \"a\" | \"b\"\nparam name: string",
+            "size",
+        ),
+    );
     project.write("wrong.kit", "size = \"six\"\nkind = \"c\"\n");
     project.write("wrong.toml", "sise = 4\n");
-    let refused =
-        project.refused(&["compile", "c.kit", "--params", "wrong.kit", "--params", "wrong.toml", "--set", "nmae=x"]);
-    for part in
-        ["wrong.kit:1:8", "wrong.kit:2:8", "wrong.toml:1:1", "--set:1:1", "did you mean `size`", "did you mean `name`"]
-    {
+    let refused = project.refused(&[
+        "compile",
+        "c.kit",
+        "--params",
+        "wrong.kit",
+        "--params",
+        "wrong.toml",
+        "--set",
+        "nmae=x",
+    ]);
+    for part in [
+        "wrong.kit:1:8",
+        "wrong.kit:2:8",
+        "wrong.toml:1:1",
+        "--set:1:1",
+        "did you mean `size`",
+        "did you mean `name`",
+    ] {
         assert!(refused.contains(part), "{part}: {refused}");
     }
-    assert!(!refused.contains("missing parameter"), "it was, with another name: {refused}");
+    assert!(
+        !refused.contains("missing parameter"),
+        "it was, with another name: {refused}"
+    );
 }
 
 #[test]
 fn secrets_from_file_variable_and_stdin() {
     let project = Project::new();
-    let file = asking_for("param token: secret<string>", "1").replace(NODE, &logging_in("\"bearer ${token}\""));
+    let file = asking_for("param token: secret<string>", "1")
+        .replace(NODE, &logging_in("\"bearer ${token}\""));
     project.write("c.kit", &file);
     project.write("token", &format!("{CANARY}\n"));
     project.ok(&["compile", "c.kit", "--secret", "token=@token"]);
     let mut by_variable = project.command(&["compile", "c.kit", "--secret", "token=env:MY_TOKEN"]);
-    printed(by_variable.env("MY_TOKEN", CANARY).output().expect("kitc starts"), Some(0));
+    printed(
+        by_variable
+            .env("MY_TOKEN", CANARY)
+            .output()
+            .expect("kitc starts"),
+        Some(0),
+    );
     let mut by_input = project.command(&["compile", "c.kit", "--secret", "token=@-"]);
-    let mut child =
-        by_input.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("kitc starts");
-    child.stdin.take().expect("a pipe").write_all(CANARY.as_bytes()).expect("it is read");
+    let mut child = by_input
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped())
+        .spawn()
+        .expect("kitc starts");
+    child
+        .stdin
+        .take()
+        .expect("a pipe")
+        .write_all(CANARY.as_bytes())
+        .expect("it is read");
     printed(child.wait_with_output().expect("it ends"), Some(0));
     // A value instead of a source is not repeated in the message.
     project.refused(&["compile", "c.kit", "--secret", &format!("{CANARY}==")]);
     let refused = project.refused(&["compile", "c.kit", "--secret", &format!("token={CANARY}")]);
-    assert!(refused.contains("KIT0015") && refused.contains("expected NAME=@FILE"), "{refused}");
+    assert!(
+        refused.contains("KIT0015") && refused.contains("expected NAME=@FILE"),
+        "{refused}"
+    );
     project.write("large", &"x".repeat(100_000));
-    assert!(project.refused(&["compile", "c.kit", "--secret", "token=@large"]).contains("larger than 65536 bytes"));
+    assert!(
+        project
+            .refused(&["compile", "c.kit", "--secret", "token=@large"])
+            .contains("larger than 65536 bytes")
+    );
     fs::write(project.0.path().join("latin"), b"caf\xe9").expect("a file");
-    assert!(project.refused(&["compile", "c.kit", "--secret", "token=@latin"]).contains("not valid UTF-8"));
-    assert!(project.refused(&["compile", "c.kit", "--secret", "token=@nowhere"]).contains("cannot be read"));
-    let twice = project.refused(&["compile", "c.kit", "--secret", "token=@-", "--secret", "other=@-"]);
-    assert!(twice.contains("standard input can be read only once"), "{twice}");
+    assert!(
+        project
+            .refused(&["compile", "c.kit", "--secret", "token=@latin"])
+            .contains("not valid UTF-8")
+    );
+    assert!(
+        project
+            .refused(&["compile", "c.kit", "--secret", "token=@nowhere"])
+            .contains("cannot be read")
+    );
+    let twice = project.refused(&[
+        "compile", "c.kit", "--secret", "token=@-", "--secret", "other=@-",
+    ]);
+    assert!(
+        twice.contains("standard input can be read only once"),
+        "{twice}"
+    );
 }
 
 #[test]
@@ -448,8 +651,17 @@ fn terraform_outputs_are_checked() {
         ("word", "string", "cut.json", "expected outputs"),
         ("zones", "string?", "none.json", "does not exist"),
     ] {
-        project.write("a.kit", &format!("metadata terraform {{ {name}(path: string = \"{file}\"): {ty} }}\n"));
-        let printed = project.refused(&["metadata", "cat", &format!("terraform.{name}()"), "-f", "a.kit"]);
+        project.write(
+            "a.kit",
+            &format!("metadata terraform {{ {name}(path: string = \"{file}\"): {ty} }}\n"),
+        );
+        let printed = project.refused(&[
+            "metadata",
+            "cat",
+            &format!("terraform.{name}()"),
+            "-f",
+            "a.kit",
+        ]);
         assert!(printed.contains(error), "{printed}");
     }
 }

@@ -78,14 +78,22 @@ const TEXT: &str = "use std/sim\nuse std/swarm\n\nlet count = 3\nlet b = count +
 #[allow(clippy::print_stderr)]
 fn neovim_client_works() {
     if Command::new("nvim").arg("--version").output().is_err() {
-        assert!(std::env::var_os("KIT_EDITORS_REQUIRED").is_none(), "no nvim, which KIT_EDITORS_REQUIRED asks for");
-        eprintln!("SKIPPED: nvim is not here, so `kitc lsp` was tried in no editor (Debian: apt-get install neovim)");
+        assert!(
+            std::env::var_os("KIT_EDITORS_REQUIRED").is_none(),
+            "no nvim, which KIT_EDITORS_REQUIRED asks for"
+        );
+        eprintln!(
+            "SKIPPED: nvim is not here, so `kitc lsp` was tried in no editor (Debian: apt-get install neovim)"
+        );
         return;
     }
     let directory = tempfile::tempdir().unwrap();
     let directory = fs::canonicalize(directory.path()).unwrap();
-    let (script, file, out) =
-        (directory.join("script.lua"), directory.join("cluster.kit"), directory.join("seen.json"));
+    let (script, file, out) = (
+        directory.join("script.lua"),
+        directory.join("cluster.kit"),
+        directory.join("seen.json"),
+    );
     fs::write(&script, SCRIPT).unwrap();
     fs::write(&file, TEXT).unwrap();
     let seen = run(&directory, &script, &file, &out);
@@ -95,10 +103,24 @@ fn neovim_client_works() {
     let message = seen["diagnostics"][0]["message"].as_str().unwrap();
     assert!(message.contains("undefined name `d`"), "{message}");
     let hover = seen["hover"].as_str().unwrap();
-    assert!(hover.contains("let b: int") && hover.contains("**known**: `4`"), "{hover}");
-    let offered: Vec<&str> = seen["completion"].as_array().unwrap().iter().filter_map(Value::as_str).collect();
-    assert!(offered.contains(&"count") && offered.contains(&"b"), "{offered:?}");
-    assert_eq!(seen["renamed"], serde_json::json!(["let machines = 3", "let b = machines + 1"]));
+    assert!(
+        hover.contains("let b: int") && hover.contains("**known**: `4`"),
+        "{hover}"
+    );
+    let offered: Vec<&str> = seen["completion"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .filter_map(Value::as_str)
+        .collect();
+    assert!(
+        offered.contains(&"count") && offered.contains(&"b"),
+        "{offered:?}"
+    );
+    assert_eq!(
+        seen["renamed"],
+        serde_json::json!(["let machines = 3", "let b = machines + 1"])
+    );
     let saved = fs::read_to_string(&file).unwrap();
     assert!(saved.contains("let c = b\n"), "{saved}");
 }
@@ -116,6 +138,7 @@ fn run(directory: &Path, script: &Path, file: &Path, out: &Path) -> Value {
         .output()
         .unwrap();
     let printed = String::from_utf8_lossy(&output.stderr);
-    let text = fs::read_to_string(out).unwrap_or_else(|_| panic!("Neovim wrote nothing: {printed}"));
+    let text =
+        fs::read_to_string(out).unwrap_or_else(|_| panic!("Neovim wrote nothing: {printed}"));
     serde_json::from_str(&text).unwrap()
 }

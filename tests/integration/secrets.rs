@@ -1,4 +1,5 @@
-//! Tests that no output and no file of Kit contains a secret. All secrets contain a canary, which the tests search for.
+//! Tests that no output and no file of Kit contains a secret. All secrets contain a canary, which
+//! the tests search for.
 
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
@@ -60,7 +61,8 @@ test "with two" with { size = 2 } {
 }
 "#;
 
-/// A working directory, which is searched for secrets, and a directory of input files, which is not.
+/// A working directory, which is searched for secrets, and a directory of input files, which is
+/// not.
 struct Project {
     work: tempfile::TempDir,
     given: tempfile::TempDir,
@@ -77,7 +79,12 @@ impl Drop for Project {
 impl Project {
     fn new() -> Self {
         let directory = || tempfile::tempdir().expect("a directory");
-        let project = Self { work: directory(), given: directory(), printed: Vec::new(), controller: None };
+        let project = Self {
+            work: directory(),
+            given: directory(),
+            printed: Vec::new(),
+            controller: None,
+        };
         project.write("demo.kit", FILE);
         project
     }
@@ -91,13 +98,18 @@ impl Project {
         let path = self.given.path().join(name);
         std::fs::write(&path, text).expect("a file");
         // Files with secrets must not be readable by others.
-        std::fs::set_permissions(&path, std::os::unix::fs::PermissionsExt::from_mode(0o600)).expect("a mode");
+        std::fs::set_permissions(&path, std::os::unix::fs::PermissionsExt::from_mode(0o600))
+            .expect("a mode");
         path.to_str().expect("a path").to_owned()
     }
 
     fn command(&self, arguments: &[&str], variables: &[(&str, &str)]) -> Command {
         let mut command = Command::new(env!("CARGO_BIN_EXE_kitc"));
-        command.args(arguments).current_dir(self.work.path()).env_remove("KIT_STATE_DIR").stdin(Stdio::null());
+        command
+            .args(arguments)
+            .current_dir(self.work.path())
+            .env_remove("KIT_STATE_DIR")
+            .stdin(Stdio::null());
         command
             .env("SECRET_OF_ENV", format!("{CANARY}-env"))
             .env("RUST_BACKTRACE", "full")
@@ -109,12 +121,21 @@ impl Project {
 
     /// Runs `kitc` and keeps its output for the search.
     fn run_with(&mut self, arguments: &[&str], variables: &[(&str, &str)]) -> (i32, String) {
-        let output = self.command(arguments, variables).output().expect("kitc starts");
+        let output = self
+            .command(arguments, variables)
+            .output()
+            .expect("kitc starts");
         let what = arguments.join(" ");
-        let printed = String::from_utf8_lossy(&output.stdout).into_owned() + &String::from_utf8_lossy(&output.stderr);
-        self.printed.push((format!("standard output of {what}"), output.stdout));
-        self.printed.push((format!("standard error of {what}"), output.stderr));
-        let code = output.status.code().unwrap_or_else(|| panic!("{what} ended by a signal"));
+        let printed = String::from_utf8_lossy(&output.stdout).into_owned()
+            + &String::from_utf8_lossy(&output.stderr);
+        self.printed
+            .push((format!("standard output of {what}"), output.stdout));
+        self.printed
+            .push((format!("standard error of {what}"), output.stderr));
+        let code = output
+            .status
+            .code()
+            .unwrap_or_else(|| panic!("{what} ended by a signal"));
         assert_ne!(code, 70, "{what} panicked:\n{printed}");
         (code, printed)
     }
@@ -138,14 +159,31 @@ impl Project {
 
     /// Keeps the responses of the controller's HTTP server for the search.
     fn record_http_responses(&mut self) {
-        let printed = std::fs::read_to_string(self.work.path().join("watch.err")).expect("its standard error");
-        let address = printed.lines().find_map(|line| line.strip_prefix("listening on http://")).expect("the address");
-        for path in ["/", "/live.json", "/status.json", "/metrics", "/healthz", "/nothing"] {
+        let printed = std::fs::read_to_string(self.work.path().join("watch.err"))
+            .expect("its standard error");
+        let address = printed
+            .lines()
+            .find_map(|line| line.strip_prefix("listening on http://"))
+            .expect("the address");
+        for path in [
+            "/",
+            "/live.json",
+            "/status.json",
+            "/metrics",
+            "/healthz",
+            "/nothing",
+        ] {
             let mut stream = TcpStream::connect(address.trim_end_matches('/')).expect("it listens");
-            stream.write_all(format!("GET {path} HTTP/1.1\r\nHost: localhost\r\n\r\n").as_bytes()).expect("it reads");
+            stream
+                .write_all(format!("GET {path} HTTP/1.1\r\nHost: localhost\r\n\r\n").as_bytes())
+                .expect("it reads");
             let mut answer = Vec::new();
             stream.read_to_end(&mut answer).expect("an answer");
-            assert!(answer.starts_with(b"HTTP/1.1 ") && answer.len() > 200, "{}", String::from_utf8_lossy(&answer));
+            assert!(
+                answer.starts_with(b"HTTP/1.1 ") && answer.len() > 200,
+                "{}",
+                String::from_utf8_lossy(&answer)
+            );
             self.printed.push((format!("response at {path}"), answer));
         }
     }
@@ -180,13 +218,21 @@ impl Project {
 
 fn holds_canary(bytes: &[u8]) -> bool {
     // The secret port is a number, so it has its own canary.
-    [CANARY, "48613"].iter().any(|canary| bytes.windows(canary.len()).any(|part| part == canary.as_bytes()))
+    [CANARY, "48613"].iter().any(|canary| {
+        bytes
+            .windows(canary.len())
+            .any(|part| part == canary.as_bytes())
+    })
 }
 
 fn files_below(directory: &Path, found: &mut Vec<PathBuf>) {
     for entry in std::fs::read_dir(directory).expect("a directory").flatten() {
         let path = entry.path();
-        if path.is_dir() { files_below(&path, found) } else { found.push(path) }
+        if path.is_dir() {
+            files_below(&path, found)
+        } else {
+            found.push(path)
+        }
     }
 }
 
@@ -197,7 +243,12 @@ type ParameterSource = (Vec<String>, Vec<(&'static str, String)>);
 fn parameter_sources(project: &Project) -> Vec<ParameterSource> {
     let login = format!("{{\"user\": \"ada\", \"password\": \"{CANARY}-login\"}}");
     let keys = format!("[\"{CANARY}-a\", \"{CANARY}-b\"]");
-    let words = |words: &[&str]| words.iter().map(|word| (*word).to_owned()).collect::<Vec<_>>();
+    let words = |words: &[&str]| {
+        words
+            .iter()
+            .map(|word| (*word).to_owned())
+            .collect::<Vec<_>>()
+    };
     let json = project.write_secret(
         "given.json",
         &format!(
@@ -216,7 +267,12 @@ fn parameter_sources(project: &Project) -> Vec<ParameterSource> {
     vec![
         (words(&["--params", &kit]), Vec::new()),
         (
-            words(&["--secret", &format!("token=@{file}"), "--secret", "port=env:PORT_OF_ENV"]),
+            words(&[
+                "--secret",
+                &format!("token=@{file}"),
+                "--secret",
+                "port=env:PORT_OF_ENV",
+            ]),
             vec![("PORT_OF_ENV", "48613".to_owned())],
         ),
         (
@@ -250,7 +306,10 @@ fn parameter_sources(project: &Project) -> Vec<ParameterSource> {
 fn commands_print_no_secrets() {
     let mut project = Project::new();
     for (arguments, variables) in parameter_sources(&project) {
-        let variables: Vec<(&str, &str)> = variables.iter().map(|(name, value)| (*name, value.as_str())).collect();
+        let variables: Vec<(&str, &str)> = variables
+            .iter()
+            .map(|(name, value)| (*name, value.as_str()))
+            .collect();
         let verbs: [&[&str]; 12] = [
             &["check", "demo.kit"],
             &["check", "--shell", "--format", "json", "demo.kit"],
@@ -266,7 +325,11 @@ fn commands_print_no_secrets() {
             &["simulate", "demo.kit", "--kill", "leader@60s"],
         ];
         for verb in verbs {
-            let all: Vec<&str> = verb.iter().copied().chain(arguments.iter().map(String::as_str)).collect();
+            let all: Vec<&str> = verb
+                .iter()
+                .copied()
+                .chain(arguments.iter().map(String::as_str))
+                .collect();
             let (code, printed) = project.run_with(&all, &variables);
             assert_eq!(code, 0, "{all:?}:\n{printed}");
         }
@@ -297,8 +360,9 @@ fn errors_contain_no_secrets() {
     ];
     for (number, ty) in types.iter().enumerate() {
         let name = format!("wrong-{number}.kit");
-        let declared =
-            format!("param token: {ty}\ntype Long = string where it.length > 90 else \"${{it}} is short\"\n");
+        let declared = format!(
+            "param token: {ty}\ntype Long = string where it.length > 90 else \"${{it}} is short\"\n"
+        );
         project.write(
             &name,
             &FILE
@@ -306,12 +370,26 @@ fn errors_contain_no_secrets() {
                 .replace("    HEADER    = \"Bearer ${token}\"\n", ""),
         );
         // Values without a secret type may be printed, so they contain none.
-        let given = if ty.contains("secret") { format!("{CANARY}-1") } else { "none".to_owned() };
-        let json = project.write_secret("wrong.json", &format!("{{\"size\": \"x\", \"token\": \"{given}\"}}"));
-        let toml = project.write_secret("wrong.toml", &format!("size = \"x\"\ntoken = \"{given}\"\n"));
-        for verb in
-            [&["check"] as &[&str], &["check", "--format", "json"], &["compile"], &["plan"], &["apply", "--yes"]]
-        {
+        let given = if ty.contains("secret") {
+            format!("{CANARY}-1")
+        } else {
+            "none".to_owned()
+        };
+        let json = project.write_secret(
+            "wrong.json",
+            &format!("{{\"size\": \"x\", \"token\": \"{given}\"}}"),
+        );
+        let toml = project.write_secret(
+            "wrong.toml",
+            &format!("size = \"x\"\ntoken = \"{given}\"\n"),
+        );
+        for verb in [
+            &["check"] as &[&str],
+            &["check", "--format", "json"],
+            &["compile"],
+            &["plan"],
+            &["apply", "--yes"],
+        ] {
             let verb: Vec<&str> = verb.iter().copied().chain([name.as_str()]).collect();
             project.wrong(&[&verb[..], &["--set", &format!("token={given}")]].concat());
             project.wrong(&[&verb[..], &["--params", &json]].concat());
@@ -319,43 +397,90 @@ fn errors_contain_no_secrets() {
         }
     }
     // Invalid `--secret`, and a file that others can read.
-    project.wrong(&["compile", "wrong-0.kit", "--secret", "token=env:SECRET_OF_ENV"]);
-    project.wrong(&["compile", "demo.kit", "--secret", &format!("token={CANARY}-1")]);
+    project.wrong(&[
+        "compile",
+        "wrong-0.kit",
+        "--secret",
+        "token=env:SECRET_OF_ENV",
+    ]);
+    project.wrong(&[
+        "compile",
+        "demo.kit",
+        "--secret",
+        &format!("token={CANARY}-1"),
+    ]);
     let open = project.write_secret("open.json", &format!("{{\"token\": \"{CANARY}-1\"}}"));
-    std::fs::set_permissions(&open, std::os::unix::fs::PermissionsExt::from_mode(0o644)).expect("a mode");
+    std::fs::set_permissions(&open, std::os::unix::fs::PermissionsExt::from_mode(0o644))
+        .expect("a mode");
     project.wrong(&["compile", "demo.kit", "--params", &open]);
     // Misspelt names and invalid files.
     project.wrong(&["check", "demo.kit", "--set", &format!("tokne={CANARY}-1")]);
     for (name, text) in [
-        ("broken.json", format!("{{\"token\": \"{CANARY}-1\", \"size\": }}")),
+        (
+            "broken.json",
+            format!("{{\"token\": \"{CANARY}-1\", \"size\": }}"),
+        ),
         ("text.json", format!("\"{CANARY}-1\"")),
-        ("twice.json", format!("{{\"token\": \"{CANARY}-1\", \"token\": \"{CANARY}-2\"}}")),
-        ("fraction.json", format!("{{\"login\": {{\"user\": 1.5, \"password\": \"{CANARY}-1\"}}}}")),
-        ("inner.json", format!("{{\"login\": {{\"user\": \"a\", \"password\": {CANARY}}}}}")),
+        (
+            "twice.json",
+            format!("{{\"token\": \"{CANARY}-1\", \"token\": \"{CANARY}-2\"}}"),
+        ),
+        (
+            "fraction.json",
+            format!("{{\"login\": {{\"user\": 1.5, \"password\": \"{CANARY}-1\"}}}}"),
+        ),
+        (
+            "inner.json",
+            format!("{{\"login\": {{\"user\": \"a\", \"password\": {CANARY}}}}}"),
+        ),
         ("broken.toml", format!("token = \"{CANARY}-1\nsize = \n")),
-        ("date.toml", format!("token = \"{CANARY}-1\"\nsize = 1979-05-27\n")),
+        (
+            "date.toml",
+            format!("token = \"{CANARY}-1\"\nsize = 1979-05-27\n"),
+        ),
         ("word.kit", format!("token = {CANARY}\n")),
         ("type.kit", format!("token = {{ a = \"{CANARY}-1\" }}\n")),
         ("broken.kit", format!("token = \"{CANARY}-1\nsize = [\n")),
         ("more.kit", format!("token = \"{CANARY}-1\" {CANARY}\n")),
-        ("twice.kit", format!("token = \"{CANARY}-1\"\ntoken = \"{CANARY}-2\"\n")),
+        (
+            "twice.kit",
+            format!("token = \"{CANARY}-1\"\ntoken = \"{CANARY}-2\"\n"),
+        ),
         ("tokne.kit", format!("tokne = \"{CANARY}-1\"\n")),
-        ("line.toml", format!("token = {{ a = \"{CANARY}-1\", b = 1.5 }}\n")),
+        (
+            "line.toml",
+            format!("token = {{ a = \"{CANARY}-1\", b = 1.5 }}\n"),
+        ),
     ] {
         let path = project.write_secret(name, &text);
         project.wrong(&["check", "demo.kit", "--params", &path]);
         project.wrong(&["compile", "demo.kit", "--params", &path]);
     }
     // A snapshot must not contain secrets.
-    let snapshot =
-        project.write_secret("snapshot.json", &format!("{{\"env.SECRET_OF_ENV\": \"{CANARY}-1\", \"env.OTHER\": 3}}"));
-    project.wrong(&["compile", "demo.kit", "--set", "token=x", "--metadata", &snapshot]);
+    let snapshot = project.write_secret(
+        "snapshot.json",
+        &format!("{{\"env.SECRET_OF_ENV\": \"{CANARY}-1\", \"env.OTHER\": 3}}"),
+    );
+    project.wrong(&[
+        "compile",
+        "demo.kit",
+        "--set",
+        "token=x",
+        "--metadata",
+        &snapshot,
+    ]);
     // A secret of the environment with another type.
     project.write(
         "number.kit",
         &FILE
-            .replace("SECRET_OF_ENV: secret<string>", "SECRET_OF_ENV: secret<int>")
-            .replace(", password = meta.env.SECRET_OF_ENV }", ", password = token }"),
+            .replace(
+                "SECRET_OF_ENV: secret<string>",
+                "SECRET_OF_ENV: secret<int>",
+            )
+            .replace(
+                ", password = meta.env.SECRET_OF_ENV }",
+                ", password = token }",
+            ),
     );
     project.wrong(&["compile", "number.kit", "--set", "token=x"]);
     assert_eq!(project.found(), [] as [String; 0]);
@@ -366,10 +491,28 @@ fn errors_contain_no_secrets() {
 fn clusters_store_no_secrets() {
     let mut project = Project::new();
     let token = |number: u32| format!("token={CANARY}-{number}");
-    project.ok(&["apply", "demo.kit", "--yes", "--pace", "20", "--set", &token(1)]);
+    project.ok(&[
+        "apply",
+        "demo.kit",
+        "--yes",
+        "--pace",
+        "20",
+        "--set",
+        &token(1),
+    ]);
     let watching = project
         .command(
-            &["apply", "demo.kit", "--watch", "--as", "managers.m1", "--set", &token(1), "--listen", "127.0.0.1:0"],
+            &[
+                "apply",
+                "demo.kit",
+                "--watch",
+                "--as",
+                "managers.m1",
+                "--set",
+                &token(1),
+                "--listen",
+                "127.0.0.1:0",
+            ],
             &[],
         )
         .stdout(std::fs::File::create(project.work.path().join("watch.out")).expect("a file"))
@@ -378,36 +521,94 @@ fn clusters_store_no_secrets() {
         .expect("kitc starts");
     project.controller = Some(watching);
     let begun = Instant::now();
-    while !project.work.path().join(".kit/clusters/demo/members/managers.m1/head.json").exists() {
-        assert!(begun.elapsed() < Duration::from_secs(60), "the controller reads no cluster state");
+    while !project
+        .work
+        .path()
+        .join(".kit/clusters/demo/members/managers.m1/head.json")
+        .exists()
+    {
+        assert!(
+            begun.elapsed() < Duration::from_secs(60),
+            "the controller reads no cluster state"
+        );
         std::thread::sleep(Duration::from_millis(50));
     }
-    assert!(project.ok(&["plan", "demo.kit", "--set", &token(1)]).contains("Plan: no changes"));
+    assert!(
+        project
+            .ok(&["plan", "demo.kit", "--set", &token(1)])
+            .contains("Plan: no changes")
+    );
     project.ok(&["plan", "demo.kit", "--set", &token(1), "--set", "size=2"]);
-    project.ok(&["plan", "demo.kit", "--set", &token(2), "--set", "port=48613", "--format", "json"]);
+    project.ok(&[
+        "plan",
+        "demo.kit",
+        "--set",
+        &token(2),
+        "--set",
+        "port=48613",
+        "--format",
+        "json",
+    ]);
     // A changed secret changes the revision and replaces machines.
     let planned = project.ok(&["plan", "demo.kit", "--set", &token(2)]);
-    assert!(planned.contains("Changed values:\n  token            secret changed\n"), "{planned}");
-    assert!(planned.contains("workers.1        replace machine, the new one first: a secret changed"), "{planned}");
+    assert!(
+        planned.contains("Changed values:\n  token            secret changed\n"),
+        "{planned}"
+    );
+    assert!(
+        planned.contains("workers.1        replace machine, the new one first: a secret changed"),
+        "{planned}"
+    );
     // With a snapshot, secrets are unknown and stay unchanged.
     let snapshot = project.write_secret("snapshot.json", "{}");
-    let planned = project.ok(&["plan", "demo.kit", "--set", &token(1), "--metadata", &snapshot]);
+    let planned = project.ok(&[
+        "plan",
+        "demo.kit",
+        "--set",
+        &token(1),
+        "--metadata",
+        &snapshot,
+    ]);
     assert!(planned.contains("Plan: no changes"), "{planned}");
-    project.ok(&["commit", "demo.kit", "--set", &token(2), "--set", "size=2", "--yes"]);
+    project.ok(&[
+        "commit",
+        "demo.kit",
+        "--set",
+        &token(2),
+        "--set",
+        "size=2",
+        "--yes",
+    ]);
     let planned = project.ok(&["plan", "demo.kit", "--set", &token(2), "--set", "size=2"]);
     assert!(!planned.contains("Changed values"), "{planned}");
     // A secret of an earlier revision is kept by its name and fingerprint.
     let planned = project.ok(&["plan", "demo.kit"]);
-    assert!(planned.contains("token            (secret)         kept from revision"), "{planned}");
+    assert!(
+        planned.contains("token            (secret)         kept from revision"),
+        "{planned}"
+    );
     assert!(!planned.contains("Changed values"), "{planned}");
     // Without the cluster's key, the graph has no fingerprint of the secret.
     let compiled = |project: &mut Project, number: u32| {
-        project.ok(&["compile", "demo.kit", "--secret", &format!("token=env:TOKEN_{number}")])
+        project.ok(&[
+            "compile",
+            "demo.kit",
+            "--secret",
+            &format!("token=env:TOKEN_{number}"),
+        ])
     };
     let one = compiled(&mut project, 1);
-    assert!(one == compiled(&mut project, 2) && !one.contains("fingerprint"), "{one}");
+    assert!(
+        one == compiled(&mut project, 2) && !one.contains("fingerprint"),
+        "{one}"
+    );
     std::thread::sleep(Duration::from_millis(500));
-    for verb in [&["status"] as &[&str], &["status", "--format", "json"], &["events"], &["history"]] {
+    for verb in [
+        &["status"] as &[&str],
+        &["status", "--format", "json"],
+        &["events"],
+        &["history"],
+    ] {
         project.run(verb);
     }
     project.record_http_responses();
@@ -426,10 +627,29 @@ fn clusters_store_no_secrets() {
 #[test]
 fn search_finds_canaries() {
     let mut project = Project::new();
-    project.write("demo.kit", &FILE.replace("param token: secret<string>", "param token: string"));
-    project.ok(&["compile", "demo.kit", "--set", &format!("token={CANARY}-1"), "-o", "graph.json"]);
-    project.ok(&["explain", "managers.m1", "demo.kit", "--set", &format!("token={CANARY}-1")]);
+    project.write(
+        "demo.kit",
+        &FILE.replace("param token: secret<string>", "param token: string"),
+    );
+    project.ok(&[
+        "compile",
+        "demo.kit",
+        "--set",
+        &format!("token={CANARY}-1"),
+        "-o",
+        "graph.json",
+    ]);
+    project.ok(&[
+        "explain",
+        "managers.m1",
+        "demo.kit",
+        "--set",
+        &format!("token={CANARY}-1"),
+    ]);
     let found = project.found();
     assert_eq!(found.len(), 2, "{found:?}");
-    assert!(found[0].starts_with("standard output of explain") && found[1].ends_with("graph.json"), "{found:?}");
+    assert!(
+        found[0].starts_with("standard output of explain") && found[1].ends_with("graph.json"),
+        "{found:?}"
+    );
 }

@@ -3,13 +3,15 @@
 use std::path::Path;
 use std::process::Command;
 
-/// Faults that no cluster survives: three managers lose their volumes. Two have the same time, so their order matters.
-const FATAL_FAULTS: &str =
-    "--faults none --lose-volume managers.m3@0s --lose-volume managers.m2@0s --lose-volume managers.m1@1s";
+/// Faults that no cluster survives: three managers lose their volumes. Two have the same time, so
+/// their order matters.
+const FATAL_FAULTS: &str = "--faults none --lose-volume managers.m3@0s --lose-volume managers.m2@0s --lose-volume managers.m1@1s";
 
 /// Runs a shell command that must find a violation, and returns its output.
 fn find_violation(directory: &Path, command: &str) -> String {
-    let programs = Path::new(env!("CARGO_BIN_EXE_kitc")).parent().expect("a directory");
+    let programs = Path::new(env!("CARGO_BIN_EXE_kitc"))
+        .parent()
+        .expect("a directory");
     let output = Command::new("/bin/sh")
         .args(["-c", command])
         .env("PATH", programs)
@@ -18,41 +20,62 @@ fn find_violation(directory: &Path, command: &str) -> String {
         .output()
         .expect("a shell");
     let text = String::from_utf8(output.stdout).expect("UTF-8");
-    assert_eq!(output.status.code(), Some(1), "{command}\n{text}{}", String::from_utf8_lossy(&output.stderr));
+    assert_eq!(
+        output.status.code(),
+        Some(1),
+        "{command}\n{text}{}",
+        String::from_utf8_lossy(&output.stderr)
+    );
     text
 }
 
 fn line_after<'t>(text: &'t str, label: &str) -> &'t str {
-    text.lines().find_map(|line| line.trim().strip_prefix(label)).expect(text).trim()
+    text.lines()
+        .find_map(|line| line.trim().strip_prefix(label))
+        .expect(text)
+        .trim()
 }
 
-/// Runs the command that `search` prints, checks that it finds the same violation, and returns its output.
+/// Runs the command that `search` prints, checks that it finds the same violation, and returns its
+/// output.
 fn reproduce(directory: &Path, search: &str) -> String {
     let findings = find_violation(directory, search);
     let command = line_after(&findings, "Run:");
     let timeline = find_violation(directory, command);
-    assert!(line_after(&timeline, "VIOLATED").ends_with(line_after(&findings, "found:")), "{findings}{timeline}");
+    assert!(
+        line_after(&timeline, "VIOLATED").ends_with(line_after(&findings, "found:")),
+        "{findings}{timeline}"
+    );
     assert_eq!(line_after(&timeline, "Run:"), command);
     timeline
 }
 
 #[test]
 fn printed_command_simulates_the_same_built_in_cluster() {
-    let timeline = reproduce(crate::root(), &format!("kitc simulate --runs 1 --from 1 {FATAL_FAULTS}"));
+    let timeline = reproduce(
+        crate::root(),
+        &format!("kitc simulate --runs 1 --from 1 {FATAL_FAULTS}"),
+    );
     assert!(timeline.starts_with("demo: managers 5,"), "{timeline}");
 }
 
 #[test]
 fn printed_command_has_all_inputs_but_no_secret() {
     let directory = tempfile::tempdir().expect("a directory");
-    let example = std::fs::read_to_string(crate::root().join("examples/swarm-sim.kit")).expect("the example");
+    let example =
+        std::fs::read_to_string(crate::root().join("examples/swarm-sim.kit")).expect("the example");
     let parameters = "param a: string\nparam b: string\nparam c: secret<string>\nparam d: secret<string>? = none\n";
-    std::fs::write(directory.path().join("my cluster.kit"), example + parameters).expect("a file");
+    std::fs::write(
+        directory.path().join("my cluster.kit"),
+        example + parameters,
+    )
+    .expect("a file");
     std::fs::write(directory.path().join("size.toml"), "size = 5\n").expect("a file");
     let variables = "KIT_PARAM_A='one two' KIT_PARAM_D=hunter2 KIT_PARAM_UNKNOWN=hunter2";
     let inputs = "'my cluster.kit' --params size.toml --set 'b=$HOME; x' --secret c=env:TOKEN";
 
-    let search = format!("{variables} kitc simulate {inputs} --runs 1 --duration 1min {FATAL_FAULTS}");
+    let search =
+        format!("{variables} kitc simulate {inputs} --runs 1 --duration 1min {FATAL_FAULTS}");
     let timeline = reproduce(directory.path(), &search);
 
     assert!(timeline.contains("managers 3, workers 2,"), "{timeline}");
@@ -63,20 +86,33 @@ fn printed_command_has_all_inputs_but_no_secret() {
 fn simulate_stack(arguments: &[&str]) -> (Option<i32>, String) {
     let directory = tempfile::tempdir().expect("a directory");
     let stack = directory.path().join("app.yml");
-    let services = "services: { web: { deploy: { replicas: 2 } }, cache: { deploy: { replicas: 1 } } }";
+    let services =
+        "services: { web: { deploy: { replicas: 2 } }, cache: { deploy: { replicas: 1 } } }";
     std::fs::write(&stack, services).expect("a file");
     let mut command = Command::new(env!("CARGO_BIN_EXE_kitc"));
-    command.args(["simulate", "examples/swarm-sim.kit", "--stack"]).arg(&stack).args(arguments);
+    command
+        .args(["simulate", "examples/swarm-sim.kit", "--stack"])
+        .arg(&stack)
+        .args(arguments);
     let output = command.current_dir(crate::root()).output().expect("kitc");
-    (output.status.code(), String::from_utf8([output.stdout, output.stderr].concat()).expect("UTF-8"))
+    (
+        output.status.code(),
+        String::from_utf8([output.stdout, output.stderr].concat()).expect("UTF-8"),
+    )
 }
 
 #[test]
 fn stack_gets_the_longest_outage_of_each_service() {
     let (code, text) = simulate_stack(&["--update", "10s"]);
     assert_eq!(code, Some(0), "{text}");
-    assert_eq!(line_after(&text, "Service web"), "stayed up, with at least 1 of 2 tasks.");
-    assert!(line_after(&text, "Service cache").starts_with("was down for"), "{text}");
+    assert_eq!(
+        line_after(&text, "Service web"),
+        "stayed up, with at least 1 of 2 tasks."
+    );
+    assert!(
+        line_after(&text, "Service cache").starts_with("was down for"),
+        "{text}"
+    );
 }
 
 #[test]

@@ -1,7 +1,8 @@
-//! Hostile input: invalid bytes, very long and deeply nested files. Each must give an error with a code and a location, quickly.
-//! The golden file has the output for people, then the JSON output.
+//! Hostile input: invalid bytes, very long and deeply nested files. Each must give an error with a
+//! code and a location, quickly. The golden file has the output for people, then the JSON output.
 //!
-//! `KIT_UPDATE=1 cargo test --test integration wrong::` updates the golden files; read the difference before you commit it.
+//! `KIT_UPDATE=1 cargo test --test integration wrong::` updates the golden files; read the
+//! difference before you commit it.
 
 use std::fmt::Write as _;
 use std::fs::{self, File};
@@ -46,10 +47,16 @@ fn kitc(arguments: &[&str]) -> Output {
     };
     let written = |file: &mut File| {
         let mut bytes = Vec::new();
-        file.seek(SeekFrom::Start(0)).and_then(|_| file.read_to_end(&mut bytes)).expect("the output");
+        file.seek(SeekFrom::Start(0))
+            .and_then(|_| file.read_to_end(&mut bytes))
+            .expect("the output");
         bytes
     };
-    Output { status, stdout: written(&mut stdout), stderr: written(&mut stderr) }
+    Output {
+        status,
+        stdout: written(&mut stdout),
+        stderr: written(&mut stderr),
+    }
 }
 
 fn utf8(bytes: Vec<u8>, what: &str) -> String {
@@ -61,17 +68,23 @@ fn output(name: &str) -> Result<String, String> {
     let human = kitc(&["check", "--color", "never", name]);
     let shown = utf8(human.stderr, name);
     if human.status.code() != Some(1) {
-        return Err(format!("{name}: exits with {:?}, not with 1:\n{shown}", human.status));
+        return Err(format!(
+            "{name}: exits with {:?}, not with 1:\n{shown}",
+            human.status
+        ));
     }
     if shown.contains('\x1b') || shown.contains('\u{202e}') {
         return Err(format!("{name}: the output has control characters"));
     }
     let json = kitc(&["check", "--format", "json", name]);
     if json.status.code() != Some(1) {
-        return Err(format!("{name}: --format json exits with {:?}", json.status));
+        return Err(format!(
+            "{name}: --format json exits with {:?}",
+            json.status
+        ));
     }
-    let entries: Vec<Value> =
-        serde_json::from_slice(&json.stdout).map_err(|error| format!("{name}: not a JSON array: {error}"))?;
+    let entries: Vec<Value> = serde_json::from_slice(&json.stdout)
+        .map_err(|error| format!("{name}: not a JSON array: {error}"))?;
     if entries.is_empty() {
         return Err(format!("{name}: no error"));
     }
@@ -83,7 +96,10 @@ fn output(name: &str) -> Result<String, String> {
         let _ = writeln!(golden, "{entry}");
     }
     Ok(golden.lines().fold(String::new(), |mut text, line| {
-        let end = (0..=MAX_LINE.min(line.len())).rev().find(|at| line.is_char_boundary(*at)).unwrap_or(0);
+        let end = (0..=MAX_LINE.min(line.len()))
+            .rev()
+            .find(|at| line.is_char_boundary(*at))
+            .unwrap_or(0);
         let _ = writeln!(text, "{}", &line[..end]);
         text
     }))
@@ -92,7 +108,10 @@ fn output(name: &str) -> Result<String, String> {
 /// Checks that an entry has a code, a message and a location in the file.
 fn check_entry(name: &str, entry: &Value, lines: u64) -> Result<(), String> {
     let wrong = |what: &str| Err(format!("{name}: {what}: {entry}"));
-    if !entry["code"].as_str().is_some_and(|code| code.starts_with("KIT") && code.len() == 7) {
+    if !entry["code"]
+        .as_str()
+        .is_some_and(|code| code.starts_with("KIT") && code.len() == 7)
+    {
         return wrong("no code");
     }
     if entry["message"].as_str().is_none_or(str::is_empty) {
@@ -100,8 +119,14 @@ fn check_entry(name: &str, entry: &Value, lines: u64) -> Result<(), String> {
     }
     let places = std::iter::once(entry).chain(entry["labels"].as_array().into_iter().flatten());
     for place in places {
-        let (file, line, column) = (place["file"].as_str(), place["line"].as_u64(), place["column"].as_u64());
-        let (Some(file), Some(line), Some(column)) = (file, line, column) else { return wrong("no location") };
+        let (file, line, column) = (
+            place["file"].as_str(),
+            place["line"].as_u64(),
+            place["column"].as_u64(),
+        );
+        let (Some(file), Some(line), Some(column)) = (file, line, column) else {
+            return wrong("no location");
+        };
         if file.is_empty() || line == 0 || column == 0 || (file == name && line > lines) {
             return wrong("a location outside of the file");
         }
@@ -137,19 +162,25 @@ fn hostile_files_give_located_errors() {
                 let golden = fs::read_to_string(&golden_path).unwrap_or_default();
                 if golden != output {
                     let difference = similar::TextDiff::from_lines(&golden, &output);
-                    problems += &format!("{name}\n{}\n", difference.unified_diff().context_radius(1));
+                    problems +=
+                        &format!("{name}\n{}\n", difference.unified_diff().context_radius(1));
                 }
             }
         }
     }
-    assert!(problems.is_empty(), "{problems}\nKIT_UPDATE=1 updates the golden files");
+    assert!(
+        problems.is_empty(),
+        "{problems}\nKIT_UPDATE=1 updates the golden files"
+    );
 }
 
 #[test]
 fn errors_are_limited_to_a_hundred() {
     let directory = tempfile::tempdir().expect("a directory");
     let path = directory.path().join("many.kit");
-    let text: String = (0..5000).map(|n| format!("let a{n} = undefined_{n}\n")).collect();
+    let text: String = (0..5000)
+        .map(|n| format!("let a{n} = undefined_{n}\n"))
+        .collect();
     fs::write(&path, text).expect("a file");
     let output = kitc(&["check", "--format", "json", path.to_str().expect("UTF-8")]);
     let entries: Vec<Value> = serde_json::from_slice(&output.stdout).expect("a JSON array");
@@ -162,7 +193,14 @@ fn errors_are_limited_to_a_hundred() {
 #[test]
 fn unreadable_files_are_errors() {
     let directory = tempfile::tempdir().expect("a directory");
-    let path = |name: &str| directory.path().join(name).to_str().expect("UTF-8").to_owned();
+    let path = |name: &str| {
+        directory
+            .path()
+            .join(name)
+            .to_str()
+            .expect("UTF-8")
+            .to_owned()
+    };
     let code_of = |file: &str| {
         let output = kitc(&["check", "--format", "json", file]);
         let entries: Vec<Value> = serde_json::from_slice(&output.stdout).expect("a JSON array");

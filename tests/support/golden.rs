@@ -13,7 +13,11 @@ pub(crate) fn check(path: &Path, actual: &str) -> Result<(), String> {
     if expected == actual {
         return Ok(());
     }
-    let same = expected.lines().zip(actual.lines()).take_while(|(expected, actual)| expected == actual).count();
+    let same = expected
+        .lines()
+        .zip(actual.lines())
+        .take_while(|(expected, actual)| expected == actual)
+        .count();
     let line = |text: &str| text.lines().nth(same).unwrap_or("(end of file)").to_owned();
     let (path, expected, found) = (path.display(), line(&expected), line(actual));
     Err(format!(

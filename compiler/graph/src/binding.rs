@@ -7,21 +7,24 @@ use serde_json::{Value as Json, json};
 
 use crate::{Graph, Value};
 
-/// Places in a graph with the value of one parameter: JSON pointers (RFC 6901), each with the offset that is added to a number.
+/// Places in a graph with the value of one parameter: JSON pointers (RFC 6901), each with the
+/// offset that is added to a number.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Binding(pub BTreeMap<String, i64>);
 
 impl Binding {
-    /// Returns the places where `other` differs from `graph`, which was compiled with `value`. [`Graph::with_value`] shows if they explain the
-    /// whole difference.
+    /// Returns the places where `other` differs from `graph`, which was compiled with `value`.
+    /// [`Graph::with_value`] shows if they explain the whole difference.
     #[must_use]
     pub fn between(graph: &Graph, other: &Graph, value: &Value) -> Self {
         let other = json!(other);
-        Self::of(graph, |pointer, leaf| match (leaf.as_i64(), value.as_int()) {
-            _ if other.pointer(pointer) == Some(leaf) => None,
-            (Some(number), Some(value)) => number.checked_sub(value),
-            _ => Some(0),
+        Self::of(graph, |pointer, leaf| {
+            match (leaf.as_i64(), value.as_int()) {
+                _ if other.pointer(pointer) == Some(leaf) => None,
+                (Some(number), Some(value)) => number.checked_sub(value),
+                _ => Some(0),
+            }
         })
     }
 
@@ -35,11 +38,19 @@ impl Binding {
         let graph = json!(graph);
         let (mut places, mut open) = (BTreeMap::new(), vec![(String::new(), &graph)]);
         while let Some((pointer, value)) = open.pop() {
-            let below = |name: &str| format!("{pointer}/{}", name.replace('~', "~0").replace('/', "~1"));
+            let below =
+                |name: &str| format!("{pointer}/{}", name.replace('~', "~0").replace('/', "~1"));
             match value {
                 _ if matches!(pointer.as_str(), "/hash" | "/provenance") => {}
-                Json::Object(fields) => open.extend(fields.iter().map(|(name, value)| (below(name), value))),
-                Json::Array(items) => open.extend(items.iter().enumerate().map(|(n, it)| (below(&n.to_string()), it))),
+                Json::Object(fields) => {
+                    open.extend(fields.iter().map(|(name, value)| (below(name), value)))
+                }
+                Json::Array(items) => open.extend(
+                    items
+                        .iter()
+                        .enumerate()
+                        .map(|(n, it)| (below(&n.to_string()), it)),
+                ),
                 leaf => places.extend(offset(&pointer, leaf).map(|offset| (pointer, offset))),
             }
         }
@@ -55,20 +66,28 @@ impl Graph {
     pub fn with_value(&self, binding: &Binding, text: &str) -> Result<Self, String> {
         let mut graph = json!(self);
         for (pointer, offset) in &binding.0 {
-            let place = graph.pointer_mut(pointer).ok_or_else(|| format!("the graph has no {pointer}"))?;
+            let place = graph
+                .pointer_mut(pointer)
+                .ok_or_else(|| format!("the graph has no {pointer}"))?;
             *place = if place.is_number() {
-                let number = text.parse::<i64>().ok().and_then(|number| number.checked_add(*offset));
-                number.ok_or_else(|| format!("{pointer}: expected a whole number, found \"{text}\""))?.into()
+                let number = text
+                    .parse::<i64>()
+                    .ok()
+                    .and_then(|number| number.checked_add(*offset));
+                number
+                    .ok_or_else(|| format!("{pointer}: expected a whole number, found \"{text}\""))?
+                    .into()
             } else {
                 text.into()
             };
         }
-        let graph: Self =
-            serde_json::from_str(&graph.to_string()).map_err(|why| format!("invalid value {text}: {why}"))?;
+        let graph: Self = serde_json::from_str(&graph.to_string())
+            .map_err(|why| format!("invalid value {text}: {why}"))?;
         Ok(graph.sealed())
     }
 
-    /// Returns the graph with the values of several parameters. Each has two lines: its [`Binding`] as JSON, and its value without quotes.
+    /// Returns the graph with the values of several parameters. Each has two lines: its [`Binding`]
+    /// as JSON, and its value without quotes.
     ///
     /// # Errors
     /// If the text is invalid, and those of [`Graph::with_value`].

@@ -8,8 +8,8 @@ use sha2::{Digest, Sha256};
 use crate::error::GraphError;
 use crate::graph::{FORMAT_VERSION, Graph};
 
-/// Maximum size of a graph in bytes, to limit memory use when reading. A graph of 10,000 members with provenance has
-/// about 6 MB.
+/// Maximum size of a graph in bytes, to limit memory use when reading. A graph of 10,000 members
+/// with provenance has about 6 MB.
 pub const MAX_GRAPH_BYTES: usize = 64 << 20;
 
 /// Returns the SHA-256 digest as `sha256:` and 64 hexadecimal digits.
@@ -64,7 +64,9 @@ impl Graph {
         let mut writer = std::io::BufWriter::new(HashWriter(Sha256::new()));
         // Cannot fail: values contain no floats, and all map keys are strings.
         let _ = serde_json::to_writer(&mut writer, &self.content());
-        let Ok(HashWriter(hasher)) = writer.into_inner() else { return String::new() };
+        let Ok(HashWriter(hasher)) = writer.into_inner() else {
+            return String::new();
+        };
         let mut text = String::from("sha256:");
         for byte in hasher.finalize() {
             let _ = write!(text, "{byte:02x}");
@@ -79,8 +81,8 @@ impl Graph {
         self
     }
 
-    /// Sets [`Graph::hash`] and returns the canonical bytes. Serializes the content only once: the hash and the
-    /// provenance are inserted into the hashed bytes.
+    /// Sets [`Graph::hash`] and returns the canonical bytes. Serializes the content only once: the
+    /// hash and the provenance are inserted into the hashed bytes.
     #[must_use]
     pub fn sealed_with_bytes(mut self) -> (Self, Vec<u8>) {
         let content = to_json(&self.content());
@@ -112,7 +114,8 @@ impl Graph {
         }
     }
 
-    /// Returns the canonical serialization: JSON with fixed field order, without whitespace, with a final newline.
+    /// Returns the canonical serialization: JSON with fixed field order, without whitespace, with a
+    /// final newline.
     #[must_use]
     pub fn to_canonical_bytes(&self) -> Vec<u8> {
         let mut bytes = to_json(self);
@@ -144,14 +147,19 @@ impl Graph {
         // Check the version first, because a newer format may have unknown fields.
         let Version { version } = serde_json::from_slice(bytes).map_err(malformed)?;
         match version {
-            Some(found) if found != u64::from(FORMAT_VERSION) => return Err(GraphError::UnknownVersion { found }),
+            Some(found) if found != u64::from(FORMAT_VERSION) => {
+                return Err(GraphError::UnknownVersion { found });
+            }
             Some(_) => {}
             None => return Err(GraphError::Malformed("it has no version".to_owned())),
         }
         let graph: Self = serde_json::from_slice(bytes).map_err(malformed)?;
         let computed = graph.content_hash();
         if graph.hash != computed {
-            return Err(GraphError::HashMismatch { written: graph.hash, computed });
+            return Err(GraphError::HashMismatch {
+                written: graph.hash,
+                computed,
+            });
         }
         Ok(graph)
     }

@@ -43,18 +43,35 @@ fn drawing(graph: &Graph) -> Drawing {
             address: resource.address.clone(),
             lines: vec![resource.address.clone(), resource.kind.clone()],
         });
-        edges.extend(resource.depends_on.iter().map(|to| Edge { from: resource.address.clone(), to: to.clone() }));
+        edges.extend(resource.depends_on.iter().map(|to| Edge {
+            from: resource.address.clone(),
+            to: to.clone(),
+        }));
     }
-    let frames = graph.groups.iter().map(|group| frame(group, graph.cluster.leader.as_deref())).collect();
+    let frames = graph
+        .groups
+        .iter()
+        .map(|group| frame(group, graph.cluster.leader.as_deref()))
+        .collect();
     for group in &graph.groups {
-        edges.extend(group.depends_on.iter().map(|to| Edge { from: group.name.clone(), to: to.clone() }));
+        edges.extend(group.depends_on.iter().map(|to| Edge {
+            from: group.name.clone(),
+            to: to.clone(),
+        }));
     }
-    Drawing { title: graph.cluster.name.clone(), nodes, frames, edges }
+    Drawing {
+        title: graph.cluster.name.clone(),
+        nodes,
+        frames,
+        edges,
+    }
 }
 
 /// The component instance that contains a resource or group: the address without its last part.
 fn instance(address: &str) -> &str {
-    address.rsplit_once('.').map_or("", |(instance, _)| instance)
+    address
+        .rsplit_once('.')
+        .map_or("", |(instance, _)| instance)
 }
 
 /// Boxes and groups by component instance. The top level comes first.
@@ -64,42 +81,72 @@ fn by_instance(drawing: &Drawing) -> BTreeMap<&str, (Vec<&Node>, Vec<&Frame>)> {
         all.entry(instance(&node.address)).or_default().0.push(node);
     }
     for frame in &drawing.frames {
-        all.entry(instance(&frame.address)).or_default().1.push(frame);
+        all.entry(instance(&frame.address))
+            .or_default()
+            .1
+            .push(frame);
     }
     all
 }
 
 fn frame(group: &Group, leader: Option<&str>) -> Frame {
-    let leads = if leader == Some(group.name.as_str()) { ", leads" } else { "" };
+    let leads = if leader == Some(group.name.as_str()) {
+        ", leads"
+    } else {
+        ""
+    };
     let mut nodes = Vec::new();
     match &group.population {
         Population::Members(members) => {
             for member in members.iter().take(MAX_DRAWN_MEMBERS) {
                 let mut lines = vec![member.id.clone()];
                 lines.extend(member.ip.map(|ip| ip.to_string()));
-                let size = member.volume.as_ref().and_then(|volume| volume.get("size")).and_then(Value::as_str);
+                let size = member
+                    .volume
+                    .as_ref()
+                    .and_then(|volume| volume.get("size"))
+                    .and_then(Value::as_str);
                 if member.volume.is_some() {
-                    lines.push(size.map_or_else(|| "volume".to_owned(), |size| format!("volume {size}")));
+                    lines.push(
+                        size.map_or_else(|| "volume".to_owned(), |size| format!("volume {size}")),
+                    );
                 }
-                nodes.push(Node { address: format!("{}.{}", group.name, member.id), lines });
+                nodes.push(Node {
+                    address: format!("{}.{}", group.name, member.id),
+                    lines,
+                });
             }
             if members.len() > MAX_DRAWN_MEMBERS {
                 let rest = members.len() - MAX_DRAWN_MEMBERS;
-                nodes.push(Node { address: format!("{}.…", group.name), lines: vec![format!("and {rest} more")] });
+                nodes.push(Node {
+                    address: format!("{}.…", group.name),
+                    lines: vec![format!("and {rest} more")],
+                });
             }
         }
         Population::Count(count) => {
             nodes.push(Node {
                 address: format!("{}.count", group.name),
-                lines: vec![if *count == 1 { "1 machine".to_owned() } else { format!("{count} machines") }],
+                lines: vec![if *count == 1 {
+                    "1 machine".to_owned()
+                } else {
+                    format!("{count} machines")
+                }],
             });
         }
         Population::Range { min, max } => {
             let lines = vec![format!("{min} to {max} machines")];
-            nodes.push(Node { address: format!("{}.count", group.name), lines });
+            nodes.push(Node {
+                address: format!("{}.count", group.name),
+                lines,
+            });
         }
     }
-    Frame { address: group.name.clone(), title: format!("{} ({}{leads})", group.name, group.role.kind), nodes }
+    Frame {
+        address: group.name.clone(),
+        title: format!("{} ({}{leads})", group.name, group.role.kind),
+        nodes,
+    }
 }
 
 /// Returns the graph in the DOT language of Graphviz.
@@ -107,26 +154,47 @@ fn frame(group: &Group, leader: Option<&str>) -> Frame {
 pub fn dot(graph: &Graph) -> String {
     let drawing = drawing(graph);
     let quoted = |text: &str| format!("\"{}\"", text.replace('\\', "\\\\").replace('"', "\\\""));
-    let frames: BTreeSet<&str> = drawing.frames.iter().map(|frame| frame.address.as_str()).collect();
+    let frames: BTreeSet<&str> = drawing
+        .frames
+        .iter()
+        .map(|frame| frame.address.as_str())
+        .collect();
     let mut out = String::new();
     // Writing to a String cannot fail.
     let _ = writeln!(out, "digraph {} {{", quoted(&drawing.title));
     out.push_str("  compound=true;\n  rankdir=LR;\n  node [shape=box, fontname=\"sans-serif\"];\n");
     let node = |out: &mut String, indent: &str, node: &Node| {
-        let label = node.lines.iter().map(|line| line.replace('\\', "\\\\").replace('"', "\\\"")).collect::<Vec<_>>();
-        let _ = writeln!(out, "{indent}{} [label=\"{}\"];", quoted(&node.address), label.join("\\n"));
+        let label = node
+            .lines
+            .iter()
+            .map(|line| line.replace('\\', "\\\\").replace('"', "\\\""))
+            .collect::<Vec<_>>();
+        let _ = writeln!(
+            out,
+            "{indent}{} [label=\"{}\"];",
+            quoted(&node.address),
+            label.join("\\n")
+        );
     };
     for (instance, (nodes, frames)) in by_instance(&drawing) {
         let indent = if instance.is_empty() { "  " } else { "    " };
         if !instance.is_empty() {
-            let _ = writeln!(out, "  subgraph {} {{", quoted(&format!("cluster_{instance}")));
+            let _ = writeln!(
+                out,
+                "  subgraph {} {{",
+                quoted(&format!("cluster_{instance}"))
+            );
             let _ = writeln!(out, "    label={};\n    style=dashed;", quoted(instance));
         }
         for one in nodes {
             node(&mut out, indent, one);
         }
         for frame in frames {
-            let _ = writeln!(out, "{indent}subgraph {} {{", quoted(&format!("cluster_{}", frame.address)));
+            let _ = writeln!(
+                out,
+                "{indent}subgraph {} {{",
+                quoted(&format!("cluster_{}", frame.address))
+            );
             let _ = writeln!(out, "{indent}  label={};", quoted(&frame.title));
             if !instance.is_empty() {
                 let _ = writeln!(out, "{indent}  style=solid;");
@@ -140,10 +208,13 @@ pub fn dot(graph: &Graph) -> String {
             out.push_str("  }\n");
         }
     }
-    // Graphviz edges connect nodes, not clusters. The edge of a group starts at its first node and is clipped at the
-    // frame.
+    // Graphviz edges connect nodes, not clusters. The edge of a group starts at its first node and
+    // is clipped at the frame.
     let first = |address: &str| -> Option<&str> {
-        let frame = drawing.frames.iter().find(|frame| frame.address == address)?;
+        let frame = drawing
+            .frames
+            .iter()
+            .find(|frame| frame.address == address)?;
         frame.nodes.first().map(|node| node.address.as_str())
     };
     for Edge { from, to } in &drawing.edges {
@@ -152,11 +223,20 @@ pub fn dot(graph: &Graph) -> String {
             if !frames.contains(address) {
                 return Some(quoted(address));
             }
-            attributes.push(format!("{attribute}={}", quoted(&format!("cluster_{address}"))));
+            attributes.push(format!(
+                "{attribute}={}",
+                quoted(&format!("cluster_{address}"))
+            ));
             first(address).map(quoted)
         };
-        let (Some(tail), Some(head)) = (end(from, "ltail"), end(to, "lhead")) else { continue };
-        let attributes = if attributes.is_empty() { String::new() } else { format!(" [{}]", attributes.join(", ")) };
+        let (Some(tail), Some(head)) = (end(from, "ltail"), end(to, "lhead")) else {
+            continue;
+        };
+        let attributes = if attributes.is_empty() {
+            String::new()
+        } else {
+            format!(" [{}]", attributes.join(", "))
+        };
         let _ = writeln!(out, "  {tail} -> {head}{attributes};");
     }
     out.push_str("}\n");
@@ -175,14 +255,28 @@ pub fn mermaid(graph: &Graph) -> String {
     }
     names.extend(drawing.nodes.iter().map(|node| node.address.as_str()));
     let instances = by_instance(&drawing);
-    names.extend(instances.keys().copied().filter(|instance| !instance.is_empty()));
+    names.extend(
+        instances
+            .keys()
+            .copied()
+            .filter(|instance| !instance.is_empty()),
+    );
     // Mermaid IDs allow only few characters, so use numbers.
     names.sort_unstable();
-    let id = |address: &str| names.binary_search(&address).map_or_else(|_| "n".to_owned(), |index| format!("n{index}"));
+    let id = |address: &str| {
+        names
+            .binary_search(&address)
+            .map_or_else(|_| "n".to_owned(), |index| format!("n{index}"))
+    };
     let mut out = String::from("flowchart LR\n");
     let node = |out: &mut String, indent: &str, node: &Node| {
         let label: Vec<String> = node.lines.iter().map(|line| text(line)).collect();
-        let _ = writeln!(out, "{indent}{}[\"{}\"]", id(&node.address), label.join("<br/>"));
+        let _ = writeln!(
+            out,
+            "{indent}{}[\"{}\"]",
+            id(&node.address),
+            label.join("<br/>")
+        );
     };
     for (instance, (nodes, frames)) in &instances {
         let indent = if instance.is_empty() { "  " } else { "    " };
@@ -193,7 +287,12 @@ pub fn mermaid(graph: &Graph) -> String {
             node(&mut out, indent, one);
         }
         for frame in frames {
-            let _ = writeln!(out, "{indent}subgraph {}[\"{}\"]", id(&frame.address), text(&frame.title));
+            let _ = writeln!(
+                out,
+                "{indent}subgraph {}[\"{}\"]",
+                id(&frame.address),
+                text(&frame.title)
+            );
             for one in &frame.nodes {
                 node(&mut out, &format!("{indent}  "), one);
             }

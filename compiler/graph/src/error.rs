@@ -30,7 +30,11 @@ impl fmt::Display for GraphError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::TooLarge { bytes } => {
-                write!(f, "graph too large: {bytes} bytes, the limit is {}", crate::MAX_GRAPH_BYTES)
+                write!(
+                    f,
+                    "graph too large: {bytes} bytes, the limit is {}",
+                    crate::MAX_GRAPH_BYTES
+                )
             }
             Self::Malformed(why) => write!(f, "invalid graph: {why}"),
             Self::UnknownVersion { found } => {

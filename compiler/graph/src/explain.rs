@@ -16,31 +16,55 @@ pub struct Explained {
 }
 
 impl Graph {
-    /// Returns the values at and below `address` with their origins, sorted by address. `managers.members["m1"]` means
-    /// `managers.m1`. The result is empty if the address does not exist.
+    /// Returns the values at and below `address` with their origins, sorted by address.
+    /// `managers.members["m1"]` means `managers.m1`. The result is empty if the address does not
+    /// exist.
     #[must_use]
     pub fn explain(&self, address: &str) -> Vec<Explained> {
         let address = self.canonical_address(address);
         let mut found = Vec::new();
         let mut add = |at: String, value: Value| {
-            let below = at.strip_prefix(&address).is_some_and(|rest| rest.is_empty() || rest.starts_with(['.', '[']));
+            let below = at
+                .strip_prefix(&address)
+                .is_some_and(|rest| rest.is_empty() || rest.starts_with(['.', '[']));
             if below {
                 let origin = self.origin_of(&at).cloned();
-                found.push(Explained { address: at, value, origin });
+                found.push(Explained {
+                    address: at,
+                    value,
+                    origin,
+                });
             }
         };
-        add("cluster.name".to_owned(), Value::String(self.cluster.name.clone()));
-        each(&self.cluster.provider.properties, "cluster.provider", &mut add);
+        add(
+            "cluster.name".to_owned(),
+            Value::String(self.cluster.name.clone()),
+        );
+        each(
+            &self.cluster.provider.properties,
+            "cluster.provider",
+            &mut add,
+        );
         for resource in &self.resources {
             each(&resource.properties, &resource.address, &mut add);
         }
         for group in &self.groups {
             each(&group.role.properties, &group.name, &mut add);
-            each(&group.machine.properties, &format!("{}.machine", group.name), &mut add);
+            each(
+                &group.machine.properties,
+                &format!("{}.machine", group.name),
+                &mut add,
+            );
             match &group.population {
-                Population::Count(count) => add(format!("{}.count", group.name), Value::Int(i64::from(*count))),
+                Population::Count(count) => add(
+                    format!("{}.count", group.name),
+                    Value::Int(i64::from(*count)),
+                ),
                 Population::Range { min, max } => {
-                    add(format!("{}.count", group.name), Value::String(format!("{min}..={max}")));
+                    add(
+                        format!("{}.count", group.name),
+                        Value::String(format!("{min}..={max}")),
+                    );
                 }
                 Population::Members(members) => {
                     for member in members {
@@ -70,9 +94,12 @@ impl Graph {
             if let Some(origin) = self.provenance.get(at) {
                 return Some(origin);
             }
-            // Origins that are the same for all members of a group are stored once, under `*`. Group names can contain
-            // dots.
-            let group = self.groups.iter().find_map(|group| Some((&group.name, below(at, &group.name)?)));
+            // Origins that are the same for all members of a group are stored once, under `*`.
+            // Group names can contain dots.
+            let group = self
+                .groups
+                .iter()
+                .find_map(|group| Some((&group.name, below(at, &group.name)?)));
             if let Some((group, member)) = group
                 && let Some((_, rest)) = member.split_once('.')
                 && let Some(origin) = self.provenance.get(&format!("{group}.*.{rest}"))
@@ -85,8 +112,12 @@ impl Graph {
 
     /// Converts `managers.members["m1"].ip` to `managers.m1.ip`.
     fn canonical_address(&self, address: &str) -> String {
-        let Some((group, rest)) = address.split_once(".members[\"") else { return address.to_owned() };
-        let Some((id, rest)) = rest.split_once("\"]") else { return address.to_owned() };
+        let Some((group, rest)) = address.split_once(".members[\"") else {
+            return address.to_owned();
+        };
+        let Some((id, rest)) = rest.split_once("\"]") else {
+            return address.to_owned();
+        };
         format!("{group}.{id}{rest}")
     }
 }
@@ -104,7 +135,10 @@ fn each(properties: &Properties, at: &str, add: &mut impl FnMut(String, Value)) 
             Value::Map(fields) if !fields.is_empty() => each(fields, &at, add),
             // The text and the variables of a script have separate origins.
             Value::Script(script) if !script.variables.is_empty() => {
-                let text = Script { text: script.text.clone(), variables: Properties::new() };
+                let text = Script {
+                    text: script.text.clone(),
+                    variables: Properties::new(),
+                };
                 add(at.clone(), Value::Script(Box::new(text)));
                 each(&script.variables, &at, add);
             }

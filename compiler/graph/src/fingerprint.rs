@@ -17,8 +17,8 @@ pub const KEY_BYTES: usize = 32;
 /// Fingerprint size in bytes. 128 bits are enough to make collisions negligible.
 const FINGERPRINT_BYTES: usize = 16;
 
-/// Secret key of one cluster, known to its operators and controllers. It is never in a graph. Without a key, secrets
-/// could be guessed from their fingerprints with a dictionary.
+/// Secret key of one cluster, known to its operators and controllers. It is never in a graph.
+/// Without a key, secrets could be guessed from their fingerprints with a dictionary.
 #[derive(Clone)]
 pub struct ClusterKey(Zeroizing<[u8; KEY_BYTES]>);
 
@@ -35,20 +35,26 @@ impl ClusterKey {
         &self.0
     }
 
-    /// Returns the fingerprint of a secret. Equal texts have different fingerprints under different names.
+    /// Returns the fingerprint of a secret. Equal texts have different fingerprints under different
+    /// names.
     fn fingerprint(&self, name: &str, secret: &SecretText) -> String {
         // Cannot fail: HMAC accepts keys of any length.
-        let Ok(mut mac) = Hmac::<Sha256>::new_from_slice(&*self.0) else { return String::new() };
+        let Ok(mut mac) = Hmac::<Sha256>::new_from_slice(&*self.0) else {
+            return String::new();
+        };
         // The length prefix separates name and text unambiguously.
         mac.update(&(name.len() as u64).to_be_bytes());
         mac.update(name.as_bytes());
         mac.update(secret.expose().as_bytes());
         let digest = mac.finalize().into_bytes();
-        digest.iter().take(FINGERPRINT_BYTES).fold(String::with_capacity(2 * FINGERPRINT_BYTES), |mut text, byte| {
-            // Writing to a String cannot fail.
-            let _ = write!(text, "{byte:02x}");
-            text
-        })
+        digest.iter().take(FINGERPRINT_BYTES).fold(
+            String::with_capacity(2 * FINGERPRINT_BYTES),
+            |mut text, byte| {
+                // Writing to a String cannot fail.
+                let _ = write!(text, "{byte:02x}");
+                text
+            },
+        )
     }
 }
 
@@ -64,14 +70,22 @@ impl Graph {
     pub fn secrets(&self) -> BTreeSet<&str> {
         let mut names = BTreeSet::new();
         let groups = self.groups.iter().flat_map(|group| {
-            let members = group
-                .members()
-                .iter()
-                .flat_map(|member| member.volume.as_deref().into_iter().chain(std::iter::once(&member.machine)));
-            [&group.role.properties, &group.machine.properties].into_iter().chain(members)
+            let members = group.members().iter().flat_map(|member| {
+                member
+                    .volume
+                    .as_deref()
+                    .into_iter()
+                    .chain(std::iter::once(&member.machine))
+            });
+            [&group.role.properties, &group.machine.properties]
+                .into_iter()
+                .chain(members)
         });
         let resources = self.resources.iter().map(|resource| &resource.properties);
-        for properties in std::iter::once(&self.cluster.provider.properties).chain(resources).chain(groups) {
+        for properties in std::iter::once(&self.cluster.provider.properties)
+            .chain(resources)
+            .chain(groups)
+        {
             secrets_in(properties, &mut names);
         }
         for value in self.outputs.values() {
@@ -80,8 +94,8 @@ impl Graph {
         names
     }
 
-    /// Adds fingerprints for all secrets. A secret without a value in `known` keeps its fingerprint from `before`, so
-    /// omitting it changes nothing.
+    /// Adds fingerprints for all secrets. A secret without a value in `known` keeps its fingerprint
+    /// from `before`, so omitting it changes nothing.
     #[must_use]
     pub fn with_fingerprints(
         mut self,
@@ -113,9 +127,14 @@ impl Value {
             Self::Secret(name) => {
                 names.insert(name);
             }
-            Self::List(items) | Self::Concat(items) => items.iter().for_each(|item| item.secrets(names)),
+            Self::List(items) | Self::Concat(items) => {
+                items.iter().for_each(|item| item.secrets(names))
+            }
             Self::Map(entries) => secrets_in(entries, names),
-            Self::Script(script) => script.variables.values().for_each(|value| value.secrets(names)),
+            Self::Script(script) => script
+                .variables
+                .values()
+                .for_each(|value| value.secrets(names)),
         }
     }
 }
@@ -146,11 +165,14 @@ mod tests {
         }
     }
 
-    /// Expected value from `printf '\0\0\0\0\0\0\0\5tokenhunter2' | openssl dgst -sha256 -mac HMAC -macopt
-    /// hexkey:0101…`.
+    /// Expected value from `printf '\0\0\0\0\0\0\0\5tokenhunter2' | openssl dgst -sha256 -mac HMAC
+    /// -macopt hexkey:0101…`.
     #[test]
     fn fingerprint_matches_openssl() {
-        assert_eq!(key(1).fingerprint("token", &text("hunter2")), "986f49dc60257a338f4e3ca5b7db58a1");
+        assert_eq!(
+            key(1).fingerprint("token", &text("hunter2")),
+            "986f49dc60257a338f4e3ca5b7db58a1"
+        );
     }
 
     #[test]

@@ -27,16 +27,17 @@ pub struct Graph {
     pub groups: Vec<Group>,
     /// Outputs of the file, by name.
     pub outputs: Properties,
-    /// Data-source values used for compiling, by key (`aws.image("debian-13-amd64-*")`). Controllers never query them
-    /// again. Also contains the given parameters, see [`Graph::parameters`].
+    /// Data-source values used for compiling, by key (`aws.image("debian-13-amd64-*")`).
+    /// Controllers never query them again. Also contains the given parameters, see
+    /// [`Graph::parameters`].
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub lookups: BTreeMap<String, Value>,
-    /// Fingerprints of the secrets in the graph, by name, so that a changed secret changes the graph. Empty if compiled
-    /// without the cluster's key.
+    /// Fingerprints of the secrets in the graph, by name, so that a changed secret changes the
+    /// graph. Empty if compiled without the cluster's key.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub fingerprints: BTreeMap<String, String>,
-    /// Origins of values by address (`managers.m1.ip`, or `managers.*.ip` for members created by one `for`). Not part
-    /// of the hash, so moving a line does not change the cluster.
+    /// Origins of values by address (`managers.m1.ip`, or `managers.*.ip` for members created by
+    /// one `for`). Not part of the hash, so moving a line does not change the cluster.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub provenance: BTreeMap<String, Origin>,
 }
@@ -104,7 +105,8 @@ pub enum Population {
     Members(Vec<Member>),
     /// Number of machines without name, state or fixed IP.
     Count(u32),
-    /// Bounds of such a number, which the role's `autoscale` chooses at run time. Older versions reject a graph with it.
+    /// Bounds of such a number, which the role's `autoscale` chooses at run time. Older versions
+    /// reject a graph with it.
     Range {
         /// Minimum.
         min: u32,
@@ -122,8 +124,8 @@ pub struct Member {
     /// Private IP, if the role has fixed IPs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ip: Option<IpAddr>,
-    /// Volume configuration (`{"size": "20GiB"}`), if the role has volumes. Shared, because most members of a group
-    /// have the same.
+    /// Volume configuration (`{"size": "20GiB"}`), if the role has volumes. Shared, because most
+    /// members of a group have the same.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub volume: Option<Arc<Properties>>,
     /// Machine fields that override those of the group, with complete values.
@@ -161,15 +163,17 @@ pub enum OriginKind {
     Lookup(String),
 }
 
-/// Key of the given parameters in [`Graph::lookups`]. Keys of data sources contain a dot, so this cannot collide.
+/// Key of the given parameters in [`Graph::lookups`]. Keys of data sources contain a dot, so this
+/// cannot collide.
 ///
-/// The parameters have no field of their own, because older versions of `kitc` reject graphs with unknown fields, and
-/// an upgrade is a revision that the managers' older `kitc` must be able to read.
+/// The parameters have no field of their own, because older versions of `kitc` reject graphs with
+/// unknown fields, and an upgrade is a revision that the managers' older `kitc` must be able to
+/// read.
 const PARAMETERS: &str = "param";
 
 impl Graph {
-    /// Returns the parameters used for compiling, or `None` for graphs of older versions. Secrets are represented by
-    /// their names.
+    /// Returns the parameters used for compiling, or `None` for graphs of older versions. Secrets
+    /// are represented by their names.
     #[must_use]
     pub fn parameters(&self) -> Option<&Properties> {
         self.lookups.get(PARAMETERS)?.as_map()
@@ -178,7 +182,8 @@ impl Graph {
     /// Records the parameters used for compiling.
     #[must_use]
     pub fn with_parameters(mut self, parameters: Properties) -> Self {
-        self.lookups.insert(PARAMETERS.to_owned(), Value::Map(parameters));
+        self.lookups
+            .insert(PARAMETERS.to_owned(), Value::Map(parameters));
         self.sealed()
     }
 
@@ -191,7 +196,9 @@ impl Graph {
     /// Finds a resource by address.
     #[must_use]
     pub fn resource(&self, address: &str) -> Option<&Resource> {
-        self.resources.iter().find(|resource| resource.address == address)
+        self.resources
+            .iter()
+            .find(|resource| resource.address == address)
     }
 }
 

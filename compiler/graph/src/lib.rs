@@ -1,7 +1,8 @@
 //! The graph format: output of the compiler, input of the runtime.
 //!
-//! A [`Graph`] is pure data: literals, references to runtime fields, concatenations, names of secrets, and scripts. The
-//! runtime needs no evaluator. The same input gives the same bytes on every machine.
+//! A [`Graph`] is pure data: literals, references to runtime fields, concatenations, names of
+//! secrets, and scripts. The runtime needs no evaluator. The same input gives the same bytes on
+//! every machine.
 
 mod binding;
 mod canonical;
@@ -23,10 +24,16 @@ pub use canonical::{MAX_GRAPH_BYTES, sha256_hex};
 pub use error::GraphError;
 pub use explain::Explained;
 pub use fingerprint::{ClusterKey, KEY_BYTES, secrets_in};
-pub use graph::{Cluster, FORMAT_VERSION, Graph, Group, Instance, Member, Origin, OriginKind, Population, Resource};
-pub use quantity::{
-    QuantityError, format_bytes, format_duration, format_percent, parse_bytes, parse_duration_ms, parse_percent,
+pub use graph::{
+    Cluster, FORMAT_VERSION, Graph, Group, Instance, Member, Origin, OriginKind, Population,
+    Resource,
 };
-pub use script::{Answers, MAX_SCRIPT_BYTES, Rendered, Script, ScriptError, Shell, shell_of, why_no_variable};
+pub use quantity::{
+    QuantityError, format_bytes, format_duration, format_percent, parse_bytes, parse_duration_ms,
+    parse_percent,
+};
+pub use script::{
+    Answers, MAX_SCRIPT_BYTES, Rendered, Script, ScriptError, Shell, shell_of, why_no_variable,
+};
 pub use secret::{SecretText, Secrets};
 pub use value::{Properties, Value};

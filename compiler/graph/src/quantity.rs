@@ -2,9 +2,19 @@
 
 use std::fmt;
 
-const BYTE_UNITS: [(&str, u64); 4] = [("TiB", 1 << 40), ("GiB", 1 << 30), ("MiB", 1 << 20), ("KiB", 1 << 10)];
-const DURATION_UNITS: [(&str, u64); 5] =
-    [("d", 86_400_000), ("h", 3_600_000), ("min", 60_000), ("s", 1_000), ("ms", 1)];
+const BYTE_UNITS: [(&str, u64); 4] = [
+    ("TiB", 1 << 40),
+    ("GiB", 1 << 30),
+    ("MiB", 1 << 20),
+    ("KiB", 1 << 10),
+];
+const DURATION_UNITS: [(&str, u64); 5] = [
+    ("d", 86_400_000),
+    ("h", 3_600_000),
+    ("min", 60_000),
+    ("s", 1_000),
+    ("ms", 1),
+];
 
 /// Error when parsing a quantity.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -32,12 +42,24 @@ fn format_in(amount: u64, units: &[(&str, u64)], smallest: &str) -> String {
     format!("{amount}{smallest}")
 }
 
-fn parse_in(text: &str, units: &[(&str, u64)], expected: &'static str) -> Result<u64, QuantityError> {
-    let error = || QuantityError { text: text.to_owned(), expected };
-    let digits = text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len());
+fn parse_in(
+    text: &str,
+    units: &[(&str, u64)],
+    expected: &'static str,
+) -> Result<u64, QuantityError> {
+    let error = || QuantityError {
+        text: text.to_owned(),
+        expected,
+    };
+    let digits = text
+        .find(|c: char| !c.is_ascii_digit())
+        .unwrap_or(text.len());
     let (number, unit) = text.split_at(digits);
     let number: u64 = number.parse().map_err(|_| error())?;
-    let (_, factor) = units.iter().find(|(name, _)| *name == unit).ok_or_else(error)?;
+    let (_, factor) = units
+        .iter()
+        .find(|(name, _)| *name == unit)
+        .ok_or_else(error)?;
     number.checked_mul(*factor).ok_or_else(error)
 }
 
@@ -65,8 +87,14 @@ pub fn format_percent(percent: u32) -> String {
 /// If the text is not an integer with one of the units B, KiB, MiB, GiB and TiB.
 pub fn parse_bytes(text: &str) -> Result<u64, QuantityError> {
     let expected = "size, such as 20GiB";
-    if let Some(number) = text.strip_suffix('B').filter(|number| number.bytes().all(|b| b.is_ascii_digit())) {
-        return number.parse().map_err(|_| QuantityError { text: text.to_owned(), expected });
+    if let Some(number) = text
+        .strip_suffix('B')
+        .filter(|number| number.bytes().all(|b| b.is_ascii_digit()))
+    {
+        return number.parse().map_err(|_| QuantityError {
+            text: text.to_owned(),
+            expected,
+        });
     }
     parse_in(text, &BYTE_UNITS, expected)
 }
@@ -87,7 +115,10 @@ pub fn parse_percent(text: &str) -> Result<u32, QuantityError> {
     text.strip_suffix('%')
         .filter(|number| !number.is_empty() && number.bytes().all(|b| b.is_ascii_digit()))
         .and_then(|number| number.parse().ok())
-        .ok_or_else(|| QuantityError { text: text.to_owned(), expected: "percentage, such as 25%" })
+        .ok_or_else(|| QuantityError {
+            text: text.to_owned(),
+            expected: "percentage, such as 25%",
+        })
 }
 
 #[cfg(test)]
@@ -100,7 +131,10 @@ mod tests {
             assert_eq!(parse_bytes(&format_bytes(bytes)), Ok(bytes));
         }
         for duration_ms in [0, 1, 30_000, 90_000, 300_000, 86_400_000] {
-            assert_eq!(parse_duration_ms(&format_duration(duration_ms)), Ok(duration_ms));
+            assert_eq!(
+                parse_duration_ms(&format_duration(duration_ms)),
+                Ok(duration_ms)
+            );
         }
         assert_eq!(format_bytes(20 << 30), "20GiB");
         assert_eq!(format_duration(90_000), "90s");

@@ -1,7 +1,7 @@
 //! Scripts: constant shell code, with values passed as shell variables.
 //!
-//! Values are never inserted into the code. They are assigned to variables with quoting, so that every value arrives
-//! byte for byte. Values that a shell cannot represent are errors.
+//! Values are never inserted into the code. They are assigned to variables with quoting, so that
+//! every value arrives byte for byte. Values that a shell cannot represent are errors.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -53,11 +53,12 @@ pub trait Answers {
 /// A script that is ready to run, with the secrets in a separate file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Rendered {
-    /// Shell code with variable assignments. If there are secrets, it reads them from their file, and exits if the file
-    /// cannot be read.
+    /// Shell code with variable assignments. If there are secrets, it reads them from their file,
+    /// and exits if the file cannot be read.
     pub script: String,
-    /// Contents of the secrets file, if there are secrets. The file must be owned by root with mode 0600, in a
-    /// directory that only root can write to. It can be deleted after the script has ended.
+    /// Contents of the secrets file, if there are secrets. The file must be owned by root with mode
+    /// 0600, in a directory that only root can write to. It can be deleted after the script has
+    /// ended.
     pub secrets: Option<SecretText>,
 }
 
@@ -99,25 +100,53 @@ impl fmt::Display for ScriptError {
             Self::Name { name, why } => write!(f, "variable {name}: {why}"),
             Self::Nul { name } => write!(f, "variable {name} contains a NUL character"),
             Self::NotSingle { name } => write!(f, "variable {name} must be a single value"),
-            Self::NotKnown { name, what } => write!(f, "variable {name} depends on {what}, which is not known yet"),
+            Self::NotKnown { name, what } => write!(
+                f,
+                "variable {name} depends on {what}, which is not known yet"
+            ),
         }
     }
 }
 
 impl std::error::Error for ScriptError {}
 
-/// Maximum size of a script in bytes. Four times the usual limit for user data, because some scripts reach their
-/// machines by another way.
+/// Maximum size of a script in bytes. Four times the usual limit for user data, because some
+/// scripts reach their machines by another way.
 pub const MAX_SCRIPT_BYTES: usize = 64 << 10;
 
 /// Reserved variable names with the reason: they control the shell or the dynamic loader.
 const MEANINGFUL: [(&str, &[&str]); 5] = [
-    ("it selects the programs that run", &["PATH", "CDPATH", "EXECIGNORE", "GLOBIGNORE", "SHELL"]),
+    (
+        "it selects the programs that run",
+        &["PATH", "CDPATH", "EXECIGNORE", "GLOBIGNORE", "SHELL"],
+    ),
     ("the shell splits words with it", &["IFS"]),
-    ("the shell executes it", &["ENV", "BASH", "PS0", "PS1", "PS2", "PS3", "PS4", "PROMPT_COMMAND", "FCEDIT"]),
+    (
+        "the shell executes it",
+        &[
+            "ENV",
+            "BASH",
+            "PS0",
+            "PS1",
+            "PS2",
+            "PS3",
+            "PS4",
+            "PROMPT_COMMAND",
+            "FCEDIT",
+        ],
+    ),
     (
         "it changes the behaviour of the shell",
-        &["SHELLOPTS", "BASHOPTS", "POSIXLY_CORRECT", "TMOUT", "FUNCNEST", "LANG", "LANGUAGE", "GLIBC_TUNABLES"],
+        &[
+            "SHELLOPTS",
+            "BASHOPTS",
+            "POSIXLY_CORRECT",
+            "TMOUT",
+            "FUNCNEST",
+            "LANG",
+            "LANGUAGE",
+            "GLIBC_TUNABLES",
+        ],
     ),
     (
         "the shell sets it",
@@ -163,32 +192,45 @@ const MAX_NAME_BYTES: usize = 200;
 #[must_use]
 pub fn why_no_variable(name: &str) -> Option<String> {
     let mut bytes = name.bytes();
-    let begins = bytes.next().is_some_and(|first| first.is_ascii_alphabetic() || first == b'_');
+    let begins = bytes
+        .next()
+        .is_some_and(|first| first.is_ascii_alphabetic() || first == b'_');
     if !begins || !bytes.all(|byte| byte.is_ascii_alphanumeric() || byte == b'_') {
-        return Some("a name has letters, digits and underscores, and does not begin with a digit".to_owned());
+        return Some(
+            "a name has letters, digits and underscores, and does not begin with a digit"
+                .to_owned(),
+        );
     }
     if name.len() > MAX_NAME_BYTES {
         return Some(format!("it is longer than {MAX_NAME_BYTES} bytes"));
     }
     let whole = MEANINGFUL.iter().find(|(_, names)| names.contains(&name));
-    let begins = MEANINGFUL_BEGINNINGS.iter().find(|(_, all)| all.iter().any(|beginning| name.starts_with(beginning)));
+    let begins = MEANINGFUL_BEGINNINGS
+        .iter()
+        .find(|(_, all)| all.iter().any(|beginning| name.starts_with(beginning)));
     whole.or(begins).map(|(why, _)| (*why).to_owned())
 }
 
-/// Returns the shell selected by the first line of a script (`#!/bin/bash -eu`), and the length of that line. The
-/// default is `sh`.
+/// Returns the shell selected by the first line of a script (`#!/bin/bash -eu`), and the length of
+/// that line. The default is `sh`.
 ///
 /// # Errors
-/// If the first line selects another program than sh, dash and bash, or options other than `-e` and `-u`; if the script
-/// contains a NUL character or is too long. The error is a message for the user.
+/// If the first line selects another program than sh, dash and bash, or options other than `-e` and
+/// `-u`; if the script contains a NUL character or is too long. The error is a message for the
+/// user.
 pub fn shell_of(text: &str) -> Result<(Shell, usize), String> {
     if text.len() > MAX_SCRIPT_BYTES {
-        return Err(format!("the script has {} bytes; the maximum is {MAX_SCRIPT_BYTES}", text.len()));
+        return Err(format!(
+            "the script has {} bytes; the maximum is {MAX_SCRIPT_BYTES}",
+            text.len()
+        ));
     }
     if text.contains('\0') {
         return Err("the script has a NUL character, which no shell supports".to_owned());
     }
-    let Some(rest) = text.strip_prefix("#!") else { return Ok((Shell::Sh, 0)) };
+    let Some(rest) = text.strip_prefix("#!") else {
+        return Ok((Shell::Sh, 0));
+    };
     let line = rest.split('\n').next().unwrap_or_default();
     let mut words = line.split([' ', '\t']).filter(|word| !word.is_empty());
     let mut program = words.next().unwrap_or_default();
@@ -199,14 +241,21 @@ pub fn shell_of(text: &str) -> Result<(Shell, usize), String> {
         "sh" => Shell::Sh,
         "dash" => Shell::Dash,
         "bash" => Shell::Bash,
-        other => return Err(format!("expected a script for sh, dash or bash, found one for `{other}`")),
+        other => {
+            return Err(format!(
+                "expected a script for sh, dash or bash, found one for `{other}`"
+            ));
+        }
     };
     for option in words {
         // -x and -v would print secrets.
-        let allowed =
-            option.strip_prefix('-').is_some_and(|letters| letters.bytes().all(|one| matches!(one, b'e' | b'u')));
+        let allowed = option
+            .strip_prefix('-')
+            .is_some_and(|letters| letters.bytes().all(|one| matches!(one, b'e' | b'u')));
         if !allowed {
-            return Err(format!("unsupported option `{option}` in the first line: use only -e and -u"));
+            return Err(format!(
+                "unsupported option `{option}` in the first line: use only -e and -u"
+            ));
         }
     }
     Ok((shell, 2 + line.len()))
@@ -245,27 +294,42 @@ impl Script {
         names
     }
 
-    /// Replaces runtime fields by their values, and keeps secrets as names. The target machine's own `kitc` then calls
-    /// [`Script::render`].
+    /// Replaces runtime fields by their values, and keeps secrets as names. The target machine's
+    /// own `kitc` then calls [`Script::render`].
     ///
     /// # Errors
     /// If [`Script::render`] would fail for any values of the secrets.
     pub fn resolve(&self, live: &dyn Fn(&str) -> Option<String>) -> Result<Self, ScriptError> {
         self.render("", &WithoutSecrets(live))?;
-        let variables = self.variables.iter().map(|(name, value)| (name.clone(), with_live(value, live))).collect();
-        Ok(Self { text: self.text.clone(), variables })
+        let variables = self
+            .variables
+            .iter()
+            .map(|(name, value)| (name.clone(), with_live(value, live)))
+            .collect();
+        Ok(Self {
+            text: self.text.clone(),
+            variables,
+        })
     }
 
-    /// Returns the complete shell script: the `#!` line if there is one, an assignment for each variable, a command
-    /// that reads `secrets_file` if a variable is secret, and the script's own code. The variables are not exported to
-    /// child processes.
+    /// Returns the complete shell script: the `#!` line if there is one, an assignment for each
+    /// variable, a command that reads `secrets_file` if a variable is secret, and the script's own
+    /// code. The variables are not exported to child processes.
     ///
     /// # Errors
     /// If the shell code or a variable is invalid, or a value is not yet known.
-    pub fn render(&self, secrets_file: &str, answers: &dyn Answers) -> Result<Rendered, ScriptError> {
+    pub fn render(
+        &self,
+        secrets_file: &str,
+        answers: &dyn Answers,
+    ) -> Result<Rendered, ScriptError> {
         let (_, first_line) = shell_of(&self.text).map_err(ScriptError::Text)?;
         let (head, body) = self.text.split_at(first_line);
-        let body = if head.is_empty() { body } else { body.strip_prefix('\n').unwrap_or(body) };
+        let body = if head.is_empty() {
+            body
+        } else {
+            body.strip_prefix('\n').unwrap_or(body)
+        };
         let mut open = String::new();
         let mut hidden: Vec<(&str, SecretText)> = Vec::new();
         if !head.is_empty() {
@@ -274,7 +338,10 @@ impl Script {
         }
         for (name, value) in &self.variables {
             if let Some(why) = why_no_variable(name) {
-                return Err(ScriptError::Name { name: name.clone(), why });
+                return Err(ScriptError::Name {
+                    name: name.clone(),
+                    why,
+                });
             }
             let text = filled(name, value, answers)?;
             if text.as_str().contains('\0') {
@@ -287,9 +354,14 @@ impl Script {
         }
         let secrets = (!hidden.is_empty()).then(|| {
             // Allocate the full size: growing the string would leave copies of secrets in memory.
-            let room = hidden.iter().map(|(name, text)| name.len() + 4 + quoted_length(text.expose())).sum();
+            let room = hidden
+                .iter()
+                .map(|(name, text)| name.len() + 4 + quoted_length(text.expose()))
+                .sum();
             let mut file = String::with_capacity(room);
-            hidden.iter().for_each(|(name, text)| assign(name, text.expose(), &mut file));
+            hidden
+                .iter()
+                .for_each(|(name, text)| assign(name, text.expose(), &mut file));
             SecretText::new(file)
         });
         if secrets.is_some() {
@@ -299,7 +371,10 @@ impl Script {
             open.push_str(" || exit 1\n");
         }
         open.push_str(body);
-        Ok(Rendered { script: open, secrets })
+        Ok(Rendered {
+            script: open,
+            secrets,
+        })
     }
 }
 
@@ -307,7 +382,9 @@ impl Script {
 fn with_live(value: &Value, live: &dyn Fn(&str) -> Option<String>) -> Value {
     match value {
         Value::Ref(address) => live(address).map_or_else(|| value.clone(), Value::String),
-        Value::Concat(parts) => Value::Concat(parts.iter().map(|part| with_live(part, live)).collect()),
+        Value::Concat(parts) => {
+            Value::Concat(parts.iter().map(|part| with_live(part, live)).collect())
+        }
         other => other.clone(),
     }
 }
@@ -328,22 +405,39 @@ impl Filled {
 }
 
 fn filled(name: &str, value: &Value, answers: &dyn Answers) -> Result<Filled, ScriptError> {
-    let not_known = |what: &str| ScriptError::NotKnown { name: name.to_owned(), what: what.to_owned() };
+    let not_known = |what: &str| ScriptError::NotKnown {
+        name: name.to_owned(),
+        what: what.to_owned(),
+    };
     Ok(match value {
         Value::Bool(truth) => Filled::Open(truth.to_string()),
         Value::Int(number) => Filled::Open(number.to_string()),
         Value::String(text) => Filled::Open(text.clone()),
-        Value::Ref(address) => Filled::Open(answers.live(address).ok_or_else(|| not_known(address))?),
-        Value::Secret(secret) => Filled::Hidden(answers.secret(secret).ok_or_else(|| not_known(secret))?),
+        Value::Ref(address) => {
+            Filled::Open(answers.live(address).ok_or_else(|| not_known(address))?)
+        }
+        Value::Secret(secret) => {
+            Filled::Hidden(answers.secret(secret).ok_or_else(|| not_known(secret))?)
+        }
         Value::Concat(parts) => {
-            let parts = parts.iter().map(|part| filled(name, part, answers)).collect::<Result<Vec<_>, _>>()?;
+            let parts = parts
+                .iter()
+                .map(|part| filled(name, part, answers))
+                .collect::<Result<Vec<_>, _>>()?;
             let is_hidden = parts.iter().any(|part| matches!(part, Filled::Hidden(_)));
-            let mut whole = String::with_capacity(parts.iter().map(|part| part.as_str().len()).sum());
+            let mut whole =
+                String::with_capacity(parts.iter().map(|part| part.as_str().len()).sum());
             parts.iter().for_each(|part| whole.push_str(part.as_str()));
-            if is_hidden { Filled::Hidden(SecretText::new(whole)) } else { Filled::Open(whole) }
+            if is_hidden {
+                Filled::Hidden(SecretText::new(whole))
+            } else {
+                Filled::Open(whole)
+            }
         }
         Value::Null | Value::List(_) | Value::Map(_) | Value::Script(_) => {
-            return Err(ScriptError::NotSingle { name: name.to_owned() });
+            return Err(ScriptError::NotSingle {
+                name: name.to_owned(),
+            });
         }
     })
 }
@@ -389,8 +483,14 @@ mod tests {
     }
 
     fn script(text: &str, variables: &[(&str, Value)]) -> Script {
-        let variables = variables.iter().map(|(name, value)| ((*name).to_owned(), value.clone())).collect();
-        Script { text: text.to_owned(), variables }
+        let variables = variables
+            .iter()
+            .map(|(name, value)| ((*name).to_owned(), value.clone()))
+            .collect();
+        Script {
+            text: text.to_owned(),
+            variables,
+        }
     }
 
     fn rendered(text: &str, variables: &[(&str, Value)]) -> Result<Rendered, ScriptError> {
@@ -399,11 +499,27 @@ mod tests {
 
     #[test]
     fn values_are_assigned_by_name_and_quoted() {
-        let done =
-            rendered("echo\n", &[("B", "it's".into()), ("A", Value::Int(-3)), ("C", Value::Bool(true))]).unwrap();
-        assert_eq!(done, Rendered { script: "A='-3'\nB='it'\\''s'\nC='true'\necho\n".to_owned(), secrets: None });
+        let done = rendered(
+            "echo\n",
+            &[
+                ("B", "it's".into()),
+                ("A", Value::Int(-3)),
+                ("C", Value::Bool(true)),
+            ],
+        )
+        .unwrap();
+        assert_eq!(
+            done,
+            Rendered {
+                script: "A='-3'\nB='it'\\''s'\nC='true'\necho\n".to_owned(),
+                secrets: None
+            }
+        );
         let live = Value::Concat(vec!["on ".into(), Value::Ref("net.id".to_owned())]);
-        assert_eq!(rendered("echo", &[("A", live)]).unwrap().script, "A='on net-7'\necho");
+        assert_eq!(
+            rendered("echo", &[("A", live)]).unwrap().script,
+            "A='on net-7'\necho"
+        );
         assert_eq!(rendered("echo", &[]).unwrap().script, "echo");
     }
 
@@ -411,7 +527,10 @@ mod tests {
     fn shebang_stays_first_line() {
         let done = rendered("#!/bin/bash -eu\necho\n", &[("A", "1".into())]).unwrap();
         assert_eq!(done.script, "#!/bin/bash -eu\nA='1'\necho\n");
-        assert_eq!(rendered("#!/bin/sh", &[("A", "1".into())]).unwrap().script, "#!/bin/sh\nA='1'\n");
+        assert_eq!(
+            rendered("#!/bin/sh", &[("A", "1".into())]).unwrap().script,
+            "#!/bin/sh\nA='1'\n"
+        );
     }
 
     #[test]
@@ -429,34 +548,76 @@ mod tests {
         let whole = script("echo", &[("A", at), ("T", bearer)]);
         assert_eq!(whole.secrets(), BTreeSet::from(["token"]));
         let resolved = whole.resolve(&|address| Known.live(address)).unwrap();
-        let secrets: Secrets = [("token".to_owned(), SecretText::new("hunt'er".to_owned()))].into_iter().collect();
-        assert_eq!(resolved.render("/run/kit/s", &secrets), whole.render("/run/kit/s", &Known));
-        assert!(matches!(whole.resolve(&|_| None), Err(ScriptError::NotKnown { .. })));
-        assert!(matches!(script("echo", &[("PATH", "x".into())]).resolve(&|_| None), Err(ScriptError::Name { .. })));
+        let secrets: Secrets = [("token".to_owned(), SecretText::new("hunt'er".to_owned()))]
+            .into_iter()
+            .collect();
+        assert_eq!(
+            resolved.render("/run/kit/s", &secrets),
+            whole.render("/run/kit/s", &Known)
+        );
+        assert!(matches!(
+            whole.resolve(&|_| None),
+            Err(ScriptError::NotKnown { .. })
+        ));
+        assert!(matches!(
+            script("echo", &[("PATH", "x".into())]).resolve(&|_| None),
+            Err(ScriptError::Name { .. })
+        ));
     }
 
     #[test]
     fn invalid_values_are_errors() {
         let nul = rendered("echo", &[("A", "x\0y".into())]).unwrap_err();
-        assert_eq!(nul, ScriptError::Nul { name: "A".to_owned() });
-        for value in [Value::Null, Value::List(vec![]), Value::Map(Properties::new())] {
-            assert!(matches!(rendered("echo", &[("A", value)]), Err(ScriptError::NotSingle { .. })));
+        assert_eq!(
+            nul,
+            ScriptError::Nul {
+                name: "A".to_owned()
+            }
+        );
+        for value in [
+            Value::Null,
+            Value::List(vec![]),
+            Value::Map(Properties::new()),
+        ] {
+            assert!(matches!(
+                rendered("echo", &[("A", value)]),
+                Err(ScriptError::NotSingle { .. })
+            ));
         }
         let unknown = rendered("echo", &[("A", Value::Secret("other".to_owned()))]).unwrap_err();
-        assert_eq!(unknown.to_string(), "variable A depends on other, which is not known yet");
-        assert!(matches!(rendered("echo", &[("PATH", "x".into())]), Err(ScriptError::Name { .. })));
+        assert_eq!(
+            unknown.to_string(),
+            "variable A depends on other, which is not known yet"
+        );
+        assert!(matches!(
+            rendered("echo", &[("PATH", "x".into())]),
+            Err(ScriptError::Name { .. })
+        ));
         assert!(matches!(rendered("a\0b", &[]), Err(ScriptError::Text(_))));
     }
 
     #[test]
     fn reserved_names_are_errors() {
-        for name in
-            ["PATH", "IFS", "LD_PRELOAD", "BASH_ENV", "ENV", "SHELLOPTS", "PS4", "BASHOPTS", "_", "UID", "KIT_X"]
-        {
+        for name in [
+            "PATH",
+            "IFS",
+            "LD_PRELOAD",
+            "BASH_ENV",
+            "ENV",
+            "SHELLOPTS",
+            "PS4",
+            "BASHOPTS",
+            "_",
+            "UID",
+            "KIT_X",
+        ] {
             assert!(why_no_variable(name).is_some(), "{name}");
         }
         for name in ["", "1A", "a-b", "A B", "A=B", "ä", "A\n"] {
-            assert!(why_no_variable(name).is_some_and(|why| why.starts_with("a name has letters")), "{name:?}");
+            assert!(
+                why_no_variable(name).is_some_and(|why| why.starts_with("a name has letters")),
+                "{name:?}"
+            );
         }
         for name in ["A", "a_1", "NAME", "Path", "path", "_a", "PATHS", "TOKEN"] {
             assert_eq!(why_no_variable(name), None, "{name}");
@@ -471,9 +632,13 @@ mod tests {
         assert_eq!(shell("#!/bin/sh\n"), Ok(Shell::Sh));
         assert_eq!(shell("#! /usr/bin/env bash\n"), Ok(Shell::Bash));
         assert_eq!(shell("#!/usr/bin/dash -e -u"), Ok(Shell::Dash));
-        for wrong in
-            ["#!/usr/bin/python3\n", "#!\n", "#!/bin/sh -x\n", "#!/bin/bash -c ls\n", "#!/usr/bin/env -S bash\n"]
-        {
+        for wrong in [
+            "#!/usr/bin/python3\n",
+            "#!\n",
+            "#!/bin/sh -x\n",
+            "#!/bin/bash -c ls\n",
+            "#!/usr/bin/env -S bash\n",
+        ] {
             assert!(shell(wrong).is_err(), "{wrong}");
         }
         assert!(shell(&"#".repeat(MAX_SCRIPT_BYTES + 1)).is_err());

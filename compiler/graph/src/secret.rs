@@ -5,7 +5,8 @@ use std::fmt;
 
 use zeroize::Zeroizing;
 
-/// A secret string. It has no `Display` or `Serialize`, `Debug` hides it, and its memory is overwritten on drop.
+/// A secret string. It has no `Display` or `Serialize`, `Debug` hides it, and its memory is
+/// overwritten on drop.
 #[derive(Clone, PartialEq, Eq)]
 pub struct SecretText(Zeroizing<String>);
 
@@ -54,10 +55,18 @@ impl Secrets {
     /// Serializes the secrets, for a file that only root can read or for an encrypted connection.
     #[must_use]
     pub fn to_json(&self) -> Zeroizing<Vec<u8>> {
-        // Allocate the full size: growing the buffer would leave copies in memory. JSON needs up to 6 bytes per byte.
-        let room = self.0.iter().map(|(name, text)| 6 * (name.len() + text.expose().len()) + 6).sum::<usize>();
+        // Allocate the full size: growing the buffer would leave copies in memory. JSON needs up to
+        // 6 bytes per byte.
+        let room = self
+            .0
+            .iter()
+            .map(|(name, text)| 6 * (name.len() + text.expose().len()) + 6)
+            .sum::<usize>();
         let mut bytes = Zeroizing::new(Vec::with_capacity(room + 2));
-        let exposed: BTreeMap<&str, &str> = self.iter().map(|(name, text)| (name, text.expose())).collect();
+        let exposed: BTreeMap<&str, &str> = self
+            .iter()
+            .map(|(name, text)| (name, text.expose()))
+            .collect();
         // Cannot fail: writes strings to memory.
         let _ = serde_json::to_writer(&mut *bytes, &exposed);
         bytes
@@ -68,9 +77,17 @@ impl Secrets {
     /// # Errors
     /// If the JSON is invalid. The error contains no part of the input.
     pub fn from_json(bytes: &[u8]) -> Result<Self, String> {
-        let read: BTreeMap<String, String> = serde_json::from_slice(bytes)
-            .map_err(|error| format!("invalid JSON at line {}, column {}", error.line(), error.column()))?;
-        Ok(read.into_iter().map(|(name, text)| (name, SecretText::new(text))).collect())
+        let read: BTreeMap<String, String> = serde_json::from_slice(bytes).map_err(|error| {
+            format!(
+                "invalid JSON at line {}, column {}",
+                error.line(),
+                error.column()
+            )
+        })?;
+        Ok(read
+            .into_iter()
+            .map(|(name, text)| (name, SecretText::new(text)))
+            .collect())
     }
 }
 
@@ -87,7 +104,9 @@ mod tests {
     #[test]
     fn secrets_json_round_trip() {
         let text = "hunter2 \"\u{1}\n".repeat(50);
-        let secrets: Secrets = [("token".to_owned(), SecretText::new(text))].into_iter().collect();
+        let secrets: Secrets = [("token".to_owned(), SecretText::new(text))]
+            .into_iter()
+            .collect();
         let json = secrets.to_json();
         assert_eq!(Secrets::from_json(&json).unwrap(), secrets);
         assert!(!format!("{secrets:?}").contains("hunter2"));

@@ -72,11 +72,11 @@ impl Serialize for Properties {
     }
 }
 
-/// A value that needs no evaluation: a literal, a reference to a resource, a concatenation, the name of a secret, or a
-/// script.
+/// A value that needs no evaluation: a literal, a reference to a resource, a concatenation, the
+/// name of a secret, or a script.
 ///
-/// IP addresses, networks, sizes (`20GiB`), durations (`30s`) and percentages (`25%`) are strings in canonical form,
-/// see [`crate::parse_bytes`].
+/// IP addresses, networks, sizes (`20GiB`), durations (`30s`) and percentages (`25%`) are strings
+/// in canonical form, see [`crate::parse_bytes`].
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Value {
     /// `none`.
@@ -148,9 +148,14 @@ impl Value {
     pub fn each_ref(&self, visit: &mut impl FnMut(&str)) {
         match self {
             Self::Ref(address) => visit(address),
-            Self::List(items) | Self::Concat(items) => items.iter().for_each(|item| item.each_ref(visit)),
+            Self::List(items) | Self::Concat(items) => {
+                items.iter().for_each(|item| item.each_ref(visit))
+            }
             Self::Map(fields) => fields.values().for_each(|item| item.each_ref(visit)),
-            Self::Script(script) => script.variables.values().for_each(|item| item.each_ref(visit)),
+            Self::Script(script) => script
+                .variables
+                .values()
+                .for_each(|item| item.each_ref(visit)),
             Self::Null | Self::Bool(_) | Self::Int(_) | Self::String(_) | Self::Secret(_) => {}
         }
     }
@@ -164,7 +169,11 @@ impl From<&str> for Value {
 
 impl Serialize for Value {
     fn serialize<S: Serializer>(&self, out: S) -> Result<S::Ok, S::Error> {
-        fn single<S: Serializer>(out: S, key: &str, value: &impl Serialize) -> Result<S::Ok, S::Error> {
+        fn single<S: Serializer>(
+            out: S,
+            key: &str,
+            value: &impl Serialize,
+        ) -> Result<S::Ok, S::Error> {
             let mut map = out.serialize_map(Some(1))?;
             map.serialize_entry(key, value)?;
             map.end()
@@ -212,7 +221,9 @@ impl<'de> Visitor<'de> for ValueVisitor {
     }
 
     fn visit_u64<E: de::Error>(self, number: u64) -> Result<Value, E> {
-        i64::try_from(number).map(Value::Int).map_err(|_| E::custom("integer does not fit into 64 bits"))
+        i64::try_from(number)
+            .map(Value::Int)
+            .map_err(|_| E::custom("integer does not fit into 64 bits"))
     }
 
     fn visit_f64<E: de::Error>(self, number: f64) -> Result<Value, E> {
@@ -250,7 +261,9 @@ impl<'de> Visitor<'de> for ValueVisitor {
             Some((key, Value::String(name))) if key == "$secret" => Ok(Value::Secret(name)),
             Some((key, Value::List(parts))) if key == "$concat" => Ok(Value::Concat(parts)),
             Some((key, Value::Map(fields))) if key == "$script" => script(fields),
-            Some((key, _)) => Err(de::Error::custom(format!("invalid special value \"{key}\""))),
+            Some((key, _)) => Err(de::Error::custom(format!(
+                "invalid special value \"{key}\""
+            ))),
             None => Ok(Value::Map(fields.into_iter().collect())),
         }
     }
@@ -281,11 +294,18 @@ fn script<E: de::Error>(mut fields: Properties) -> Result<Value, E> {
     let single = |value: &Value| {
         matches!(
             value,
-            Value::Bool(_) | Value::Int(_) | Value::String(_) | Value::Ref(_) | Value::Concat(_) | Value::Secret(_)
+            Value::Bool(_)
+                | Value::Int(_)
+                | Value::String(_)
+                | Value::Ref(_)
+                | Value::Concat(_)
+                | Value::Secret(_)
         )
     };
     if let Some((name, _)) = variables.iter().find(|(_, value)| !single(value)) {
-        return Err(E::custom(format!("variable {name:?} of a script must be a single value")));
+        return Err(E::custom(format!(
+            "variable {name:?} of a script must be a single value"
+        )));
     }
     match fields.keys().next() {
         Some(name) => Err(E::custom(format!("unknown field {name:?} of a script"))),
@@ -299,13 +319,24 @@ mod tests {
 
     #[test]
     fn script_json_round_trip() {
-        let variables = [("A".to_owned(), Value::Secret("token".to_owned())), ("B".to_owned(), Value::Int(1))];
-        let script =
-            Value::Script(Box::new(Script { text: "echo\n".to_owned(), variables: variables.into_iter().collect() }));
+        let variables = [
+            ("A".to_owned(), Value::Secret("token".to_owned())),
+            ("B".to_owned(), Value::Int(1)),
+        ];
+        let script = Value::Script(Box::new(Script {
+            text: "echo\n".to_owned(),
+            variables: variables.into_iter().collect(),
+        }));
         let text = serde_json::to_string(&script).unwrap();
-        assert_eq!(text, r#"{"$script":{"text":"echo\n","variables":{"A":{"$secret":"token"},"B":1}}}"#);
+        assert_eq!(
+            text,
+            r#"{"$script":{"text":"echo\n","variables":{"A":{"$secret":"token"},"B":1}}}"#
+        );
         assert_eq!(serde_json::from_str::<Value>(&text).unwrap(), script);
-        let bare = Value::Script(Box::new(Script { text: String::new(), variables: Properties::new() }));
+        let bare = Value::Script(Box::new(Script {
+            text: String::new(),
+            variables: Properties::new(),
+        }));
         let text = serde_json::to_string(&bare).unwrap();
         assert_eq!(text, r#"{"$script":{"text":""}}"#);
         assert_eq!(serde_json::from_str::<Value>(&text).unwrap(), bare);

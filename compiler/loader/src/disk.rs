@@ -33,8 +33,14 @@ impl Files for Disk {
     }
 
     fn names_in(&self, directory: &Path) -> Vec<String> {
-        let Ok(entries) = fs::read_dir(directory) else { return Vec::new() };
-        entries.take(MAX_NAMES).flatten().filter_map(|entry| entry.file_name().into_string().ok()).collect()
+        let Ok(entries) = fs::read_dir(directory) else {
+            return Vec::new();
+        };
+        entries
+            .take(MAX_NAMES)
+            .flatten()
+            .filter_map(|entry| entry.file_name().into_string().ok())
+            .collect()
     }
 }
 
@@ -43,7 +49,10 @@ fn regular(metadata: &fs::Metadata) -> io::Result<()> {
         return Err(io::Error::from(io::ErrorKind::IsADirectory));
     }
     if !metadata.is_file() {
-        return Err(io::Error::new(io::ErrorKind::InvalidInput, "it is a pipe or a device"));
+        return Err(io::Error::new(
+            io::ErrorKind::InvalidInput,
+            "it is a pipe or a device",
+        ));
     }
     Ok(())
 }

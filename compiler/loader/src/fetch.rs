@@ -1,4 +1,5 @@
-//! HTTPS client with limits on time, size and redirects. Plain HTTP is possible only to loopback addresses and Unix sockets.
+//! HTTPS client with limits on time, size and redirects. Plain HTTP is possible only to loopback
+//! addresses and Unix sockets.
 
 use std::error::Error as _;
 use std::io::Read as _;
@@ -20,15 +21,20 @@ const CHUNK_BYTES: usize = 16 * 1024;
 /// Limits of one fetch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limits {
-    /// Time from the first packet to the last byte. Modules are small, so a slower transfer is stuck.
+    /// Time from the first packet to the last byte. Modules are small, so a slower transfer is
+    /// stuck.
     pub time: Duration,
-    /// Maximum size in bytes, so that a server cannot exhaust the memory: a hundred times the largest hand-written module.
+    /// Maximum size in bytes, so that a server cannot exhaust the memory: a hundred times the
+    /// largest hand-written module.
     pub bytes: usize,
 }
 
 impl Default for Limits {
     fn default() -> Limits {
-        Limits { time: Duration::from_secs(30), bytes: 4 * 1024 * 1024 }
+        Limits {
+            time: Duration::from_secs(30),
+            bytes: 4 * 1024 * 1024,
+        }
     }
 }
 
@@ -46,7 +52,11 @@ pub struct FetchError {
 
 impl FetchError {
     fn new(message: impl Into<String>) -> FetchError {
-        FetchError { message: message.into(), help: None, status: None }
+        FetchError {
+            message: message.into(),
+            help: None,
+            status: None,
+        }
     }
 
     /// Returns true if the server answered that the resource does not exist (404 or 410).
@@ -73,7 +83,10 @@ impl Reach {
             (Reach::Socket, "http") | (_, "https") => true,
             // A remote server must not redirect to services that only this machine can reach.
             (Reach::HttpsOrLoopback, "http") => {
-                is_loopback(url) && before.iter().all(|url| url.scheme() == "http" && is_loopback(url))
+                is_loopback(url)
+                    && before
+                        .iter()
+                        .all(|url| url.scheme() == "http" && is_loopback(url))
             }
             _ => false,
         }
@@ -100,33 +113,56 @@ pub struct Fetcher {
 }
 
 impl Fetcher {
-    /// Creates a fetcher that trusts this machine's certificate authorities and those in `authorities` (PEM).
+    /// Creates a fetcher that trusts this machine's certificate authorities and those in
+    /// `authorities` (PEM).
     ///
     /// # Errors
     /// If `authorities` contains no certificate, or this machine has no certificate authorities.
     pub fn new(authorities: Option<&[u8]>, limits: Limits) -> Result<Fetcher, FetchError> {
         let client = client(Reach::Https, authorities, limits, |builder| builder)?;
-        Ok(Fetcher { client, direct: None, limits, reach: Reach::Https })
+        Ok(Fetcher {
+            client,
+            direct: None,
+            limits,
+            reach: Reach::Https,
+        })
     }
 
     /// Creates a fetcher that also allows plain HTTP to loopback addresses.
     ///
     /// # Errors
     /// As [`Fetcher::new`].
-    pub fn with_loopback(authorities: Option<&[u8]>, limits: Limits) -> Result<Fetcher, FetchError> {
+    pub fn with_loopback(
+        authorities: Option<&[u8]>,
+        limits: Limits,
+    ) -> Result<Fetcher, FetchError> {
         let reach = Reach::HttpsOrLoopback;
-        let client_of = |more: fn(ClientBuilder) -> ClientBuilder| client(reach, authorities, limits, more);
+        let client_of =
+            |more: fn(ClientBuilder) -> ClientBuilder| client(reach, authorities, limits, more);
         let direct = Some(client_of(ClientBuilder::no_proxy)?);
-        Ok(Fetcher { client: client_of(|builder| builder)?, direct, limits, reach })
+        Ok(Fetcher {
+            client: client_of(|builder| builder)?,
+            direct,
+            limits,
+            reach,
+        })
     }
 
-    /// Creates a fetcher that sends all requests as plain HTTP over a Unix socket, regardless of the URL's host.
+    /// Creates a fetcher that sends all requests as plain HTTP over a Unix socket, regardless of
+    /// the URL's host.
     ///
     /// # Errors
     /// If the HTTP client cannot be created.
     pub fn over_socket(socket: &Path, limits: Limits) -> Result<Fetcher, FetchError> {
-        let client = client(Reach::Socket, None, limits, |builder| builder.unix_socket(socket).no_proxy())?;
-        Ok(Fetcher { client, direct: None, limits, reach: Reach::Socket })
+        let client = client(Reach::Socket, None, limits, |builder| {
+            builder.unix_socket(socket).no_proxy()
+        })?;
+        Ok(Fetcher {
+            client,
+            direct: None,
+            limits,
+            reach: Reach::Socket,
+        })
     }
 
     /// Fetches the text at a URL.
@@ -138,7 +174,11 @@ impl Fetcher {
         if !self.reach.allows(url, &[]) {
             return Err(refused("it is not HTTPS".to_owned()));
         }
-        let client = self.direct.as_ref().filter(|_| url.scheme() == "http").unwrap_or(&self.client);
+        let client = self
+            .direct
+            .as_ref()
+            .filter(|_| url.scheme() == "http")
+            .unwrap_or(&self.client);
         let began = Instant::now();
         let mut response = client.get(url.clone()).send().map_err(|error| {
             let cause = cause(&error);
@@ -151,29 +191,44 @@ impl Fetcher {
         })?;
         if !response.status().is_success() {
             let refused = refused(format!("the server answered {}", response.status()));
-            return Err(FetchError { status: Some(response.status().as_u16()), ..refused });
+            return Err(FetchError {
+                status: Some(response.status().as_u16()),
+                ..refused
+            });
         }
         let mut bytes = Vec::new();
         let mut chunk = [0; CHUNK_BYTES];
         loop {
-            let read = response.read(&mut chunk).map_err(|error| match error.get_ref() {
-                Some(inner) => refused(last_cause(inner)),
-                None => refused(error.to_string()),
-            })?;
+            let read = response
+                .read(&mut chunk)
+                .map_err(|error| match error.get_ref() {
+                    Some(inner) => refused(last_cause(inner)),
+                    None => refused(error.to_string()),
+                })?;
             if read == 0 {
                 break;
             }
             if bytes.len() + read > self.limits.bytes {
-                return Err(refused(format!("it has more than {} bytes", self.limits.bytes)));
+                return Err(refused(format!(
+                    "it has more than {} bytes",
+                    self.limits.bytes
+                )));
             }
             // Ends transfers that are slow but never idle long enough for the client's own timeout.
             if began.elapsed() > self.limits.time {
-                return Err(refused(format!("timed out after {} s", self.limits.time.as_secs())));
+                return Err(refused(format!(
+                    "timed out after {} s",
+                    self.limits.time.as_secs()
+                )));
             }
             bytes.extend_from_slice(&chunk[..read]);
         }
-        String::from_utf8(bytes)
-            .map_err(|error| refused(format!("invalid UTF-8 at byte {}", error.utf8_error().valid_up_to())))
+        String::from_utf8(bytes).map_err(|error| {
+            refused(format!(
+                "invalid UTF-8 at byte {}",
+                error.utf8_error().valid_up_to()
+            ))
+        })
     }
 }
 
@@ -184,8 +239,12 @@ fn client(
     limits: Limits,
     more: impl FnOnce(ClientBuilder) -> ClientBuilder,
 ) -> Result<Client, FetchError> {
-    let refused =
-        |error: &reqwest::Error| FetchError::new(format!("cannot initialize the HTTPS client: {}", cause(error)));
+    let refused = |error: &reqwest::Error| {
+        FetchError::new(format!(
+            "cannot initialize the HTTPS client: {}",
+            cause(error)
+        ))
+    };
     // Fails if a provider is already installed, which is then the same one.
     let _ = ring::default_provider().install_default();
     let mut builder = Client::builder()
@@ -205,9 +264,12 @@ fn client(
             attempt.follow()
         }));
     if let Some(pem) = authorities {
-        let certificates = reqwest::Certificate::from_pem_bundle(pem).map_err(|error| refused(&error))?;
+        let certificates =
+            reqwest::Certificate::from_pem_bundle(pem).map_err(|error| refused(&error))?;
         if certificates.is_empty() {
-            return Err(FetchError::new("the file of certificate authorities contains no certificate in PEM format"));
+            return Err(FetchError::new(
+                "the file of certificate authorities contains no certificate in PEM format",
+            ));
         }
         builder = builder.tls_certs_merge(certificates);
     }

@@ -11,13 +11,15 @@ pub trait Files {
     /// If the file does not exist or is not accessible.
     fn identity(&self, path: &Path) -> io::Result<PathBuf>;
 
-    /// Reads a regular file. If the file is larger than the maximum source size, returns at least one byte more than
-    /// that.
+    /// Reads a regular file. If the file is larger than the maximum source size, returns at least
+    /// one byte more than that.
     ///
     /// # Errors
-    /// `IsADirectory` for a directory, `InvalidInput` for other special files, and any other I/O error.
+    /// `IsADirectory` for a directory, `InvalidInput` for other special files, and any other I/O
+    /// error.
     fn read(&self, identity: &Path) -> io::Result<Vec<u8>>;
 
-    /// Returns names in a directory in any order, to suggest corrections of misspelled names. May be incomplete.
+    /// Returns names in a directory in any order, to suggest corrections of misspelled names. May
+    /// be incomplete.
     fn names_in(&self, directory: &Path) -> Vec<String>;
 }

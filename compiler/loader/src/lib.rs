@@ -1,7 +1,8 @@
 //! Module loader.
 //!
-//! The compiler reads no files: it follows links between the texts in its [`Sources`](kit_compiler::Sources). This
-//! crate reads the module for each `use "…"`, directly or indirectly, and creates these links.
+//! The compiler reads no files: it follows links between the texts in its
+//! [`Sources`](kit_compiler::Sources). This crate reads the module for each `use "…"`, directly or
+//! indirectly, and creates these links.
 
 mod codes;
 mod disk;

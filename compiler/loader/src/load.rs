@@ -14,15 +14,16 @@ use crate::files::Files;
 use crate::location::{Base, EXTENSION, Location, locate};
 use crate::remotes::{Placed, Refusal, Remotes};
 
-/// Maximum total size of a program in bytes. Equal to the limit for one file, so that splitting a file into modules
-/// changes nothing.
+/// Maximum total size of a program in bytes. Equal to the limit for one file, so that splitting a
+/// file into modules changes nothing.
 pub const MAX_PROGRAM_BYTES: usize = MAX_SOURCE_BYTES;
 
-/// Reads all modules that `root` uses, directly or indirectly, adds them to `sources` and links each `use "…"` to its
-/// module. `path` is the file of the root; without it, paths are relative to the current directory.
+/// Reads all modules that `root` uses, directly or indirectly, adds them to `sources` and links
+/// each `use "…"` to its module. `path` is the file of the root; without it, paths are relative to
+/// the current directory.
 ///
-/// Paths are relative to the directory of the file that contains them. Symbolic links are resolved, so a file is one
-/// module even if it is used by several paths.
+/// Paths are relative to the directory of the file that contains them. Symbolic links are resolved,
+/// so a file is one module even if it is used by several paths.
 pub fn load(
     sources: &mut Sources,
     root: SourceId,
@@ -98,29 +99,57 @@ impl<'a> Loader<'a> {
         remotes: &'a mut dyn Remotes,
     ) -> Self {
         let identity = path.and_then(|path| files.identity(path).ok());
-        let written = path.and_then(Path::parent).unwrap_or(Path::new("")).to_owned();
+        let written = path
+            .and_then(Path::parent)
+            .unwrap_or(Path::new(""))
+            .to_owned();
         let real = match identity.as_deref().and_then(Path::parent) {
             Some(parent) => parent.to_owned(),
             None => {
-                let directory = if written.as_os_str().is_empty() { Path::new(".") } else { written.as_path() };
-                files.identity(directory).unwrap_or_else(|_| directory.to_owned())
+                let directory = if written.as_os_str().is_empty() {
+                    Path::new(".")
+                } else {
+                    written.as_path()
+                };
+                files
+                    .identity(directory)
+                    .unwrap_or_else(|_| directory.to_owned())
             }
         };
         let bytes = sources.get(root).map_or(0, |source| source.text.len());
-        let open = VecDeque::from([Open { source: root, base: Base::Directory(real.clone()) }]);
-        let known = identity.map(|identity| (Identity::File(identity), Some(root))).into_iter().collect();
+        let open = VecDeque::from([Open {
+            source: root,
+            base: Base::Directory(real.clone()),
+        }]);
+        let known = identity
+            .map(|identity| (Identity::File(identity), Some(root)))
+            .into_iter()
+            .collect();
         let (reported_files, found) = (Vec::new(), DiagnosticSink::new());
-        Self { sources, files, remotes, directory: (written, real), known, open, bytes, reported_files, found }
+        Self {
+            sources,
+            files,
+            remotes,
+            directory: (written, real),
+            known,
+            open,
+            bytes,
+            reported_files,
+            found,
+        }
     }
 
-    /// Loads all modules. Terminates, because each is read once and their number is limited to `MAX_MODULES`.
+    /// Loads all modules. Terminates, because each is read once and their number is limited to
+    /// `MAX_MODULES`.
     fn run(mut self) -> Loaded {
         while let Some(open) = self.open.pop_front() {
             for declaration in self.sources.parse(open.source).file().uses() {
                 // Invalid or missing paths are syntax errors, which the parser reports.
-                let (Some(ast::UsePath::Location(_)), Some(path), Some(span)) =
-                    (declaration.path(), declaration.path_text(), declaration.path_span(open.source))
-                else {
+                let (Some(ast::UsePath::Location(_)), Some(path), Some(span)) = (
+                    declaration.path(),
+                    declaration.path_text(),
+                    declaration.path_span(open.source),
+                ) else {
                     continue;
                 };
                 if self.sources.is_linked(open.source, &path) {
@@ -137,8 +166,13 @@ impl<'a> Loader<'a> {
             }
         }
         let omitted = self.found.dropped();
-        let mut loaded =
-            Loaded { found: Findings { diagnostics: self.found.into_sorted(), omitted }, ..Loaded::default() };
+        let mut loaded = Loaded {
+            found: Findings {
+                diagnostics: self.found.into_sorted(),
+                omitted,
+            },
+            ..Loaded::default()
+        };
         for (identity, source) in self.known {
             match (identity, source) {
                 (Identity::File(path), Some(source)) => loaded.files.push((source, path)),
@@ -166,16 +200,27 @@ impl<'a> Loader<'a> {
     }
 
     fn file(&mut self, path: &str, file: &Path, span: Span) -> Result<Option<SourceId>, Refused> {
-        let identity = self.files.identity(file).map_err(|error| self.unreadable(path, file, span, &error))?;
+        let identity = self
+            .files
+            .identity(file)
+            .map_err(|error| self.unreadable(path, file, span, &error))?;
         if let Some(known) = self.known.get(&Identity::File(identity.clone())) {
             return Ok(*known);
         }
-        if identity.extension().is_none_or(|extension| extension != EXTENSION.trim_start_matches('.')) {
+        if identity
+            .extension()
+            .is_none_or(|extension| extension != EXTENSION.trim_start_matches('.'))
+        {
             let real = display_path(&self.directory.0, &self.directory.1, &identity);
-            let message = format!("\"{path}\" is a link to `{real}`; the name of a module must end in {EXTENSION}");
+            let message = format!(
+                "\"{path}\" is a link to `{real}`; the name of a module must end in {EXTENSION}"
+            );
             return Err(boxed(Diagnostic::error(codes::NOT_A_FILE, span, message)));
         }
-        let bytes = self.files.read(&identity).map_err(|error| self.unreadable(path, file, span, &error))?;
+        let bytes = self
+            .files
+            .read(&identity)
+            .map_err(|error| self.unreadable(path, file, span, &error))?;
         self.check_limits(bytes.len(), span)?;
         let name = display_path(&self.directory.0, &self.directory.1, &identity);
         let base = Base::Directory(identity.parent().unwrap_or(Path::new("/")).to_owned());
@@ -190,20 +235,25 @@ impl<'a> Loader<'a> {
             return Ok(*known);
         }
         self.check_limits(0, span)?;
-        let bytes = self.remotes.get(url).map_err(|refused| self.refused(refused, span));
+        let bytes = self
+            .remotes
+            .get(url)
+            .map_err(|refused| self.refused(refused, span));
         // Each module is requested only once, even if it failed.
-        let source = match bytes.and_then(|bytes| self.check_limits(bytes.len(), span).map(|()| bytes)) {
-            Ok(bytes) => self.add(url.as_str().to_owned(), &bytes, Base::Remote(url.clone())),
-            Err(refused) => {
-                self.known.insert(identity, None);
-                return Err(refused);
-            }
-        };
+        let source =
+            match bytes.and_then(|bytes| self.check_limits(bytes.len(), span).map(|()| bytes)) {
+                Ok(bytes) => self.add(url.as_str().to_owned(), &bytes, Base::Remote(url.clone())),
+                Err(refused) => {
+                    self.known.insert(identity, None);
+                    return Err(refused);
+                }
+            };
         self.known.insert(identity, source);
         Ok(source)
     }
 
-    /// Converts an error of a remote module. An error in the lock file is reported once, at its position there.
+    /// Converts an error of a remote module. An error in the lock file is reported once, at its
+    /// position there.
     fn refused(&mut self, refused: Refusal, span: Span) -> Refused {
         let span = match &refused.placed {
             None => span,
@@ -216,7 +266,11 @@ impl<'a> Loader<'a> {
                     at -= 1;
                 }
                 let at = u32::try_from(at).unwrap_or(u32::MAX);
-                Span { source, start: at, end: at }
+                Span {
+                    source,
+                    start: at,
+                    end: at,
+                }
             }
         };
         let diagnostic = Diagnostic::error(refused.code, span, refused.message);
@@ -226,7 +280,8 @@ impl<'a> Loader<'a> {
         })
     }
 
-    /// Adds a source and schedules its own modules. If it is not valid text, reports that and returns `None`.
+    /// Adds a source and schedules its own modules. If it is not valid text, reports that and
+    /// returns `None`.
     fn add(&mut self, name: String, bytes: &[u8], base: Base) -> Option<SourceId> {
         let (text, decode_error) = kit_lang::decode(bytes, self.sources.next_id());
         self.bytes += text.len();
@@ -244,30 +299,48 @@ impl<'a> Loader<'a> {
         let message = if self.known.len() > MAX_MODULES {
             format!("too many modules: a program can have at most {MAX_MODULES}")
         } else if bytes <= MAX_SOURCE_BYTES && self.bytes + bytes > MAX_PROGRAM_BYTES {
-            format!("program too large: all modules together can have at most {MAX_PROGRAM_BYTES} bytes")
+            format!(
+                "program too large: all modules together can have at most {MAX_PROGRAM_BYTES} bytes"
+            )
         } else {
             return Ok(());
         };
-        Err(boxed(Diagnostic::error(codes::TOO_MANY_MODULES, span, message)))
+        Err(boxed(Diagnostic::error(
+            codes::TOO_MANY_MODULES,
+            span,
+            message,
+        )))
     }
 
     fn unreadable(&self, path: &str, file: &Path, span: Span, error: &io::Error) -> Refused {
         let diagnostic = match error.kind() {
             io::ErrorKind::NotFound | io::ErrorKind::NotADirectory => {
-                let found = Diagnostic::error(codes::MODULE_MISSING, span, format!("there is no file \"{path}\""));
+                let found = Diagnostic::error(
+                    codes::MODULE_MISSING,
+                    span,
+                    format!("there is no file \"{path}\""),
+                );
                 match self.nearest(path, file) {
                     Some(nearest) => found.with_help(format!("did you mean \"{nearest}\"?")),
                     None => found.with_help("paths are relative to the directory of this file"),
                 }
             }
-            io::ErrorKind::IsADirectory => {
-                Diagnostic::error(codes::NOT_A_FILE, span, format!("\"{path}\" is a directory"))
-                    .with_help(format!("use a file in it: \"{path}/name.kit\""))
-            }
-            io::ErrorKind::InvalidInput => {
-                Diagnostic::error(codes::NOT_A_FILE, span, format!("\"{path}\" is not a regular file: {error}"))
-            }
-            _ => Diagnostic::error(codes::UNREADABLE, span, format!("\"{path}\" cannot be read: {error}")),
+            io::ErrorKind::IsADirectory => Diagnostic::error(
+                codes::NOT_A_FILE,
+                span,
+                format!("\"{path}\" is a directory"),
+            )
+            .with_help(format!("use a file in it: \"{path}/name.kit\"")),
+            io::ErrorKind::InvalidInput => Diagnostic::error(
+                codes::NOT_A_FILE,
+                span,
+                format!("\"{path}\" is not a regular file: {error}"),
+            ),
+            _ => Diagnostic::error(
+                codes::UNREADABLE,
+                span,
+                format!("\"{path}\" cannot be read: {error}"),
+            ),
         };
         boxed(diagnostic)
     }
@@ -277,9 +350,19 @@ impl<'a> Loader<'a> {
         let wanted = file.file_name()?.to_str()?;
         let directory = self.files.identity(file.parent()?).ok()?;
         let limit = (wanted.trim_end_matches(EXTENSION).chars().count() / 3).max(1);
-        let names = self.files.names_in(&directory).into_iter().filter(|name| name.ends_with(EXTENSION));
+        let names = self
+            .files
+            .names_in(&directory)
+            .into_iter()
+            .filter(|name| name.ends_with(EXTENSION));
         let (.., best) = names
-            .map(|name| (strsim::damerau_levenshtein(wanted, &name), !name.eq_ignore_ascii_case(wanted), name))
+            .map(|name| {
+                (
+                    strsim::damerau_levenshtein(wanted, &name),
+                    !name.eq_ignore_ascii_case(wanted),
+                    name,
+                )
+            })
             .filter(|(distance, ..)| (1..=limit).contains(distance))
             .min()?;
         Some(format!("{}{best}", path.strip_suffix(wanted)?))

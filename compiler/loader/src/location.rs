@@ -38,16 +38,25 @@ pub(crate) struct InvalidPath {
 }
 
 fn invalid(message: impl Into<String>, help: impl Into<String>) -> InvalidPath {
-    InvalidPath { message: message.into(), help: help.into() }
+    InvalidPath {
+        message: message.into(),
+        help: help.into(),
+    }
 }
 
 /// Resolves a module path.
 pub(crate) fn locate(path: &str, base: &Base) -> Result<Location, InvalidPath> {
     if path.len() > MAX_LENGTH {
-        return Err(invalid(format!("longer than {MAX_LENGTH} bytes"), "use a shorter name"));
+        return Err(invalid(
+            format!("longer than {MAX_LENGTH} bytes"),
+            "use a shorter name",
+        ));
     }
     if path.contains(|character: char| character.is_control()) {
-        return Err(invalid("contains a control character", "type the path again"));
+        return Err(invalid(
+            "contains a control character",
+            "type the path again",
+        ));
     }
     if path.starts_with("https://") {
         return remote(path).map(Location::Remote);
@@ -61,7 +70,9 @@ pub(crate) fn locate(path: &str, base: &Base) -> Result<Location, InvalidPath> {
     match base {
         Base::Directory(directory) => Ok(Location::File(directory.join(path))),
         Base::Remote(user) => {
-            let joined = user.join(path).map_err(|error| invalid(format!("{error}"), "write the complete address"))?;
+            let joined = user
+                .join(path)
+                .map_err(|error| invalid(format!("{error}"), "write the complete address"))?;
             checked(joined).map(Location::Remote)
         }
     }
@@ -69,7 +80,10 @@ pub(crate) fn locate(path: &str, base: &Base) -> Result<Location, InvalidPath> {
 
 fn remote(path: &str) -> Result<Url, InvalidPath> {
     let url = Url::parse(path).map_err(|error| {
-        invalid(format!("invalid address: {error}"), "an address has the form https://host/path/name.kit")
+        invalid(
+            format!("invalid address: {error}"),
+            "an address has the form https://host/path/name.kit",
+        )
     })?;
     checked(url)
 }
@@ -83,7 +97,10 @@ fn checked(mut url: Url) -> Result<Url, InvalidPath> {
     }
     if url.fragment().is_some() {
         url.set_fragment(None);
-        return Err(invalid("fragments are not allowed", format!("write \"{url}\"")));
+        return Err(invalid(
+            "fragments are not allowed",
+            format!("write \"{url}\""),
+        ));
     }
     if !url.path().ends_with(EXTENSION) {
         return Err(no_extension(url.as_str()));
@@ -92,8 +109,15 @@ fn checked(mut url: Url) -> Result<Url, InvalidPath> {
 }
 
 fn no_extension(path: &str) -> InvalidPath {
-    let help = if path.ends_with('/') { "use a file in it".to_owned() } else { format!("write \"{path}{EXTENSION}\"") };
-    invalid(format!("the name of a module must end in {EXTENSION}"), help)
+    let help = if path.ends_with('/') {
+        "use a file in it".to_owned()
+    } else {
+        format!("write \"{path}{EXTENSION}\"")
+    };
+    invalid(
+        format!("the name of a module must end in {EXTENSION}"),
+        help,
+    )
 }
 
 /// Error for a path that is not_a_module_path a relative path nor an HTTPS address.
@@ -115,7 +139,10 @@ fn not_a_module_path(path: &str) -> InvalidPath {
         ),
         None if is_std => {
             let name = path.trim_end_matches(EXTENSION);
-            invalid("standard library modules are written without quotes", format!("write `use {name}`"))
+            invalid(
+                "standard library modules are written without quotes",
+                format!("write `use {name}`"),
+            )
         }
         None if path.is_empty() => invalid("empty path", "use a relative path: \"./name.kit\""),
         None if is_absolute => invalid(
@@ -123,8 +150,15 @@ fn not_a_module_path(path: &str) -> InvalidPath {
             "use a path relative to this file, with `/` as separator: \"../name.kit\"",
         ),
         None => {
-            let extension = if path.ends_with(EXTENSION) { "" } else { EXTENSION };
-            invalid("a path must begin with ./ or ../", format!("write \"./{path}{extension}\""))
+            let extension = if path.ends_with(EXTENSION) {
+                ""
+            } else {
+                EXTENSION
+            };
+            invalid(
+                "a path must begin with ./ or ../",
+                format!("write \"./{path}{extension}\""),
+            )
         }
     }
 }
@@ -139,11 +173,23 @@ mod tests {
 
     #[test]
     fn locate_files_and_addresses() {
-        assert_eq!(here("./net.kit"), Ok(Location::File(PathBuf::from("/clusters/./net.kit"))));
-        assert_eq!(here("../net.kit"), Ok(Location::File(PathBuf::from("/clusters/../net.kit"))));
+        assert_eq!(
+            here("./net.kit"),
+            Ok(Location::File(PathBuf::from("/clusters/./net.kit")))
+        );
+        assert_eq!(
+            here("../net.kit"),
+            Ok(Location::File(PathBuf::from("/clusters/../net.kit")))
+        );
         let url = |text: &str| Location::Remote(Url::parse(text).expect("an address"));
-        assert_eq!(here("https://EXAMPLE.com:443/a/../net.kit"), Ok(url("https://example.com/net.kit")));
-        assert_eq!(here("https://example.com/net.kit?v=2"), Ok(url("https://example.com/net.kit?v=2")));
+        assert_eq!(
+            here("https://EXAMPLE.com:443/a/../net.kit"),
+            Ok(url("https://example.com/net.kit"))
+        );
+        assert_eq!(
+            here("https://example.com/net.kit?v=2"),
+            Ok(url("https://example.com/net.kit?v=2"))
+        );
     }
 
     #[test]
@@ -153,12 +199,31 @@ mod tests {
         assert_eq!(help("parts/net"), "write \"./parts/net.kit\"");
         assert_eq!(help("./net"), "write \"./net.kit\"");
         assert_eq!(help("std/swarm"), "write `use std/swarm`");
-        assert_eq!(help("http://example.com/net.kit"), "write \"https://example.com/net.kit\"");
-        assert_eq!(help("https://example.com/net.kit#a"), "write \"https://example.com/net.kit\"");
-        for path in ["", "/etc/net.kit", "~/net.kit", "C:\\net.kit", "file:///net.kit", "git://host/net.kit"] {
+        assert_eq!(
+            help("http://example.com/net.kit"),
+            "write \"https://example.com/net.kit\""
+        );
+        assert_eq!(
+            help("https://example.com/net.kit#a"),
+            "write \"https://example.com/net.kit\""
+        );
+        for path in [
+            "",
+            "/etc/net.kit",
+            "~/net.kit",
+            "C:\\net.kit",
+            "file:///net.kit",
+            "git://host/net.kit",
+        ] {
             assert!(here(path).is_err(), "{path}");
         }
-        for path in ["https://ada:secret@example.com/net.kit", "https://", "https://host", "./net.kit\0", "./a\n.kit"] {
+        for path in [
+            "https://ada:secret@example.com/net.kit",
+            "https://",
+            "https://host",
+            "./net.kit\0",
+            "./a\n.kit",
+        ] {
             assert!(here(path).is_err(), "{path}");
         }
         assert!(here(&format!("./{}.kit", "a".repeat(5000))).is_err());
@@ -166,13 +231,26 @@ mod tests {
 
     #[test]
     fn relative_paths_in_remote_modules() {
-        let user = Base::Remote(Url::parse("https://example.com/kit/net.kit?v=2").expect("an address"));
+        let user =
+            Base::Remote(Url::parse("https://example.com/kit/net.kit?v=2").expect("an address"));
         let url = |text: &str| Ok(Location::Remote(Url::parse(text).expect("an address")));
-        assert_eq!(locate("./sizes.kit", &user), url("https://example.com/kit/sizes.kit"));
-        assert_eq!(locate("../../../sizes.kit", &user), url("https://example.com/sizes.kit"));
+        assert_eq!(
+            locate("./sizes.kit", &user),
+            url("https://example.com/kit/sizes.kit")
+        );
+        assert_eq!(
+            locate("../../../sizes.kit", &user),
+            url("https://example.com/sizes.kit")
+        );
         // After a dot, two slashes do not start a host name.
-        assert_eq!(locate(".//evil.example/x.kit", &user), url("https://example.com/kit//evil.example/x.kit"));
-        assert_eq!(locate("https://other.example/x.kit", &user), url("https://other.example/x.kit"));
+        assert_eq!(
+            locate(".//evil.example/x.kit", &user),
+            url("https://example.com/kit//evil.example/x.kit")
+        );
+        assert_eq!(
+            locate("https://other.example/x.kit", &user),
+            url("https://other.example/x.kit")
+        );
         assert!(locate("//evil.example/x.kit", &user).is_err());
     }
 }

@@ -109,21 +109,33 @@ pub struct NoLock {
 
 impl NoLock {
     fn new(reason: impl Into<String>, at: usize) -> NoLock {
-        NoLock { reason: reason.into(), at }
+        NoLock {
+            reason: reason.into(),
+            at,
+        }
     }
 
     /// Converts a JSON error and finds its byte offset.
     fn read(bytes: &[u8], error: &serde_json::Error) -> NoLock {
-        let before = bytes.split_inclusive(|byte| *byte == b'\n').take(error.line().saturating_sub(1));
+        let before = bytes
+            .split_inclusive(|byte| *byte == b'\n')
+            .take(error.line().saturating_sub(1));
         let at = before.map(<[u8]>::len).sum::<usize>() + error.column().saturating_sub(1);
         let reply = error.to_string();
         let reason = reply.split(" at line ").next().unwrap_or_default();
-        // The reported position is after the wrong token. If the message quotes the token, use its last occurrence
-        // instead.
-        let quoted = reason.strip_prefix('"').and_then(|rest| Some(&reason[..rest.find('"')? + 2]));
+        // The reported position is after the wrong token. If the message quotes the token, use its
+        // last occurrence instead.
+        let quoted = reason
+            .strip_prefix('"')
+            .and_then(|rest| Some(&reason[..rest.find('"')? + 2]));
         let is_quoted = |window: &[u8]| quoted.is_some_and(|quoted| window == quoted.as_bytes());
-        let found = bytes.windows(quoted.map_or(1, str::len)).rposition(is_quoted);
-        NoLock::new(format!("not a lock file: {reason}"), found.unwrap_or(at).min(bytes.len()))
+        let found = bytes
+            .windows(quoted.map_or(1, str::len))
+            .rposition(is_quoted);
+        NoLock::new(
+            format!("not a lock file: {reason}"),
+            found.unwrap_or(at).min(bytes.len()),
+        )
     }
 }
 
@@ -133,23 +145,42 @@ impl Lock {
     /// # Errors
     /// If the file is invalid, with the position.
     pub fn parse(bytes: &[u8]) -> Result<Lock, NoLock> {
-        let position = |wanted: &[u8]| bytes.windows(wanted.len()).position(|window| window == wanted);
+        let position = |wanted: &[u8]| {
+            bytes
+                .windows(wanted.len())
+                .position(|window| window == wanted)
+        };
         if bytes.len() > MAX_LOCK_BYTES {
-            return Err(NoLock::new(format!("larger than {MAX_LOCK_BYTES} bytes"), 0));
+            return Err(NoLock::new(
+                format!("larger than {MAX_LOCK_BYTES} bytes"),
+                0,
+            ));
         }
         if let Some(at) = position(b"<<<<<<< ") {
-            return Err(NoLock::new("not valid: it contains merge conflict markers", at));
+            return Err(NoLock::new(
+                "not valid: it contains merge conflict markers",
+                at,
+            ));
         }
-        let of_any: VersionHeader = serde_json::from_slice(bytes).map_err(|error| NoLock::read(bytes, &error))?;
+        let of_any: VersionHeader =
+            serde_json::from_slice(bytes).map_err(|error| NoLock::read(bytes, &error))?;
         if of_any.version != VERSION {
-            let reason = format!("of the unsupported version {}; this kitc supports version {VERSION}", of_any.version);
+            let reason = format!(
+                "of the unsupported version {}; this kitc supports version {VERSION}",
+                of_any.version
+            );
             return Err(NoLock::new(reason, position(b"\"version\"").unwrap_or(0)));
         }
-        let read: LockFile = serde_json::from_slice(bytes).map_err(|error| NoLock::read(bytes, &error))?;
-        Ok(Lock { version: Version, modules: read.modules })
+        let read: LockFile =
+            serde_json::from_slice(bytes).map_err(|error| NoLock::read(bytes, &error))?;
+        Ok(Lock {
+            version: Version,
+            modules: read.modules,
+        })
     }
 
-    /// Serializes the lock file: sorted, one line per module, so that branches that add modules merge.
+    /// Serializes the lock file: sorted, one line per module, so that branches that add modules
+    /// merge.
     #[must_use]
     pub fn to_text(&self) -> String {
         // Cannot fail: contains only numbers and strings.
@@ -174,9 +205,12 @@ impl<'de> Visitor<'de> for Pins {
         let mut pins = BTreeMap::new();
         while let Some((address, pin)) = map.next_entry::<String, String>()? {
             if !is_address(&address) {
-                return Err(de::Error::custom(format!("{address:?} is not a valid module address")));
+                return Err(de::Error::custom(format!(
+                    "{address:?} is not a valid module address"
+                )));
             }
-            let pin = Pin::read(&pin).ok_or_else(|| de::Error::custom(format!("{pin:?} is not a SHA-256 hash")))?;
+            let pin = Pin::read(&pin)
+                .ok_or_else(|| de::Error::custom(format!("{pin:?} is not a SHA-256 hash")))?;
             if pins.insert(address.clone(), pin).is_some() {
                 return Err(de::Error::custom(format!("{address:?} is duplicated")));
             }
@@ -202,12 +236,14 @@ mod tests {
     fn lock_file_round_trip() {
         let mut lock = Lock::default();
         for name in ["b", "a", "c"] {
-            lock.modules.insert(format!("https://example.com/{name}.kit"), Pin::of(b""));
+            lock.modules
+                .insert(format!("https://example.com/{name}.kit"), Pin::of(b""));
         }
         let text = lock.to_text();
         assert_eq!(Lock::parse(text.as_bytes()), Ok(lock));
-        let expected =
-            format!("{{\n  \"version\": 1,\n  \"modules\": {{\n    \"https://example.com/a.kit\": \"{EMPTY}\",\n");
+        let expected = format!(
+            "{{\n  \"version\": 1,\n  \"modules\": {{\n    \"https://example.com/a.kit\": \"{EMPTY}\",\n"
+        );
         assert!(text.starts_with(&expected), "{text}");
     }
 
@@ -238,22 +274,49 @@ mod tests {
         let address = "\"https://example.com/a.kit\"";
         let refused = |text: &str, reason: &str| {
             let error = Lock::parse(text.as_bytes()).expect_err(text);
-            assert!(error.reason.contains(reason) && error.at <= text.len(), "{text}: {error:?}");
+            assert!(
+                error.reason.contains(reason) && error.at <= text.len(),
+                "{text}: {error:?}"
+            );
         };
         refused("", "not a lock file");
         refused("garbage", "not a lock file");
-        refused("{\"version\": 1, \"modules\": {\"https://exa", "not a lock file");
+        refused(
+            "{\"version\": 1, \"modules\": {\"https://exa",
+            "not a lock file",
+        );
         refused("{\"version\": 2, \"others\": []}", "unsupported version 2");
         refused("{\"version\": 1}", "missing field");
-        refused("{\"version\": 1, \"modules\": {}, \"more\": 1}", "unknown field");
+        refused(
+            "{\"version\": 1, \"modules\": {}, \"more\": 1}",
+            "unknown field",
+        );
         refused("<<<<<<< ours\n", "merge conflict");
-        refused(&with(&format!("{address}: \"{EMPTY}\", {address}: \"{EMPTY}\"")), "is duplicated");
-        refused(&with(&format!("{address}: \"sha256:00\"")), "is not a SHA-256 hash");
-        refused(&with(&format!("{address}: \"{}\"", EMPTY.to_uppercase())), "is not a SHA-256 hash");
-        refused(&with(&format!("\"http://example.com/a.kit\": \"{EMPTY}\"")), "not a valid module address");
-        refused(&with(&format!("\"https://EXAMPLE.com/a.kit\": \"{EMPTY}\"")), "not a valid module address");
+        refused(
+            &with(&format!("{address}: \"{EMPTY}\", {address}: \"{EMPTY}\"")),
+            "is duplicated",
+        );
+        refused(
+            &with(&format!("{address}: \"sha256:00\"")),
+            "is not a SHA-256 hash",
+        );
+        refused(
+            &with(&format!("{address}: \"{}\"", EMPTY.to_uppercase())),
+            "is not a SHA-256 hash",
+        );
+        refused(
+            &with(&format!("\"http://example.com/a.kit\": \"{EMPTY}\"")),
+            "not a valid module address",
+        );
+        refused(
+            &with(&format!("\"https://EXAMPLE.com/a.kit\": \"{EMPTY}\"")),
+            "not a valid module address",
+        );
         let cut = "{\n  \"version\": 1,\n  \"modules\": 3\n}\n";
-        assert_eq!(Lock::parse(cut.as_bytes()).map_err(|error| error.at), Err(cut.find('3').expect("a place")));
+        assert_eq!(
+            Lock::parse(cut.as_bytes()).map_err(|error| error.at),
+            Err(cut.find('3').expect("a place"))
+        );
         let not_utf8 = b"{\"version\": 1, \"modules\": {\"\xff\": 1}}";
         assert!(Lock::parse(not_utf8).is_err());
     }

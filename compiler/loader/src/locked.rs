@@ -12,8 +12,8 @@ use crate::codes;
 use crate::lock::{LOCK_NAME, Lock, MAX_LOCK_BYTES, Pin};
 use crate::remotes::{Placed, Refusal, Remotes};
 
-/// Name of the directory with the copies, next to the lock file. File names are hashes, so copies are never
-/// overwritten, and branches that add modules merge without conflicts.
+/// Name of the directory with the copies, next to the lock file. File names are hashes, so copies
+/// are never overwritten, and branches that add modules merge without conflicts.
 pub const COPIES_NAME: &str = "kit.modules";
 
 /// The locked remote modules. The lock file is read on first use.
@@ -25,12 +25,23 @@ pub struct Locked {
 }
 
 impl Locked {
-    /// Uses the lock file in the directory of the root file, or in the current directory if the root is not a file.
+    /// Uses the lock file in the directory of the root file, or in the current directory if the
+    /// root is not a file.
     #[must_use]
     pub fn for_root(root: Option<&Path>) -> Locked {
-        let directory = root.and_then(Path::parent).unwrap_or(Path::new("")).to_owned();
-        let root = root.map_or_else(|| "FILE".to_owned(), |path| path.to_string_lossy().into_owned());
-        Locked { directory, root, lock: None }
+        let directory = root
+            .and_then(Path::parent)
+            .unwrap_or(Path::new(""))
+            .to_owned();
+        let root = root.map_or_else(
+            || "FILE".to_owned(),
+            |path| path.to_string_lossy().into_owned(),
+        );
+        Locked {
+            directory,
+            root,
+            lock: None,
+        }
     }
 }
 
@@ -41,14 +52,19 @@ impl Remotes for Locked {
         let lock = self.lock.get_or_insert_with(|| read_lock(directory));
         let lock = lock.as_ref().map_err(Clone::clone)?;
         let Some(pin) = lock.modules.get(url.as_str()) else {
-            return Err(
-                Refusal::new(codes::NOT_LOCKED, format!("{LOCK_NAME} has no entry for {url}")).with_help(command)
-            );
+            return Err(Refusal::new(
+                codes::NOT_LOCKED,
+                format!("{LOCK_NAME} has no entry for {url}"),
+            )
+            .with_help(command));
         };
         match read_copy(directory, pin) {
             Ok(Some(bytes)) => Ok(bytes),
             Ok(None) => {
-                let missing = format!("the copy of {url} is missing: {}", display_path(&copy(directory, pin)));
+                let missing = format!(
+                    "the copy of {url} is missing: {}",
+                    display_path(&copy(directory, pin))
+                );
                 Err(Refusal::new(codes::NOT_LOCKED, missing).with_help(command))
             }
             Err(refused) => Err(refused.with_help(format!("delete it and {command}"))),
@@ -63,7 +79,10 @@ pub(crate) fn read_lock(directory: &Path) -> Result<Lock, Refusal> {
         Ok(bytes) => bytes,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Lock::default()),
         Err(error) => {
-            return Err(Refusal::new(codes::INVALID_LOCK, format!("{} cannot be read: {error}", display_path(&path))));
+            return Err(Refusal::new(
+                codes::INVALID_LOCK,
+                format!("{} cannot be read: {error}", display_path(&path)),
+            ));
         }
     };
     Lock::parse(&bytes).map_err(|no_lock| {
@@ -89,12 +108,18 @@ pub(crate) fn read_copy(directory: &Path, pin: &Pin) -> Result<Option<Vec<u8>>, 
         Ok(bytes) => bytes,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
         Err(error) => {
-            return Err(Refusal::new(codes::UNREADABLE, format!("{} cannot be read: {error}", display_path(&path))));
+            return Err(Refusal::new(
+                codes::UNREADABLE,
+                format!("{} cannot be read: {error}", display_path(&path)),
+            ));
         }
     };
     let found = Pin::of(&bytes);
     if found != *pin {
-        let message = format!("{} was modified: {LOCK_NAME} has {pin}, the file has {found}", display_path(&path));
+        let message = format!(
+            "{} was modified: {LOCK_NAME} has {pin}, the file has {found}",
+            display_path(&path)
+        );
         return Err(Refusal::new(codes::LOCK_MISMATCH, message));
     }
     Ok(Some(bytes))
@@ -102,7 +127,9 @@ pub(crate) fn read_copy(directory: &Path, pin: &Pin) -> Result<Option<Vec<u8>>, 
 
 /// Path of the copy of a module.
 pub(crate) fn copy(directory: &Path, pin: &Pin) -> PathBuf {
-    directory.join(COPIES_NAME).join(format!("{}.kit", pin.digits()))
+    directory
+        .join(COPIES_NAME)
+        .join(format!("{}.kit", pin.digits()))
 }
 
 /// Reads at most one byte more than `limit`.
@@ -112,7 +139,9 @@ fn read(path: &Path, limit: usize) -> io::Result<Vec<u8>> {
         return Err(io::Error::other("not a regular file"));
     }
     let mut bytes = Vec::new();
-    File::open(path)?.take(limit as u64 + 1).read_to_end(&mut bytes)?;
+    File::open(path)?
+        .take(limit as u64 + 1)
+        .read_to_end(&mut bytes)?;
     Ok(bytes)
 }
 

@@ -61,8 +61,8 @@ enum Update {
 }
 
 impl Locking {
-    /// Locks the modules of a root file that are not yet locked. Without a fetcher, modules that would have to be
-    /// downloaded are errors.
+    /// Locks the modules of a root file that are not yet locked. Without a fetcher, modules that
+    /// would have to be downloaded are errors.
     ///
     /// # Errors
     /// If the existing lock file is invalid.
@@ -71,21 +71,36 @@ impl Locking {
         let lock = read_lock(&directory)?;
         let before = lock.clone();
         let (update, copies, changes) = (Update::Missing, BTreeMap::new(), BTreeMap::new());
-        Ok(Locking { directory, lock, before, fetcher, update, copies, changes })
+        Ok(Locking {
+            directory,
+            lock,
+            before,
+            fetcher,
+            update,
+            copies,
+            changes,
+        })
     }
 
     /// Accepts new versions of the given modules, or of all modules if there are none.
     #[must_use]
     pub fn updating(self, addresses: impl IntoIterator<Item = String>) -> Locking {
         let these: BTreeSet<String> = addresses.into_iter().collect();
-        let update = if these.is_empty() { Update::All } else { Update::These(these) };
+        let update = if these.is_empty() {
+            Update::All
+        } else {
+            Update::These(these)
+        };
         Locking { update, ..self }
     }
 
     /// Downloads all modules and reports changes as errors. Writes nothing.
     #[must_use]
     pub fn verifying(self) -> Locking {
-        Locking { update: Update::Verify, ..self }
+        Locking {
+            update: Update::Verify,
+            ..self
+        }
     }
 
     /// Returns the result for each module of the program.
@@ -99,25 +114,42 @@ impl Locking {
     /// # Errors
     /// For the first unused module.
     pub fn all_used(&self) -> Result<(), Refusal> {
-        let Update::These(these) = &self.update else { return Ok(()) };
-        let Some(unused) = these.iter().find(|address| !self.changes.contains_key(*address)) else { return Ok(()) };
+        let Update::These(these) = &self.update else {
+            return Ok(());
+        };
+        let Some(unused) = these
+            .iter()
+            .find(|address| !self.changes.contains_key(*address))
+        else {
+            return Ok(());
+        };
         let used: Vec<&str> = self.changes.keys().map(String::as_str).collect();
         let help = match used.as_slice() {
             [] => "it uses no remote modules".to_owned(),
             used => format!("it uses {}", used.join(", ")),
         };
-        Err(Refusal::new(codes::NOT_LOCKED, format!("the file does not use {unused}")).with_help(help))
+        Err(
+            Refusal::new(codes::NOT_LOCKED, format!("the file does not use {unused}"))
+                .with_help(help),
+        )
     }
 
-    /// Returns the files to write, in this order: the lock file comes last, so that it never refers to a missing copy.
-    /// Entries that other root files in the directory may use are kept.
+    /// Returns the files to write, in this order: the lock file comes last, so that it never refers
+    /// to a missing copy. Entries that other root files in the directory may use are kept.
     #[must_use]
     pub fn writes(&self) -> Vec<Write> {
         let copies = self.copies.iter();
-        let mut all: Vec<Write> =
-            copies.map(|(pin, bytes)| Write { path: copy(&self.directory, pin), bytes: bytes.clone() }).collect();
+        let mut all: Vec<Write> = copies
+            .map(|(pin, bytes)| Write {
+                path: copy(&self.directory, pin),
+                bytes: bytes.clone(),
+            })
+            .collect();
         if self.lock != self.before {
-            all.push(Write { path: self.directory.join(LOCK_NAME), bytes: self.lock.to_text().into_bytes() });
+            all.push(Write {
+                path: self.directory.join(LOCK_NAME),
+                bytes: self.lock.to_text().into_bytes(),
+            });
         }
         all
     }
@@ -125,8 +157,11 @@ impl Locking {
     fn fetch(&self, url: &Url) -> Result<Vec<u8>, Refusal> {
         match &self.fetcher {
             Some(fetcher) => Ok(fetcher.get(url)?.into_bytes()),
-            None => Err(Refusal::new(codes::NOT_LOCKED, format!("cannot download {url}, because of --offline"))
-                .with_help("run `kitc lock` without --offline")),
+            None => Err(Refusal::new(
+                codes::NOT_LOCKED,
+                format!("cannot download {url}, because of --offline"),
+            )
+            .with_help("run `kitc lock` without --offline")),
         }
     }
 }
@@ -137,7 +172,8 @@ impl Remotes for Locking {
         let Some(pin) = self.lock.modules.get(&address).copied() else {
             if matches!(self.update, Update::Verify) {
                 let message = format!("{LOCK_NAME} has no entry for {url}");
-                return Err(Refusal::new(codes::NOT_LOCKED, message).with_help("run `kitc lock` without --verify"));
+                return Err(Refusal::new(codes::NOT_LOCKED, message)
+                    .with_help("run `kitc lock` without --verify"));
             }
             let bytes = self.fetch(url)?;
             let pin = Pin::of(&bytes);
@@ -152,16 +188,22 @@ impl Remotes for Locking {
             Update::All => true,
             Update::These(these) => these.contains(&address),
         };
-        if let (Ok(Some(bytes)), Update::Missing | Update::These(_), false) = (&here, &self.update, take_new) {
+        if let (Ok(Some(bytes)), Update::Missing | Update::These(_), false) =
+            (&here, &self.update, take_new)
+        {
             self.changes.insert(address, Change::Same(pin));
             return Ok(bytes.clone());
         }
         let bytes = self.fetch(url)?;
         let found = Pin::of(&bytes);
         if found != pin && !take_new {
-            let message = format!("{url} has changed: {LOCK_NAME} has {pin}, the server returned {found}");
-            return Err(Refusal::new(codes::LOCK_MISMATCH, message)
-                .with_help(format!("check the changes, then accept them with `kitc lock FILE --update={url}`")));
+            let message =
+                format!("{url} has changed: {LOCK_NAME} has {pin}, the server returned {found}");
+            return Err(
+                Refusal::new(codes::LOCK_MISMATCH, message).with_help(format!(
+                    "check the changes, then accept them with `kitc lock FILE --update={url}`"
+                )),
+            );
         }
         if matches!(self.update, Update::Verify) {
             // Report a damaged copy.
@@ -170,8 +212,17 @@ impl Remotes for Locking {
             self.copies.insert(found, bytes.clone());
         }
         self.lock.modules.insert(address.clone(), found);
-        self.changes
-            .insert(address, if found == pin { Change::Same(pin) } else { Change::Updated { from: pin, to: found } });
+        self.changes.insert(
+            address,
+            if found == pin {
+                Change::Same(pin)
+            } else {
+                Change::Updated {
+                    from: pin,
+                    to: found,
+                }
+            },
+        );
         Ok(bytes)
     }
 }

@@ -40,17 +40,30 @@ pub struct Placed {
 
 impl Refusal {
     pub(crate) fn new(code: Code, message: impl Into<String>) -> Refusal {
-        Refusal { code, message: message.into(), help: None, placed: None }
+        Refusal {
+            code,
+            message: message.into(),
+            help: None,
+            placed: None,
+        }
     }
 
     pub(crate) fn with_help(self, help: impl Into<String>) -> Refusal {
-        Refusal { help: Some(help.into()), ..self }
+        Refusal {
+            help: Some(help.into()),
+            ..self
+        }
     }
 }
 
 #[cfg(feature = "fetch")]
 impl From<crate::fetch::FetchError> for Refusal {
     fn from(error: crate::fetch::FetchError) -> Refusal {
-        Refusal { code: crate::codes::DOWNLOAD_FAILED, message: error.message, help: error.help, placed: None }
+        Refusal {
+            code: crate::codes::DOWNLOAD_FAILED,
+            message: error.message,
+            help: error.help,
+            placed: None,
+        }
     }
 }

@@ -25,7 +25,9 @@ pub fn tested(path: &Path) -> Option<PathBuf> {
 #[must_use]
 pub fn tests_of(path: &Path) -> Option<PathBuf> {
     let name = path.file_name()?.to_str()?;
-    let stem = name.strip_suffix(".kit").filter(|_| !name.ends_with(SUFFIX))?;
+    let stem = name
+        .strip_suffix(".kit")
+        .filter(|_| !name.ends_with(SUFFIX))?;
     Some(path.with_file_name(format!("{stem}{SUFFIX}")))
 }
 
@@ -40,8 +42,8 @@ pub fn tested_file_missing(tests: &str, file: &str, span: Span) -> Diagnostic {
     .with_help("a test file is in the same directory as the tested file: cluster.test.kit tests cluster.kit")
 }
 
-/// A test file and the tested file, joined to one text for the compiler. The tests come first, so that their positions
-/// do not change.
+/// A test file and the tested file, joined to one text for the compiler. The tests come first, so
+/// that their positions do not change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Joined {
     /// The joined text, with the name of the test file.
@@ -55,31 +57,50 @@ pub struct Joined {
 }
 
 impl Joined {
-    /// Joins the text of a test file with the tested file. Also returns the errors of each file by itself; if there are
-    /// any, checking the joined text is pointless.
-    pub fn new(sources: &mut Sources, name: &str, tests: &str, file: SourceId) -> (Joined, Findings) {
+    /// Joins the text of a test file with the tested file. Also returns the errors of each file by
+    /// itself; if there are any, checking the joined text is pointless.
+    pub fn new(
+        sources: &mut Sources,
+        name: &str,
+        tests: &str,
+        file: SourceId,
+    ) -> (Joined, Findings) {
         let whole = sources.get(file).map_or("", |source| source.text.as_str());
         let text = whole.strip_prefix(BYTE_ORDER_MARK).unwrap_or(whole);
         let length = |text: &str| u32::try_from(text.len()).unwrap_or(u32::MAX);
-        let (tested_start, skipped) = (length(tests).saturating_add(1), length(whole) - length(text));
+        let (tested_start, skipped) = (
+            length(tests).saturating_add(1),
+            length(whole) - length(text),
+        );
         let root = sources.add(name, format!("{tests}\n{text}"));
-        let joined = Joined { root, file, tested_start, skipped };
+        let joined = Joined {
+            root,
+            file,
+            tested_start,
+            skipped,
+        };
 
-        let mut found = Findings { diagnostics: Vec::new(), omitted: 0 };
+        let mut found = Findings {
+            diagnostics: Vec::new(),
+            omitted: 0,
+        };
         let tests_only = kit_lang::parse(tests);
         for (source, parsed) in [(file, sources.parse(file)), (root, tests_only.clone())] {
             let diagnostics = parsed.diagnostics(source);
             found.omitted += parsed.error_count().saturating_sub(diagnostics.len());
             found.diagnostics.extend(diagnostics);
         }
-        found.diagnostics.extend(not_tests(root, tests, &tests_only));
+        found
+            .diagnostics
+            .extend(not_tests(root, tests, &tests_only));
         (joined, found)
     }
 
     /// Returns the part of the joined text that belongs to the test file.
     #[must_use]
     pub fn tests<'t>(&self, text: &'t str) -> &'t str {
-        text.get(..self.tested_start.saturating_sub(1) as usize).unwrap_or(text)
+        text.get(..self.tested_start.saturating_sub(1) as usize)
+            .unwrap_or(text)
     }
 
     /// Returns true if a position is in the test file.
@@ -95,7 +116,11 @@ impl Joined {
             return span;
         }
         let offset = |at: u32| at.saturating_sub(self.tested_start) + self.skipped;
-        Span { source: self.file, start: offset(span.start), end: offset(span.end) }
+        Span {
+            source: self.file,
+            start: offset(span.start),
+            end: offset(span.end),
+        }
     }
 
     /// Maps the spans of diagnostics to the two files.
@@ -111,11 +136,13 @@ impl Joined {
         }
     }
 
-    /// Converts the result of checking the joined text. Omits warnings about the tested file, which are reported when
-    /// that file itself is checked.
+    /// Converts the result of checking the joined text. Omits warnings about the tested file, which
+    /// are reported when that file itself is checked.
     #[must_use]
     pub fn of_tests(&self, mut found: Findings) -> Findings {
-        found.diagnostics.retain(|one| one.severity == Severity::Error || self.is_of_tests(one.span));
+        found
+            .diagnostics
+            .retain(|one| one.severity == Severity::Error || self.is_of_tests(one.span));
         self.map_diagnostics(&mut found.diagnostics);
         found
     }
@@ -123,12 +150,17 @@ impl Joined {
 
 /// Errors for all declarations other than tests.
 fn not_tests(source: SourceId, text: &str, parsed: &kit_lang::Parse) -> Vec<Diagnostic> {
-    let others = parsed.file().declarations().filter(|one| !matches!(one, Decl::Test(_)));
+    let others = parsed
+        .file()
+        .declarations()
+        .filter(|one| !matches!(one, Decl::Test(_)));
     others
         .map(|one| {
             let span = one.span(source);
             let word = text.get(span.start as usize..span.end as usize);
-            let word = word.and_then(|text| text.split_whitespace().next()).unwrap_or_default();
+            let word = word
+                .and_then(|text| text.split_whitespace().next())
+                .unwrap_or_default();
             let end = span.start + u32::try_from(word.len()).unwrap_or(0);
             Diagnostic::error(
                 codes::NOT_A_TEST,

@@ -41,7 +41,10 @@ impl Authority {
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         let key = KeyPair::generate().expect("a key");
         let pem = params.self_signed(&key).expect("a certificate").pem();
-        Authority { pem, issuer: Issuer::new(params, key) }
+        Authority {
+            pem,
+            issuer: Issuer::new(params, key),
+        }
     }
 }
 
@@ -56,7 +59,9 @@ impl Server {
         let _ = rustls::crypto::ring::default_provider().install_default();
         let key = KeyPair::generate().expect("a key");
         let params = CertificateParams::new(vec![name.to_owned()]).expect("parameters");
-        let certificate = params.signed_by(&key, &authority.issuer).expect("a certificate");
+        let certificate = params
+            .signed_by(&key, &authority.issuer)
+            .expect("a certificate");
         let key = PrivateKeyDer::from(PrivatePkcs8KeyDer::from(key.serialize_der()));
         let config = ServerConfig::builder()
             .with_no_client_auth()
@@ -71,11 +76,19 @@ impl Server {
         // The thread ends with the process.
         thread::spawn(move || {
             for stream in listener.incoming().flatten() {
-                let (config, replies, asked) = (Arc::clone(&config), Arc::clone(&for_replies), Arc::clone(&for_asked));
+                let (config, replies, asked) = (
+                    Arc::clone(&config),
+                    Arc::clone(&for_replies),
+                    Arc::clone(&for_asked),
+                );
                 thread::spawn(move || serve(stream, config, &replies, &asked));
             }
         });
-        Server { port, replies, asked }
+        Server {
+            port,
+            replies,
+            asked,
+        }
     }
 
     fn url(&self, path: &str) -> String {
@@ -83,7 +96,10 @@ impl Server {
     }
 
     fn set(&self, path: &str, reply: Reply) {
-        self.replies.lock().expect("no panic").insert(path.to_owned(), reply);
+        self.replies
+            .lock()
+            .expect("no panic")
+            .insert(path.to_owned(), reply);
     }
 
     fn text(&self, path: &str, text: &str) {
@@ -110,11 +126,23 @@ fn serve(
         stream.read_exact(&mut byte).ok()?;
         request.push(byte[0]);
     }
-    let path = String::from_utf8(request).ok()?.split(' ').nth(1)?.to_owned();
+    let path = String::from_utf8(request)
+        .ok()?
+        .split(' ')
+        .nth(1)?
+        .to_owned();
     asked.lock().expect("no panic").push(path.clone());
-    let reply = replies.lock().expect("no panic").get(&path).cloned().unwrap_or(Reply::Missing);
+    let reply = replies
+        .lock()
+        .expect("no panic")
+        .get(&path)
+        .cloned()
+        .unwrap_or(Reply::Missing);
     let mut whole = |status: &str, more: &str, body: &[u8]| {
-        let head = format!("HTTP/1.1 {status}\r\nconnection: close\r\n{more}content-length: {}\r\n\r\n", body.len());
+        let head = format!(
+            "HTTP/1.1 {status}\r\nconnection: close\r\n{more}content-length: {}\r\n\r\n",
+            body.len()
+        );
         stream.write_all(&[head.as_bytes(), body].concat()).ok()?;
         stream.conn.send_close_notify();
         stream.flush().ok()
@@ -125,14 +153,20 @@ fn serve(
         Reply::Missing => whole("404 Not Found", "", b"nothing"),
         Reply::Redirect(to) => whole("302 Found", &format!("location: {to}\r\n"), b""),
         Reply::Endless => {
-            stream.write_all(b"HTTP/1.1 200 OK\r\nconnection: close\r\n\r\n").ok()?;
+            stream
+                .write_all(b"HTTP/1.1 200 OK\r\nconnection: close\r\n\r\n")
+                .ok()?;
             loop {
                 stream.write_all(&[b'#'; 65_536]).ok()?;
             }
         }
         Reply::Trickle | Reply::TrickledHead => {
             let head = "HTTP/1.1 200 OK\r\nconnection: close\r\n";
-            let end = if matches!(reply, Reply::Trickle) { "\r\n" } else { "x: " };
+            let end = if matches!(reply, Reply::Trickle) {
+                "\r\n"
+            } else {
+                "x: "
+            };
             stream.write_all(format!("{head}{end}").as_bytes()).ok()?;
             loop {
                 stream.write_all(b"#").and_then(|()| stream.flush()).ok()?;
@@ -153,7 +187,11 @@ impl Directory {
     }
 
     fn uses(&self, addresses: &[&str]) {
-        let uses: String = addresses.iter().enumerate().map(|(at, url)| format!("use \"{url}\" as m{at}\n")).collect();
+        let uses: String = addresses
+            .iter()
+            .enumerate()
+            .map(|(at, url)| format!("use \"{url}\" as m{at}\n"))
+            .collect();
         let frame = "use std/sim\ncluster { name = \"demo\", provider = sim.Provider {} }\n";
         fs::write(self.root(), format!("{uses}{frame}let x: int = m0.x\n")).expect("a file");
     }
@@ -168,13 +206,20 @@ impl Directory {
 
     fn load(&self, remotes: &mut dyn kit_loader::Remotes) -> (Sources, Vec<String>) {
         let mut sources = Sources::new();
-        let root = sources.add("demo.kit", fs::read_to_string(self.root()).expect("the file"));
-        let Findings { diagnostics, .. } = load(&mut sources, root, Some(&self.root()), &Disk, remotes);
+        let root = sources.add(
+            "demo.kit",
+            fs::read_to_string(self.root()).expect("the file"),
+        );
+        let Findings { diagnostics, .. } =
+            load(&mut sources, root, Some(&self.root()), &Disk, remotes);
         let mut all = diagnostics;
         all.extend(check(&mut sources, root).diagnostics);
         // Ignore warnings about unused modules.
         all.retain(|one| one.severity == kit_lang::Severity::Error);
-        let shown = all.iter().map(|one| format!("{}: {}", one.code, one.message)).collect();
+        let shown = all
+            .iter()
+            .map(|one| format!("{}: {}", one.code, one.message))
+            .collect();
         (sources, shown)
     }
 
@@ -203,7 +248,10 @@ impl Directory {
 }
 
 fn fetcher(authority: &Authority) -> Fetcher {
-    let limits = Limits { time: Duration::from_secs(1), bytes: 100_000 };
+    let limits = Limits {
+        time: Duration::from_secs(1),
+        bytes: 100_000,
+    };
     Fetcher::new(Some(authority.pem.as_bytes()), limits).expect("a fetcher")
 }
 
@@ -218,7 +266,9 @@ fn refused(reply: Reply) -> String {
     let (authority, server) = world();
     server.set("/a.kit", reply);
     let directory = Directory::using(&[&server.url("/a.kit")]);
-    let mut wrong = directory.lock(directory.locking(&authority)).expect_err("it is refused");
+    let mut wrong = directory
+        .lock(directory.locking(&authority))
+        .expect_err("it is refused");
     assert_eq!((wrong.len(), directory.lock_text()), (1, None), "{wrong:?}");
     assert!(!directory.0.path().join("kit.modules").exists());
     wrong.remove(0)
@@ -232,20 +282,40 @@ fn locked_modules_need_no_network() {
     let directory = Directory::using(&[&server.url("/kit/a.kit")]);
     let wrong = directory.offline();
     assert!(
-        wrong.len() == 1 && wrong[0].starts_with("KIT1106: kit.lock has no entry for https://localhost"),
+        wrong.len() == 1
+            && wrong[0].starts_with("KIT1106: kit.lock has no entry for https://localhost"),
         "{wrong:?}"
     );
     assert_eq!(server.asked(), 0);
-    let changes = directory.lock(directory.locking(&authority)).expect("it is locked");
-    assert!(changes.len() == 2 && changes.iter().all(|change| matches!(change, Change::Added(_))), "{changes:?}");
+    let changes = directory
+        .lock(directory.locking(&authority))
+        .expect("it is locked");
+    assert!(
+        changes.len() == 2
+            && changes
+                .iter()
+                .all(|change| matches!(change, Change::Added(_))),
+        "{changes:?}"
+    );
     assert_eq!(server.asked(), 2);
     assert_eq!(directory.offline(), [""; 0]);
     // A second run writes the same lock file without any request.
     let before = directory.lock_text();
-    let changes = directory.lock(directory.locking(&authority)).expect("it is locked");
-    assert!(changes.iter().all(|change| matches!(change, Change::Same(_))), "{changes:?}");
+    let changes = directory
+        .lock(directory.locking(&authority))
+        .expect("it is locked");
+    assert!(
+        changes
+            .iter()
+            .all(|change| matches!(change, Change::Same(_))),
+        "{changes:?}"
+    );
     assert_eq!((server.asked(), directory.lock_text()), (2, before));
-    assert!(directory.lock(Locking::for_root(&directory.root(), None).expect("a lock file")).is_ok());
+    assert!(
+        directory
+            .lock(Locking::for_root(&directory.root(), None).expect("a lock file"))
+            .is_ok()
+    );
 }
 
 #[test]
@@ -254,52 +324,107 @@ fn changed_module_is_an_error_until_updated() {
     server.text("/a.kit", "let x = 1\n");
     let url = server.url("/a.kit");
     let directory = Directory::using(&[&url]);
-    directory.lock(directory.locking(&authority)).expect("it is locked");
+    directory
+        .lock(directory.locking(&authority))
+        .expect("it is locked");
     server.text("/a.kit", "let x = 2\n");
     // Locking again sends no request, but --verify does.
     assert!(directory.lock(directory.locking(&authority)).is_ok());
-    let wrong = directory.lock(directory.locking(&authority).verifying()).expect_err("it has changed");
+    let wrong = directory
+        .lock(directory.locking(&authority).verifying())
+        .expect_err("it has changed");
     let hashes = |text: &str| text.matches("sha256:").count();
-    assert!(wrong.len() == 1 && wrong[0].starts_with("KIT1107") && hashes(&wrong[0]) == 2, "{wrong:?}");
+    assert!(
+        wrong.len() == 1 && wrong[0].starts_with("KIT1107") && hashes(&wrong[0]) == 2,
+        "{wrong:?}"
+    );
     // Without the copy, the module is downloaded again and must match the lock file.
     fs::remove_dir_all(directory.0.path().join("kit.modules")).expect("the copies");
-    assert!(directory.offline()[0].starts_with("KIT1106"), "{:?}", directory.offline());
-    let wrong = directory.lock(directory.locking(&authority)).expect_err("it has changed");
+    assert!(
+        directory.offline()[0].starts_with("KIT1106"),
+        "{:?}",
+        directory.offline()
+    );
+    let wrong = directory
+        .lock(directory.locking(&authority))
+        .expect_err("it has changed");
     assert!(wrong[0].starts_with("KIT1107"), "{wrong:?}");
-    let changes = directory.lock(directory.locking(&authority).updating([url])).expect("it is taken");
-    assert!(matches!(changes.as_slice(), [Change::Updated { .. }]), "{changes:?}");
+    let changes = directory
+        .lock(directory.locking(&authority).updating([url]))
+        .expect("it is taken");
+    assert!(
+        matches!(changes.as_slice(), [Change::Updated { .. }]),
+        "{changes:?}"
+    );
     assert_eq!(directory.offline(), [""; 0]);
-    assert!(directory.lock(directory.locking(&authority).verifying()).is_ok());
-    let mut locking = directory.locking(&authority).updating(["https://example.com/other.kit".to_owned()]);
+    assert!(
+        directory
+            .lock(directory.locking(&authority).verifying())
+            .is_ok()
+    );
+    let mut locking = directory
+        .locking(&authority)
+        .updating(["https://example.com/other.kit".to_owned()]);
     assert_eq!(directory.load(&mut locking).1, [""; 0]);
-    assert!(locking.all_used().is_err_and(|refused| refused.message.contains("other.kit")));
+    assert!(
+        locking
+            .all_used()
+            .is_err_and(|refused| refused.message.contains("other.kit"))
+    );
     // An edited copy is an error.
     let copies = fs::read_dir(directory.0.path().join("kit.modules")).expect("the copies");
     for copy in copies.flatten() {
         fs::write(copy.path(), "let x = 3\n").expect("a file");
     }
     let wrong = directory.offline();
-    assert!(wrong.len() == 1 && wrong[0].starts_with("KIT1107") && hashes(&wrong[0]) == 2, "{wrong:?}");
-    assert!(directory.lock(directory.locking(&authority).verifying()).is_err());
+    assert!(
+        wrong.len() == 1 && wrong[0].starts_with("KIT1107") && hashes(&wrong[0]) == 2,
+        "{wrong:?}"
+    );
+    assert!(
+        directory
+            .lock(directory.locking(&authority).verifying())
+            .is_err()
+    );
 }
 
 #[test]
 fn cycle_across_hosts_is_an_error() {
     let authority = Authority::new();
-    let (one, other) = (Server::new(&authority, "localhost"), Server::new(&authority, "localhost"));
-    one.text("/a.kit", &format!("use \"{}\"\nlet x = 1\n", other.url("/b.kit")));
-    other.text("/b.kit", &format!("use \"{}\"\nlet y = 1\n", one.url("/a.kit")));
+    let (one, other) = (
+        Server::new(&authority, "localhost"),
+        Server::new(&authority, "localhost"),
+    );
+    one.text(
+        "/a.kit",
+        &format!("use \"{}\"\nlet x = 1\n", other.url("/b.kit")),
+    );
+    other.text(
+        "/b.kit",
+        &format!("use \"{}\"\nlet y = 1\n", one.url("/a.kit")),
+    );
     let directory = Directory::using(&[&one.url("/a.kit")]);
-    let wrong = directory.lock(directory.locking(&authority)).expect_err("a cycle");
-    assert!(wrong.len() == 1 && wrong[0].starts_with("KIT2012") && wrong[0].contains("/b.kit -> https"), "{wrong:?}");
+    let wrong = directory
+        .lock(directory.locking(&authority))
+        .expect_err("a cycle");
+    assert!(
+        wrong.len() == 1 && wrong[0].starts_with("KIT2012") && wrong[0].contains("/b.kit -> https"),
+        "{wrong:?}"
+    );
     assert_eq!((one.asked(), other.asked()), (1, 1));
 }
 
 #[test]
 fn bad_responses_write_no_files() {
     let (_, elsewhere) = world();
-    let plain = refused(Reply::Redirect(format!("http://localhost:{}/a.kit", elsewhere.port)));
-    assert!(plain.starts_with("KIT1109") && plain.contains("which is not HTTPS"), "{plain}");
+    let plain = refused(Reply::Redirect(format!(
+        "http://localhost:{}/a.kit",
+        elsewhere.port
+    )));
+    assert!(
+        plain.starts_with("KIT1109") && plain.contains("which is not HTTPS"),
+        "{plain}"
+    );
     assert_eq!(elsewhere.asked(), 0);
     let missing = refused(Reply::Missing);
     assert!(missing.contains("404 Not Found"), "{missing}");
@@ -316,8 +441,15 @@ fn slow_servers_time_out() {
     for reply in [Reply::Trickle, Reply::TrickledHead] {
         let began = Instant::now();
         let slow = refused(reply);
-        assert!(slow.starts_with("KIT1109") && slow.contains("timed out"), "{slow}");
-        assert!(began.elapsed() < Duration::from_secs(10), "{:?}", began.elapsed());
+        assert!(
+            slow.starts_with("KIT1109") && slow.contains("timed out"),
+            "{slow}"
+        );
+        assert!(
+            began.elapsed() < Duration::from_secs(10),
+            "{:?}",
+            began.elapsed()
+        );
     }
 }
 
@@ -329,7 +461,11 @@ fn redirects_keep_the_original_address() {
     server.text("/b.kit", "let y = 1\n");
     let directory = Directory::using(&[&server.url("/a.kit")]);
     assert!(directory.lock(directory.locking(&authority)).is_ok());
-    assert!(directory.lock_text().is_some_and(|text| !text.contains("store")));
+    assert!(
+        directory
+            .lock_text()
+            .is_some_and(|text| !text.contains("store"))
+    );
 }
 
 #[test]
@@ -338,12 +474,22 @@ fn wrong_certificates_are_refused() {
     server.text("/a.kit", "let x = 1\n");
     let directory = Directory::using(&[&server.url("/a.kit")]);
     let other_authority = Authority::new();
-    let wrong = directory.lock(directory.locking(&other_authority)).expect_err("unknown authority");
-    assert!(wrong.len() == 1 && wrong[0].starts_with("KIT1109"), "{wrong:?}");
+    let wrong = directory
+        .lock(directory.locking(&other_authority))
+        .expect_err("unknown authority");
+    assert!(
+        wrong.len() == 1 && wrong[0].starts_with("KIT1109"),
+        "{wrong:?}"
+    );
     let other = Server::new(&authority, "other.example");
     directory.uses(&[&other.url("/a.kit")]);
-    let wrong = directory.lock(directory.locking(&authority)).expect_err("certificate for another host");
-    assert!(wrong.len() == 1 && wrong[0].starts_with("KIT1109"), "{wrong:?}");
+    let wrong = directory
+        .lock(directory.locking(&authority))
+        .expect_err("certificate for another host");
+    assert!(
+        wrong.len() == 1 && wrong[0].starts_with("KIT1109"),
+        "{wrong:?}"
+    );
     assert_eq!((server.asked(), other.asked()), (0, 0));
 }
 
@@ -352,13 +498,26 @@ fn invalid_lock_file_is_not_overwritten() {
     let (authority, server) = world();
     server.text("/a.kit", "let x = 1\n");
     let directory = Directory::using(&[&server.url("/a.kit")]);
-    directory.lock(directory.locking(&authority)).expect("it is locked");
+    directory
+        .lock(directory.locking(&authority))
+        .expect("it is locked");
     let good = directory.lock_text().expect("a lock file");
-    for bad in [&good[..good.len() / 2], "garbage", "", &good.replace("\"version\": 1", "\"version\": 2")] {
+    for bad in [
+        &good[..good.len() / 2],
+        "garbage",
+        "",
+        &good.replace("\"version\": 1", "\"version\": 2"),
+    ] {
         fs::write(directory.0.path().join("kit.lock"), bad).expect("a file");
         let wrong = directory.offline();
-        assert!(wrong.len() == 1 && wrong[0].starts_with("KIT1108"), "{bad:?}: {wrong:?}");
-        assert!(Locking::for_root(&directory.root(), None).is_err(), "{bad:?}");
+        assert!(
+            wrong.len() == 1 && wrong[0].starts_with("KIT1108"),
+            "{bad:?}: {wrong:?}"
+        );
+        assert!(
+            Locking::for_root(&directory.root(), None).is_err(),
+            "{bad:?}"
+        );
         assert_eq!(directory.lock_text().as_deref(), Some(bad));
     }
 }

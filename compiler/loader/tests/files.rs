@@ -33,7 +33,13 @@ impl Directory {
         let path = self.path(root);
         let mut sources = Sources::new();
         let id = sources.add(root, fs::read_to_string(&path).expect("the root file"));
-        let found = load(&mut sources, id, Some(&path), files, &mut Locked::for_root(Some(&path)));
+        let found = load(
+            &mut sources,
+            id,
+            Some(&path),
+            files,
+            &mut Locked::for_root(Some(&path)),
+        );
         (sources, id, found)
     }
 
@@ -47,8 +53,15 @@ impl Directory {
         all.retain(|one| one.severity == kit_lang::Severity::Error);
         let prefix = self.0.path().to_string_lossy().into_owned() + "/";
         let shown = |one: &kit_lang::Diagnostic| {
-            let file = sources.get(one.span.source).map_or("", |source| source.name.as_str()).replace(&prefix, "");
-            let help = one.help.as_deref().map(|help| format!(" ({help})")).unwrap_or_default();
+            let file = sources
+                .get(one.span.source)
+                .map_or("", |source| source.name.as_str())
+                .replace(&prefix, "");
+            let help = one
+                .help
+                .as_deref()
+                .map(|help| format!(" ({help})"))
+                .unwrap_or_default();
             format!("{file} {}: {}{help}", one.code, one.message).replace(&prefix, "")
         };
         all.iter().map(shown).collect()
@@ -64,8 +77,14 @@ fn using(uses: &str) -> String {
 #[test]
 fn paths_are_relative_to_their_file() {
     let directory = Directory::new(&[
-        ("clusters/demo.kit", &using("use \"../parts/net.kit\"\nlet a: int = net.size + net.more\n")),
-        ("parts/net.kit", "use \"./sizes.kit\"\nuse \"deep.kit\" as other\nlet size = sizes.small\nlet more = 1\n"),
+        (
+            "clusters/demo.kit",
+            &using("use \"../parts/net.kit\"\nlet a: int = net.size + net.more\n"),
+        ),
+        (
+            "parts/net.kit",
+            "use \"./sizes.kit\"\nuse \"deep.kit\" as other\nlet size = sizes.small\nlet more = 1\n",
+        ),
         ("parts/sizes.kit", "let small = 1\n"),
     ]);
     let wrong = directory.wrong("clusters/demo.kit");
@@ -77,7 +96,10 @@ fn paths_are_relative_to_their_file() {
 #[test]
 fn file_is_one_module_for_all_paths() {
     let directory = Directory::new(&[
-        ("demo.kit", &using("use \"./a.kit\"\nuse \"./x/../link.kit\" as b\nlet p: a.Port = b.port\n")),
+        (
+            "demo.kit",
+            &using("use \"./a.kit\"\nuse \"./x/../link.kit\" as b\nlet p: a.Port = b.port\n"),
+        ),
         ("x/y.kit", ""),
         (
             "real/a.kit",
@@ -104,13 +126,21 @@ fn cycles_are_errors_with_their_path() {
     ]);
     let wrong = directory.wrong("demo.kit");
     assert!(
-        wrong.len() == 1 && wrong[0].contains("KIT2012") && wrong[0].contains("a.kit -> b.kit -> a.kit"),
+        wrong.len() == 1
+            && wrong[0].contains("KIT2012")
+            && wrong[0].contains("a.kit -> b.kit -> a.kit"),
         "{wrong:?}"
     );
     let wrong = directory.wrong("own.kit");
-    assert!(wrong.iter().any(|one| one.contains("own.kit -> own.kit")), "{wrong:?}");
+    assert!(
+        wrong.iter().any(|one| one.contains("own.kit -> own.kit")),
+        "{wrong:?}"
+    );
     let wrong = directory.wrong("root.kit");
-    assert!(wrong.len() == 1 && wrong[0].contains("root.kit -> back.kit -> root.kit"), "{wrong:?}");
+    assert!(
+        wrong.len() == 1 && wrong[0].contains("root.kit -> back.kit -> root.kit"),
+        "{wrong:?}"
+    );
 }
 
 #[test]
@@ -129,29 +159,60 @@ fn missing_and_special_files_are_errors() {
     ]);
     symlink("secret.txt", directory.path("hidden.kit")).expect("a link");
     symlink("nowhere.kit", directory.path("dangling.kit")).expect("a link");
-    let made = std::process::Command::new("mkfifo").arg(directory.path("pipe.kit")).status().expect("mkfifo runs");
+    let made = std::process::Command::new("mkfifo")
+        .arg(directory.path("pipe.kit"))
+        .status()
+        .expect("mkfifo runs");
     assert!(made.success());
     let wrong = directory.wrong("demo.kit");
     assert_eq!(wrong.len(), 6, "{wrong:#?}");
-    assert_eq!(wrong[0], "demo.kit KIT1102: there is no file \"./nett.kit\" (did you mean \"./net.kit\"?)");
-    assert!(wrong[1].starts_with("demo.kit KIT1103: \"./folder.kit\" is a directory"), "{}", wrong[1]);
-    assert!(wrong[2].starts_with("demo.kit KIT1103: \"./pipe.kit\" is not a regular file"), "{}", wrong[2]);
-    assert!(wrong[3].starts_with("demo.kit KIT1103: \"./hidden.kit\" is a link to `secret.txt`"), "{}", wrong[3]);
-    assert!(wrong[4].starts_with("demo.kit KIT1102: there is no file \"./dangling.kit\""), "{}", wrong[4]);
+    assert_eq!(
+        wrong[0],
+        "demo.kit KIT1102: there is no file \"./nett.kit\" (did you mean \"./net.kit\"?)"
+    );
+    assert!(
+        wrong[1].starts_with("demo.kit KIT1103: \"./folder.kit\" is a directory"),
+        "{}",
+        wrong[1]
+    );
+    assert!(
+        wrong[2].starts_with("demo.kit KIT1103: \"./pipe.kit\" is not a regular file"),
+        "{}",
+        wrong[2]
+    );
+    assert!(
+        wrong[3].starts_with("demo.kit KIT1103: \"./hidden.kit\" is a link to `secret.txt`"),
+        "{}",
+        wrong[3]
+    );
+    assert!(
+        wrong[4].starts_with("demo.kit KIT1102: there is no file \"./dangling.kit\""),
+        "{}",
+        wrong[4]
+    );
     assert!(wrong[5].starts_with("demo.kit KIT3005"), "{}", wrong[5]);
 }
 
 #[test]
 fn invalid_text_is_reported_once_in_its_file() {
-    let directory = Directory::new(&[("demo.kit", &using("use \"./a.kit\"\nuse \"./b.kit\"\nlet x = a.y\n"))]);
+    let directory = Directory::new(&[(
+        "demo.kit",
+        &using("use \"./a.kit\"\nuse \"./b.kit\"\nlet x = a.y\n"),
+    )]);
     fs::write(directory.path("a.kit"), b"let y = \"caf\xe9\"\n").expect("a file");
     symlink("a.kit", directory.path("b.kit")).expect("a link");
     let wrong = directory.wrong("demo.kit");
-    assert!(wrong.len() == 1 && wrong[0].starts_with("a.kit KIT1001: the file is not UTF-8"), "{wrong:?}");
+    assert!(
+        wrong.len() == 1 && wrong[0].starts_with("a.kit KIT1001: the file is not UTF-8"),
+        "{wrong:?}"
+    );
     let large = fs::File::create(directory.path("a.kit")).expect("a file");
     large.set_len(1 << 40).expect("a file with a hole");
     let wrong = directory.wrong("demo.kit");
-    assert!(wrong.len() == 1 && wrong[0].starts_with("a.kit KIT1022"), "{wrong:?}");
+    assert!(
+        wrong.len() == 1 && wrong[0].starts_with("a.kit KIT1022"),
+        "{wrong:?}"
+    );
 }
 
 #[test]
@@ -161,34 +222,57 @@ fn module_errors_are_reported_in_the_module() {
         ("a.kit", "let x = 1 + \"one\"\nparam p: int\nlet y =\n"),
     ]);
     let wrong = directory.wrong("demo.kit");
-    assert!(wrong.len() == 3 && wrong.iter().all(|one| one.starts_with("a.kit KIT")), "{wrong:#?}");
+    assert!(
+        wrong.len() == 3 && wrong.iter().all(|one| one.starts_with("a.kit KIT")),
+        "{wrong:#?}"
+    );
 }
 
 #[test]
 fn number_of_modules_is_limited() {
     // A chain of modules that is longer than the limit.
-    let files: Vec<(String, String)> =
-        (0..400).map(|at| (format!("m{at}.kit"), format!("use \"./m{}.kit\"\nlet x = 1\n", at + 1))).collect();
-    let mut all: Vec<(&str, &str)> = files.iter().map(|(name, text)| (name.as_str(), text.as_str())).collect();
+    let files: Vec<(String, String)> = (0..400)
+        .map(|at| {
+            (
+                format!("m{at}.kit"),
+                format!("use \"./m{}.kit\"\nlet x = 1\n", at + 1),
+            )
+        })
+        .collect();
+    let mut all: Vec<(&str, &str)> = files
+        .iter()
+        .map(|(name, text)| (name.as_str(), text.as_str()))
+        .collect();
     let root = using("use \"./m0.kit\"\n");
     all.push(("demo.kit", &root));
     let directory = Directory::new(&all);
     let wrong = directory.wrong("demo.kit");
-    assert!(wrong.len() == 1 && wrong[0].contains("KIT1105"), "{wrong:?}");
+    assert!(
+        wrong.len() == 1 && wrong[0].contains("KIT1105"),
+        "{wrong:?}"
+    );
     // After the maximum number of diagnostics, no more files are looked up.
-    let uses: String = (0..10_000).map(|at| format!("use \"./none{at}.kit\"\n")).collect();
+    let uses: String = (0..10_000)
+        .map(|at| format!("use \"./none{at}.kit\"\n"))
+        .collect();
     fs::write(directory.path("demo.kit"), using(&uses)).expect("a file");
     let (.., found) = directory.load("demo.kit");
     assert_eq!(
         (found.diagnostics.len(), found.omitted),
-        (kit_lang::MAX_DIAGNOSTICS, 10_000 - kit_lang::MAX_DIAGNOSTICS)
+        (
+            kit_lang::MAX_DIAGNOSTICS,
+            10_000 - kit_lang::MAX_DIAGNOSTICS
+        )
     );
 }
 
 #[test]
 fn open_documents_override_files() {
     let directory = Directory::new(&[
-        ("demo.kit", &using("use \"./a.kit\"\nuse \"./unsaved.kit\"\nlet x: int = a.x + unsaved.y\n")),
+        (
+            "demo.kit",
+            &using("use \"./a.kit\"\nuse \"./unsaved.kit\"\nlet x: int = a.x + unsaved.y\n"),
+        ),
         ("a.kit", "let x = \"old\"\n"),
         ("parts/empty.kit", ""),
     ]);
@@ -206,5 +290,8 @@ fn standard_input_uses_current_directory() {
     let root = sources.add("<stdin>", "use \"./Cargo.kit\"\n");
     let found = load(&mut sources, root, None, &Disk, &mut Locked::for_root(None));
     assert_eq!(found.diagnostics.len(), 1);
-    assert!(Path::new("Cargo.toml").exists(), "the working directory is that of the manifest");
+    assert!(
+        Path::new("Cargo.toml").exists(),
+        "the working directory is that of the manifest"
+    );
 }

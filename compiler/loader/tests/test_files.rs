@@ -19,23 +19,46 @@ fn found(tests: &str, file: &str) -> Vec<(String, String)> {
     };
     let shown = |span: Span| {
         let source = sources.get(span.source).unwrap();
-        format!("{}: {}", source.name, &source.text[span.start as usize..span.end as usize])
+        format!(
+            "{}: {}",
+            source.name,
+            &source.text[span.start as usize..span.end as usize]
+        )
     };
-    found.diagnostics.iter().map(|one| (one.code.to_string(), shown(one.span))).collect()
+    found
+        .diagnostics
+        .iter()
+        .map(|one| (one.code.to_string(), shown(one.span)))
+        .collect()
 }
 
 #[test]
 fn diagnostics_map_to_their_files() {
     let file = "\u{feff}let total = undefined\nlet unused = 1\n";
-    let places: Vec<String> = found(TESTS, file).into_iter().map(|(_, place)| place).collect();
+    let places: Vec<String> = found(TESTS, file)
+        .into_iter()
+        .map(|(_, place)| place)
+        .collect();
     // Warnings about the tested file are reported only when it is checked itself.
-    assert!(places.contains(&"one.kit: undefined".to_owned()), "{places:?}");
-    assert!(places.contains(&"one.test.kit: unknown".to_owned()), "{places:?}");
-    assert!(!places.iter().any(|place| place.contains("unused")), "{places:?}");
+    assert!(
+        places.contains(&"one.kit: undefined".to_owned()),
+        "{places:?}"
+    );
+    assert!(
+        places.contains(&"one.test.kit: unknown".to_owned()),
+        "{places:?}"
+    );
+    assert!(
+        !places.iter().any(|place| place.contains("unused")),
+        "{places:?}"
+    );
 }
 
 #[test]
 fn test_file_allows_only_tests() {
     let wrong = found("let unknown = 3\n", "let total = 3\n");
-    assert_eq!(wrong, [("KIT0022".to_owned(), "one.test.kit: let".to_owned())]);
+    assert_eq!(
+        wrong,
+        [("KIT0022".to_owned(), "one.test.kit: let".to_owned())]
+    );
 }

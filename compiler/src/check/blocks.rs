@@ -18,7 +18,10 @@ pub(super) struct CommonType {
 
 impl Default for CommonType {
     fn default() -> Self {
-        Self { ty: Ty::Never, is_less: false }
+        Self {
+            ty: Ty::Never,
+            is_less: false,
+        }
     }
 }
 
@@ -36,13 +39,20 @@ pub(super) enum Owner {
 }
 
 impl Checker<'_> {
-    /// Checks the fields of a resource configuration. Missing fields are reported later, because a member can add them.
+    /// Checks the fields of a resource configuration. Missing fields are reported later, because a
+    /// member can add them.
     pub(super) fn config_fields(&mut self, module: u16, items: &[Item], def: DefRef) {
         self.fields(module, items, self.program.schema(def), Owner::Config(def));
     }
 
     /// Checks the fields of a complete record.
-    pub(super) fn record_fields(&mut self, module: u16, expr: ExprId, items: &[Item], record: &RecordTy) {
+    pub(super) fn record_fields(
+        &mut self,
+        module: u16,
+        expr: ExprId,
+        items: &[Item],
+        record: &RecordTy,
+    ) {
         self.fields(module, items, record, Owner::Record);
         let program = self.program;
         let is_unknown = |item: &Item| match item {
@@ -50,7 +60,9 @@ impl Checker<'_> {
             Item::If(_) => false,
             _ => true,
         };
-        let is_missing = |field: &&FieldTy| !field.may_be_absent() && !items.iter().any(|item| sets(item, field.name));
+        let is_missing = |field: &&FieldTy| {
+            !field.may_be_absent() && !items.iter().any(|item| sets(item, field.name))
+        };
         let missing: Vec<&FieldTy> = record.fields.iter().filter(is_missing).collect();
         if missing.is_empty() {
             return;
@@ -59,7 +71,8 @@ impl Checker<'_> {
         // An unknown field is probably a missing one with a wrong name.
         if !items.iter().any(is_unknown) {
             let span = program.expr_span(module, expr);
-            self.report.push(|_| diagnostics::missing_fields(program, span, "", missing));
+            self.report
+                .push(|_| diagnostics::missing_fields(program, span, "", missing));
         }
     }
 
@@ -70,13 +83,21 @@ impl Checker<'_> {
                 Item::If(conditional) => self.set_twice(module, &conditional.items, plain),
                 Item::Field { name, span, .. } => {
                     let first = plain.iter().find_map(|item| match item {
-                        Item::Field { name: known, span, .. } if known == name => Some(*span),
+                        Item::Field {
+                            name: known, span, ..
+                        } if known == name => Some(*span),
                         _ => None,
                     });
-                    let Some(first) = first.filter(|first| first != span) else { continue };
-                    let (span, first) = (self.program.span(module, *span), self.program.span(module, first));
+                    let Some(first) = first.filter(|first| first != span) else {
+                        continue;
+                    };
+                    let (span, first) = (
+                        self.program.span(module, *span),
+                        self.program.span(module, first),
+                    );
                     let name = self.program.names.text(*name);
-                    self.report.push(|_| diagnostics::field_twice(span, first, name));
+                    self.report
+                        .push(|_| diagnostics::field_twice(span, first, name));
                 }
                 _ => {}
             }
@@ -86,10 +107,17 @@ impl Checker<'_> {
     pub(super) fn fields(&mut self, module: u16, items: &[Item], record: &RecordTy, owner: Owner) {
         for item in items {
             match item {
-                Item::Field { name, span, value } => self.field(module, (*name, *span, *value), record, owner),
+                Item::Field { name, span, value } => {
+                    self.field(module, (*name, *span, *value), record, owner)
+                }
                 Item::If(conditional) => {
                     self.set_twice(module, &conditional.items, items);
-                    self.check(module, conditional.condition, &Ty::Bool, ValueContext::Computed);
+                    self.check(
+                        module,
+                        conditional.condition,
+                        &Ty::Bool,
+                        ValueContext::Computed,
+                    );
                     self.assuming(module, conditional.condition, true, |checker| {
                         checker.fields(module, &conditional.items, record, owner);
                     });
@@ -114,27 +142,36 @@ impl Checker<'_> {
                 self.record_field(module, span, field);
                 self.check(module, value, &field.ty, ValueContext::Named(name));
                 if field.is_runtime {
-                    self.report.push(|_| diagnostics::runtime_field_set(at, text));
+                    self.report
+                        .push(|_| diagnostics::runtime_field_set(at, text));
                 }
             }
             None => {
                 self.infer(module, value);
                 if let Owner::Config(def) = owner
-                    && program.component(def).is_some_and(|inside| program.module(inside).may_declare(name, text))
+                    && program
+                        .component(def)
+                        .is_some_and(|inside| program.module(inside).may_declare(name, text))
                 {
                     return;
                 }
                 let (owner_name, built_in): (String, &[&str]) = match owner {
                     Owner::Record => ("the record".to_owned(), &[]),
                     Owner::Config(def) => (format!("`{}`", program.path_of(def)), &[]),
-                    Owner::Group { role, .. } => {
-                        (format!("a group of `{}`", program.path_of(role)), &["machine", "count"])
-                    }
+                    Owner::Group { role, .. } => (
+                        format!("a group of `{}`", program.path_of(role)),
+                        &["machine", "count"],
+                    ),
                 };
                 let fields = record.fields.iter().filter(|field| !field.is_runtime);
-                let known = built_in.iter().copied().chain(fields.map(|field| program.names.text(field.name)));
+                let known = built_in
+                    .iter()
+                    .copied()
+                    .chain(fields.map(|field| program.names.text(field.name)));
                 let help = self.right_owner(owner, name);
-                self.report.push(|names| diagnostics::unknown_field(names, at, &owner_name, text, known, help));
+                self.report.push(|names| {
+                    diagnostics::unknown_field(names, at, &owner_name, text, known, help)
+                });
             }
         }
     }
@@ -145,26 +182,40 @@ impl Checker<'_> {
         let text = program.names.text(name);
         match owner {
             Owner::Config(def) if program.schema(def).is_machine() => {
-                let is_of_group =
-                    name == own::COUNT || program.roles().any(|role| program.schema(role).field(name).is_some());
+                let is_of_group = name == own::COUNT
+                    || program
+                        .roles()
+                        .any(|role| program.schema(role).field(name).is_some());
                 if is_of_group {
                     return Some("it is a field of the group".to_owned());
                 }
                 // Such as the subnet of the machine's network.
-                program.schema(def).fields.iter().find_map(|field| match program.strip(&field.ty) {
-                    Ty::Ref(of) if program.schema(*of).field(name).is_some() => {
-                        let (of, field) = (program.path_of(*of), program.names.text(field.name));
-                        Some(format!("it is a field of `{of}`, the `{field}` of the machine"))
-                    }
-                    _ => None,
-                })
+                program
+                    .schema(def)
+                    .fields
+                    .iter()
+                    .find_map(|field| match program.strip(&field.ty) {
+                        Ty::Ref(of) if program.schema(*of).field(name).is_some() => {
+                            let (of, field) =
+                                (program.path_of(*of), program.names.text(field.name));
+                            Some(format!(
+                                "it is a field of `{of}`, the `{field}` of the machine"
+                            ))
+                        }
+                        _ => None,
+                    })
             }
-            Owner::Group { machine: Some(machine), .. } if program.schema(machine).field(name).is_some() => {
-                Some(match name {
-                    own::IP | own::VOLUME => format!("it is a field of a member: `member m1 {{ {text} = … }}`"),
-                    _ => format!("it is a field of the machine: `machine = node with {{ {text} = … }}`"),
-                })
-            }
+            Owner::Group {
+                machine: Some(machine),
+                ..
+            } if program.schema(machine).field(name).is_some() => Some(match name {
+                own::IP | own::VOLUME => {
+                    format!("it is a field of a member: `member m1 {{ {text} = … }}`")
+                }
+                _ => {
+                    format!("it is a field of the machine: `machine = node with {{ {text} = … }}`")
+                }
+            }),
             _ => None,
         }
     }
@@ -184,7 +235,8 @@ impl Checker<'_> {
         });
     }
 
-    /// Calls `check` with each item, also those in `for` and `if`. It returns false for items that are not allowed.
+    /// Calls `check` with each item, also those in `for` and `if`. It returns false for items that
+    /// are not allowed.
     pub(super) fn each_item(
         &mut self,
         module: u16,
@@ -195,10 +247,17 @@ impl Checker<'_> {
         for item in items {
             match item {
                 Item::For(repeated) => {
-                    self.repeated(module, repeated, |checker| checker.each_item(module, &repeated.items, place, check));
+                    self.repeated(module, repeated, |checker| {
+                        checker.each_item(module, &repeated.items, place, check)
+                    });
                 }
                 Item::If(conditional) => {
-                    self.check(module, conditional.condition, &Ty::Bool, ValueContext::Computed);
+                    self.check(
+                        module,
+                        conditional.condition,
+                        &Ty::Bool,
+                        ValueContext::Computed,
+                    );
                     self.assuming(module, conditional.condition, true, |checker| {
                         checker.each_item(module, &conditional.items, place, check);
                     });
@@ -235,24 +294,48 @@ impl Checker<'_> {
         }
         let mut fields = Vec::with_capacity(items.len());
         for item in items {
-            let Item::Field { name, span, value } = item else { continue };
-            let (place, target) = (self.program.span(module, *span), Target::Field { module, span: *span });
-            self.program.record_name(|| NameUse::new(place, target).declaring());
+            let Item::Field { name, span, value } = item else {
+                continue;
+            };
+            let (place, target) = (
+                self.program.span(module, *span),
+                Target::Field {
+                    module,
+                    span: *span,
+                },
+            );
+            self.program
+                .record_name(|| NameUse::new(place, target).declaring());
             let ty = self.infer(module, *value);
             let (name, span) = (*name, *span);
-            fields.push(FieldTy { name, ty, default: None, refinement: None, is_runtime: false, span, home: module });
+            fields.push(FieldTy {
+                name,
+                ty,
+                default: None,
+                refinement: None,
+                is_runtime: false,
+                span,
+                home: module,
+            });
         }
         let ty = Ty::Record(Rc::new(RecordTy { fields }));
         if self.program.parts_of(&ty) > MAX_TYPE_PARTS {
             let span = self.program.expr_span(module, expr);
-            self.report.push(|_| diagnostics::record_too_large(span, MAX_TYPE_PARTS));
+            self.report
+                .push(|_| diagnostics::record_too_large(span, MAX_TYPE_PARTS));
             return Ty::Error;
         }
         ty
     }
 
     /// The type of a list or a map with this common type.
-    pub(super) fn collection(&mut self, module: u16, expr: ExprId, values: CommonType, of: fn(Rc<Ty>) -> Ty) -> Ty {
+    pub(super) fn collection(
+        &mut self,
+        module: u16,
+        expr: ExprId,
+        values: CommonType,
+        of: fn(Rc<Ty>) -> Ty,
+    ) -> Ty {
         let ty = of(Rc::new(values.ty));
         if values.is_less {
             self.checked.completed.insert((module, expr), ty.clone());
@@ -265,55 +348,85 @@ impl Checker<'_> {
         let ty = self.infer(module, value);
         match program.join(&common.ty, &ty) {
             Some(joined) => {
-                common.is_less |= program.is_less(&common.ty, &joined) || program.is_less(&ty, &joined);
+                common.is_less |=
+                    program.is_less(&common.ty, &joined) || program.is_less(&ty, &joined);
                 common.ty = joined;
             }
             None => {
                 let span = program.expr_span(module, value);
-                let (expected, found) = (program.show(&general(&common.ty)), program.show(&general(&ty)));
+                let (expected, found) = (
+                    program.show(&general(&common.ty)),
+                    program.show(&general(&ty)),
+                );
                 self.mark_error(module, value);
-                self.report.push(|_| diagnostics::mismatch(span, "", &expected, &found));
+                self.report
+                    .push(|_| diagnostics::mismatch(span, "", &expected, &found));
             }
         }
     }
 
-    pub(super) fn infer_elements(&mut self, module: u16, items: &[Item], elements: &mut CommonType) {
-        self.each_item(module, items, "in a list", &mut |checker, item| match item {
-            Item::Element(value) => {
-                checker.join_into(module, *value, elements);
-                true
-            }
-            _ => false,
-        });
+    pub(super) fn infer_elements(
+        &mut self,
+        module: u16,
+        items: &[Item],
+        elements: &mut CommonType,
+    ) {
+        self.each_item(
+            module,
+            items,
+            "in a list",
+            &mut |checker, item| match item {
+                Item::Element(value) => {
+                    checker.join_into(module, *value, elements);
+                    true
+                }
+                _ => false,
+            },
+        );
     }
 
     pub(super) fn list_elements(&mut self, module: u16, items: &[Item], element: &Ty) {
-        self.each_item(module, items, "in a list", &mut |checker, item| match item {
-            Item::Element(value) => {
-                checker.check(module, *value, element, ValueContext::Unnamed);
-                true
-            }
-            _ => false,
-        });
+        self.each_item(
+            module,
+            items,
+            "in a list",
+            &mut |checker, item| match item {
+                Item::Element(value) => {
+                    checker.check(module, *value, element, ValueContext::Unnamed);
+                    true
+                }
+                _ => false,
+            },
+        );
     }
 
     pub(super) fn requires(&mut self, module: u16, items: &[Item]) {
-        self.each_item(module, items, "in a condition", &mut |checker, item| match item {
-            Item::Require(require) => {
-                checker.check(module, require.condition, &Ty::Bool, ValueContext::Computed);
-                if let Some(message) = require.message {
-                    checker.assuming(module, require.condition, false, |checker| {
-                        checker.check(module, message, &Ty::Str, ValueContext::Unnamed);
-                    });
+        self.each_item(
+            module,
+            items,
+            "in a condition",
+            &mut |checker, item| match item {
+                Item::Require(require) => {
+                    checker.check(module, require.condition, &Ty::Bool, ValueContext::Computed);
+                    if let Some(message) = require.message {
+                        checker.assuming(module, require.condition, false, |checker| {
+                            checker.check(module, message, &Ty::Str, ValueContext::Unnamed);
+                        });
+                    }
+                    true
                 }
-                true
-            }
-            _ => false,
-        });
+                _ => false,
+            },
+        );
     }
 
     /// Checks a `for`: its values, its condition and, by `check`, its items.
-    pub(super) fn repeated(&mut self, module: u16, repeated: &ForItem, check: impl FnOnce(&mut Self)) {
+    pub(super) fn repeated(
+        &mut self,
+        module: u16,
+        repeated: &ForItem,
+        check: impl FnOnce(&mut Self),
+    ) {
         let program = self.program;
         let ty = self.infer(module, repeated.iterated);
         let error = (Ty::Error, repeated.pair.then_some(Ty::Error));
@@ -325,7 +438,9 @@ impl Checker<'_> {
                 if repeated.pair
                     && let Some(value) = self.common_type(record) =>
             {
-                self.checked.iterated.insert((module, repeated.iterated), Ty::Map(Rc::new(value.clone())));
+                self.checked
+                    .iterated
+                    .insert((module, repeated.iterated), Ty::Map(Rc::new(value.clone())));
                 (Ty::Str, Some(value))
             }
             Ty::Members(def) if repeated.pair => (Ty::Str, Some(Ty::Member(*def))),
@@ -335,10 +450,13 @@ impl Checker<'_> {
                 let span = program.expr_span(module, repeated.iterated);
                 self.mark_error(module, repeated.iterated);
                 match other {
-                    Ty::Secret(_) => drop(self.secret_used(module, repeated.iterated, span, "be iterated")),
+                    Ty::Secret(_) => {
+                        drop(self.secret_used(module, repeated.iterated, span, "be iterated"))
+                    }
                     other => {
                         let found = program.show(&widen(other));
-                        self.report.push(|_| diagnostics::not_iterable(span, &found, repeated.pair));
+                        self.report
+                            .push(|_| diagnostics::not_iterable(span, &found, repeated.pair));
                     }
                 }
                 error
@@ -360,7 +478,9 @@ impl Checker<'_> {
 
     /// The common type of the fields of a record.
     pub(super) fn common_type(&self, record: &RecordTy) -> Option<Ty> {
-        record.fields.iter().try_fold(Ty::Never, |common, field| self.program.join(&common, &field.ty))
+        record.fields.iter().try_fold(Ty::Never, |common, field| {
+            self.program.join(&common, &field.ty)
+        })
     }
 
     /// Reports an item that is not allowed in a place.
@@ -373,7 +493,8 @@ impl Checker<'_> {
             Item::Element(value) => (*value, "a value without a name"),
             Item::Member(member) => {
                 let span = program.span(module, member.span);
-                self.report.push(|_| diagnostics::misplaced(span, "a member", place));
+                self.report
+                    .push(|_| diagnostics::misplaced(span, "a member", place));
                 return;
             }
             Item::Require(require) => (require.condition, "`require`"),
@@ -385,10 +506,11 @@ impl Checker<'_> {
             Item::Field { span, .. } => program.span(module, *span),
             _ => program.expr_span(module, expr),
         };
-        self.report.push(|_| match (item, self.program.expr(module, expr)) {
-            (Item::Entry { .. }, Expr::Str(name)) => diagnostics::quoted_field(span, name),
-            _ => diagnostics::misplaced(span, what, place),
-        });
+        self.report
+            .push(|_| match (item, self.program.expr(module, expr)) {
+                (Item::Entry { .. }, Expr::Str(name)) => diagnostics::quoted_field(span, name),
+                _ => diagnostics::misplaced(span, what, place),
+            });
     }
 }
 

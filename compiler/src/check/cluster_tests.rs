@@ -18,7 +18,12 @@ impl Checker<'_> {
         for declared in &test.lets {
             let ty = match &declared.ty {
                 Some(ty) => {
-                    self.check(module, declared.value, ty, ValueContext::Named(declared.name));
+                    self.check(
+                        module,
+                        declared.value,
+                        ty,
+                        ValueContext::Named(declared.name),
+                    );
                     ty.clone()
                 }
                 None => self.infer(module, declared.value),
@@ -35,7 +40,10 @@ impl Checker<'_> {
         let inside = program.module(module);
         let (span, text) = (program.span(module, span), program.names.text(name));
         let def = match inside.by_name.get(&name) {
-            Some(Binding::Def(index)) => Some(DefRef { module, index: *index }),
+            Some(Binding::Def(index)) => Some(DefRef {
+                module,
+                index: *index,
+            }),
             _ => None,
         };
         if let Some(def) = def
@@ -43,7 +51,8 @@ impl Checker<'_> {
         {
             program.record_name(|| NameUse::new(span, Target::Def(def)));
             if let Ty::Secret(_) = program.strip(ty) {
-                self.report.push(|_| diagnostics::secret_in_test(span, text));
+                self.report
+                    .push(|_| diagnostics::secret_in_test(span, text));
             } else {
                 self.check(module, value, ty, ValueContext::Named(name));
             }
@@ -51,9 +60,13 @@ impl Checker<'_> {
         }
         self.infer(module, value);
         if !inside.may_declare(name, text) {
-            let params = inside.defs.iter().filter(|def| matches!(def.kind, DefKind::Param { .. }));
+            let params = inside
+                .defs
+                .iter()
+                .filter(|def| matches!(def.kind, DefKind::Param { .. }));
             let params = params.map(|def| program.names.text(def.name));
-            self.report.push(|names| diagnostics::unknown_parameter(names, span, text, params));
+            self.report
+                .push(|names| diagnostics::unknown_parameter(names, span, text, params));
         }
     }
 }

@@ -29,12 +29,18 @@ impl Checker<'_> {
         let program = self.program;
         let used = from.map(|(module, expr)| program.expr_span(module, expr));
         let open = self.open_components.iter().skip_while(|open| **open != def);
-        let mut steps: Vec<Step> = open.map(|open| Step { name: program.path_of(*open), used: None }).collect();
+        let mut steps: Vec<Step> = open
+            .map(|open| Step {
+                name: program.path_of(*open),
+                used: None,
+            })
+            .collect();
         if let Some(first) = steps.first_mut() {
             first.used = used;
         }
         let message = format!("the component `{}` contains itself", program.path_of(def));
-        self.report.push(|_| cycles::error(&message, program.def_span(def), &steps));
+        self.report
+            .push(|_| cycles::error(&message, program.def_span(def), &steps));
         self.states[def.module as usize][def.index as usize] = State::Done(Ty::Error);
         Ty::Error
     }
@@ -45,7 +51,12 @@ impl Checker<'_> {
         let module = def.module;
         let ty = match declared {
             Some(ty) => {
-                self.check(module, value, ty, ValueContext::Named(program.def(def).name));
+                self.check(
+                    module,
+                    value,
+                    ty,
+                    ValueContext::Named(program.def(def).name),
+                );
                 ty.clone()
             }
             None => self.infer(module, value),
@@ -54,7 +65,8 @@ impl Checker<'_> {
         let span = program.expr_span(module, value);
         if !is_component && program.holds_secret(&ty) {
             self.mark_error(module, value);
-            self.report.push(|_| diagnostics::secret_shown(span, "an output"));
+            self.report
+                .push(|_| diagnostics::secret_shown(span, "an output"));
             return Ty::Error;
         }
         let is_data = match program.strip(&ty) {
@@ -67,7 +79,8 @@ impl Checker<'_> {
             return ty;
         }
         self.mark_error(module, value);
-        self.report.push(|_| diagnostics::invalid_output(span, &program.show(&ty)));
+        self.report
+            .push(|_| diagnostics::invalid_output(span, &program.show(&ty)));
         Ty::Error
     }
 
@@ -92,18 +105,28 @@ impl Checker<'_> {
             if is_instance {
                 return self.def_type(found, Some((module, base)));
             }
-            self.report.push(|_| diagnostics::runtime_field_of_config(span, text, &kind));
+            self.report
+                .push(|_| diagnostics::runtime_field_of_config(span, text, &kind));
             return Ty::Error;
         }
         let within = program.module(inside);
         if !within.may_declare(name, text) {
-            let fields = program.schema(component).fields.iter().map(|field| field.name);
-            let outputs = within.outputs.iter().map(|index| within.defs[*index as usize].name);
+            let fields = program
+                .schema(component)
+                .fields
+                .iter()
+                .map(|field| field.name);
+            let outputs = within
+                .outputs
+                .iter()
+                .map(|index| within.defs[*index as usize].name);
             let known = fields.chain(outputs).map(|name| program.names.text(name));
             let is_inside = matches!(within.by_name.get(&name), Some(Binding::Def(_)));
-            let help = is_inside.then(|| format!("add an output to the component: `output … = {text}`"));
+            let help =
+                is_inside.then(|| format!("add an output to the component: `output … = {text}`"));
             let owner = format!("`{kind}`");
-            self.report.push(|names| diagnostics::unknown_field(names, span, &owner, text, known, help));
+            self.report
+                .push(|names| diagnostics::unknown_field(names, span, &owner, text, known, help));
         }
         Ty::Error
     }

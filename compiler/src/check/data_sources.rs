@@ -24,7 +24,9 @@ impl Checker<'_> {
     pub(super) fn data_sources(&mut self, module: u16) {
         let program = self.program;
         for root in &program.module(module).metadata {
-            let MetaKind::Group(entries) = &root.kind else { continue };
+            let MetaKind::Group(entries) = &root.kind else {
+                continue;
+            };
             let source = program.names.text(root.name);
             let form = match source {
                 _ if program.module(module).is_std => Form::Any,
@@ -38,7 +40,13 @@ impl Checker<'_> {
         }
     }
 
-    fn data_source_entries(&mut self, module: u16, source: &str, entries: &[MetaEntry], form: Form) {
+    fn data_source_entries(
+        &mut self,
+        module: u16,
+        source: &str,
+        entries: &[MetaEntry],
+        form: Form,
+    ) {
         let program = self.program;
         for entry in entries {
             let span = program.span(module, entry.span);
@@ -49,8 +57,12 @@ impl Checker<'_> {
                     self.data_source_entries(module, source, inner, form);
                     None
                 }
-                MetaKind::Value { ambient: true, .. } if form != Form::Any => Some("`ambient` entries"),
-                MetaKind::Value { ty, .. } if form == Form::Named && matches!(program.strip(ty), Ty::Secret(_)) => {
+                MetaKind::Value { ambient: true, .. } if form != Form::Any => {
+                    Some("`ambient` entries")
+                }
+                MetaKind::Value { ty, .. }
+                    if form == Form::Named && matches!(program.strip(ty), Ty::Secret(_)) =>
+                {
                     Some("secrets")
                 }
                 MetaKind::Value { params, ty, .. } => {
@@ -61,12 +73,20 @@ impl Checker<'_> {
             };
             if let Some(problem) = problem {
                 let message = format!("`{source}` does not support {problem}");
-                self.report.push(|_| diagnostics::data_source_form(span, message));
+                self.report
+                    .push(|_| diagnostics::data_source_form(span, message));
             }
         }
     }
 
-    fn data_source_params(&mut self, module: u16, span: Span, name: &str, params: Option<&[FnParam]>, form: Form) {
+    fn data_source_params(
+        &mut self,
+        module: u16,
+        span: Span,
+        name: &str,
+        params: Option<&[FnParam]>,
+        form: Form,
+    ) {
         let program = self.program;
         for param in params.unwrap_or_default() {
             if let Some(default) = param.default {
@@ -83,7 +103,8 @@ impl Checker<'_> {
             (Form::Flat | Form::Named, Some(_)) => format!("{name}: …"),
             (Form::By(word), _) => format!("{name}({word}: string): …"),
         };
-        self.report.push(|_| diagnostics::data_source_form(span, format!("expected `{expected}`")));
+        self.report
+            .push(|_| diagnostics::data_source_form(span, format!("expected `{expected}`")));
     }
 
     /// The value of a data source is data, or one secret.
@@ -96,7 +117,8 @@ impl Checker<'_> {
         };
         if let Some(other) = not_data(program, whole) {
             let message = format!("`{name}` cannot have the type {}", program.show(other));
-            self.report.push(|_| diagnostics::data_source_form(span, message));
+            self.report
+                .push(|_| diagnostics::data_source_form(span, message));
         }
     }
 }
@@ -107,7 +129,10 @@ fn not_data<'t>(program: &'t Program, ty: &'t Ty) -> Option<&'t Ty> {
         Ty::Error | Ty::Script => None,
         Ty::List(inner) | Ty::Map(inner) | Ty::Opt(inner) => not_data(program, inner),
         Ty::Union(alternatives) => alternatives.iter().find_map(|one| not_data(program, one)),
-        Ty::Record(record) => record.fields.iter().find_map(|field| not_data(program, &field.ty)),
+        Ty::Record(record) => record
+            .fields
+            .iter()
+            .find_map(|field| not_data(program, &field.ty)),
         other => (!other.is_scalar()).then_some(other),
     }
 }

@@ -6,8 +6,8 @@ use super::mismatch::declaration;
 use super::{Checker, ValueContext};
 use crate::diagnostics;
 use crate::hir::{
-    BuiltIn, Cluster, DefKind, DefRef, Expr, ExprId, FnParam, Item, NameUse, Program, ROLE_VARIABLES, Refinement,
-    Target, TextSpan,
+    BuiltIn, Cluster, DefKind, DefRef, Expr, ExprId, FnParam, Item, NameUse, Program,
+    ROLE_VARIABLES, Refinement, Target, TextSpan,
 };
 use crate::report::DiagnosticExt as _;
 use crate::types::{FieldTy, RecordTy, Ty, widen};
@@ -22,7 +22,11 @@ impl Checker<'_> {
         let module = def.module;
         let name = program.def(def).name;
         match &program.def(def).kind {
-            DefKind::Param { ty, default, refinement } => {
+            DefKind::Param {
+                ty,
+                default,
+                refinement,
+            } => {
                 self.secret_type(program.def_span(def), ty);
                 self.type_defaults(ty);
                 if let Some(default) = default {
@@ -31,7 +35,10 @@ impl Checker<'_> {
                 self.refinement(refinement.as_ref(), ty);
                 ty.clone()
             }
-            DefKind::Let { ty: Some(ty), value } => {
+            DefKind::Let {
+                ty: Some(ty),
+                value,
+            } => {
                 self.type_defaults(ty);
                 self.check(module, *value, ty, ValueContext::Named(name));
                 ty.clone()
@@ -49,12 +56,14 @@ impl Checker<'_> {
                 self.group(def, *role, items);
                 Ty::Group(def)
             }
-            kind @ (DefKind::ExternResource { schema, requires } | DefKind::ExternRole { schema, requires }) => {
+            kind @ (DefKind::ExternResource { schema, requires }
+            | DefKind::ExternRole { schema, requires }) => {
                 if matches!(kind, DefKind::ExternRole { .. }) {
                     self.locals.extend(role_variables(program));
                 }
                 self.schema_defaults(schema);
-                self.locals.extend(schema.fields.iter().map(|field| field.ty.clone()));
+                self.locals
+                    .extend(schema.fields.iter().map(|field| field.ty.clone()));
                 self.requires(module, requires);
                 Ty::Error
             }
@@ -91,7 +100,8 @@ impl Checker<'_> {
         match one {
             Ty::Error => Ty::Error,
             Ty::Config(of) if program.schema(*of).is_machine() => {
-                self.report.push(|_| diagnostics::machine_as_resource(program.def_span(def)));
+                self.report
+                    .push(|_| diagnostics::machine_as_resource(program.def_span(def)));
                 Ty::Error
             }
             Ty::Config(of) if is_map => Ty::Map(Rc::new(Ty::Ref(*of))),
@@ -103,8 +113,14 @@ impl Checker<'_> {
             _ => {
                 self.mark_error(module, value);
                 let found = program.show(&widen(program.strip(&ty)));
-                self.report
-                    .push(|_| diagnostics::mismatch(span, "", "a resource configuration or a map of them", &found));
+                self.report.push(|_| {
+                    diagnostics::mismatch(
+                        span,
+                        "",
+                        "a resource configuration or a map of them",
+                        &found,
+                    )
+                });
                 Ty::Error
             }
         }
@@ -119,7 +135,8 @@ impl Checker<'_> {
                 self.check(module, default, &param.ty, ValueContext::Named(param.name));
             }
         }
-        self.locals.extend(params.iter().map(|param| param.ty.clone()));
+        self.locals
+            .extend(params.iter().map(|param| param.ty.clone()));
         match ret {
             Some(ret) => {
                 self.check(module, body, ret, ValueContext::Unnamed);
@@ -133,7 +150,9 @@ impl Checker<'_> {
     fn type_defaults(&mut self, ty: &Ty) {
         match ty {
             Ty::Record(record) => self.schema_defaults(record),
-            Ty::List(inner) | Ty::Map(inner) | Ty::Opt(inner) | Ty::Secret(inner) => self.type_defaults(inner),
+            Ty::List(inner) | Ty::Map(inner) | Ty::Opt(inner) | Ty::Secret(inner) => {
+                self.type_defaults(inner)
+            }
             _ => {}
         }
     }
@@ -141,7 +160,12 @@ impl Checker<'_> {
     fn schema_defaults(&mut self, schema: &RecordTy) {
         for field in &schema.fields {
             if let Some(default) = field.default {
-                self.check(default.module, default.expr, &field.ty, ValueContext::Named(field.name));
+                self.check(
+                    default.module,
+                    default.expr,
+                    &field.ty,
+                    ValueContext::Named(field.name),
+                );
             }
             self.refinement(field.refinement.as_ref(), &field.ty);
             self.type_defaults(&field.ty);
@@ -152,7 +176,12 @@ impl Checker<'_> {
         let Some(refinement) = refinement else { return };
         let outer = std::mem::replace(&mut self.base, self.locals.len());
         self.locals.push(ty.clone());
-        self.check(refinement.module, refinement.condition, &Ty::Bool, ValueContext::Computed);
+        self.check(
+            refinement.module,
+            refinement.condition,
+            &Ty::Bool,
+            ValueContext::Computed,
+        );
         if let Some(message) = refinement.message {
             self.assuming(refinement.module, refinement.condition, false, |checker| {
                 checker.check(refinement.module, message, &Ty::Str, ValueContext::Unnamed);
@@ -179,13 +208,19 @@ impl Checker<'_> {
             let ty = self.infer(module, *value);
             let (is_right, expected) = match (text, program.strip(&ty)) {
                 (_, Ty::Error) => (true, ""),
-                ("provider", Ty::Config(of)) if program.names.text(program.def(*of).name) == "Provider" => (true, ""),
+                ("provider", Ty::Config(of))
+                    if program.names.text(program.def(*of).name) == "Provider" =>
+                {
+                    (true, "")
+                }
                 ("provider", _) => (false, "a provider such as `aws.Provider { … }`"),
                 ("leader", Ty::Group(_)) => (true, ""),
                 ("leader", _) => (false, "a group"),
                 _ => {
                     let known = CLUSTER_FIELDS.into_iter();
-                    self.report.push(|names| diagnostics::unknown_field(names, at, "a cluster", text, known, None));
+                    self.report.push(|names| {
+                        diagnostics::unknown_field(names, at, "a cluster", text, known, None)
+                    });
                     continue;
                 }
             };
@@ -196,10 +231,14 @@ impl Checker<'_> {
                 let label = declaration(program, self.expr(module, *value));
                 let expr = self.expr(module, *value);
                 self.report.push(|_| match expr {
-                    Expr::Str(name) if text == "leader" && program.group_named(module, name).is_some() => {
+                    Expr::Str(name)
+                        if text == "leader" && program.group_named(module, name).is_some() =>
+                    {
                         diagnostics::quoted_name(diagnostics::bad_leader(span, "string"), name)
                     }
-                    _ if text == "leader" => diagnostics::bad_leader(span, &found).maybe_label(label),
+                    _ if text == "leader" => {
+                        diagnostics::bad_leader(span, &found).maybe_label(label)
+                    }
                     _ => diagnostics::mismatch(span, text, expected, &found).maybe_label(label),
                 });
             }
@@ -212,12 +251,26 @@ fn role_variables(program: &Program) -> [Ty; ROLE_VARIABLES.len()] {
     let field = |(text, ty): (&str, Ty)| {
         let name = program.names.find(text)?;
         let span = TextSpan::default();
-        Some(FieldTy { name, ty, default: None, refinement: None, is_runtime: false, span, home: 0 })
+        Some(FieldTy {
+            name,
+            ty,
+            default: None,
+            refinement: None,
+            is_runtime: false,
+            span,
+            home: 0,
+        })
     };
     let record = |fields: [(&str, Ty); 3]| {
-        Ty::Record(Rc::new(RecordTy { fields: fields.into_iter().filter_map(field).collect() }))
+        Ty::Record(Rc::new(RecordTy {
+            fields: fields.into_iter().filter_map(field).collect(),
+        }))
     };
-    let member = record([("id", Ty::Str), ("ip", Ty::Opt(Rc::new(Ty::Ip))), ("volume", Ty::Any)]);
+    let member = record([
+        ("id", Ty::Str),
+        ("ip", Ty::Opt(Rc::new(Ty::Ip))),
+        ("volume", Ty::Any),
+    ]);
     let machine = record([("id", Ty::Str), ("network", Ty::Str), ("cidr", Ty::Cidr)]);
     [
         Ty::Int,

@@ -9,7 +9,8 @@ use crate::hir::{Expr, ExprId, Item, Piece, UnaryOp};
 use crate::types::{Lit, Ty, general};
 
 impl Checker<'_> {
-    /// Infers the type of an expression. An expression with an error has the error type, which fits everywhere.
+    /// Infers the type of an expression. An expression with an error has the error type, which fits
+    /// everywhere.
     pub(crate) fn infer(&mut self, module: u16, expr: ExprId) -> Ty {
         if self.depth >= MAX_DEPENDENCY_DEPTH {
             self.too_deep(self.program.expr_span(module, expr));
@@ -51,18 +52,29 @@ impl Checker<'_> {
                 self.narrowed(module, expr, ty)
             }
             Expr::Meta(path, args) => self.data_source(module, expr, path, args.as_deref()),
-            Expr::Field { base, name, name_start } => {
+            Expr::Field {
+                base,
+                name,
+                name_start,
+            } => {
                 let base_ty = self.infer(module, *base);
                 let ty = self.field_of(module, *base, &base_ty, *name, *name_start);
                 self.narrowed(module, expr, ty)
             }
             Expr::Index { base, index } => self.index(module, *base, *index),
             Expr::CallFn { function, args } => self.call(module, expr, *function, args),
-            Expr::CallMethod { base, name, name_start, args } => {
-                self.method(module, expr, *base, *name, *name_start, args)
-            }
+            Expr::CallMethod {
+                base,
+                name,
+                name_start,
+                args,
+            } => self.method(module, expr, *base, *name, *name_start, args),
             Expr::Unary { op, operand } => {
-                let ty = if *op == UnaryOp::Not { Ty::Bool } else { Ty::Int };
+                let ty = if *op == UnaryOp::Not {
+                    Ty::Bool
+                } else {
+                    Ty::Int
+                };
                 self.check(module, *operand, &ty, ValueContext::Computed);
                 ty
             }
@@ -79,10 +91,18 @@ impl Checker<'_> {
                 self.infer_elements(module, items, &mut elements);
                 self.collection(module, expr, elements, Ty::List)
             }
-            Expr::If { condition, then, otherwise } => {
+            Expr::If {
+                condition,
+                then,
+                otherwise,
+            } => {
                 self.check(module, *condition, &Ty::Bool, ValueContext::Computed);
-                let a = self.assuming(module, *condition, true, |checker| checker.infer(module, *then));
-                let b = self.assuming(module, *condition, false, |checker| checker.infer(module, *otherwise));
+                let a = self.assuming(module, *condition, true, |checker| {
+                    checker.infer(module, *then)
+                });
+                let b = self.assuming(module, *condition, false, |checker| {
+                    checker.infer(module, *otherwise)
+                });
                 self.joined(module, expr, (&a, *then), (&b, *otherwise))
             }
             Expr::Match { value, arms } => self.infer_match(module, expr, *value, arms, None),
@@ -122,19 +142,34 @@ impl Checker<'_> {
             other => other,
         };
         match (self.expr(module, expr), target) {
-            (Expr::Record(items), Ty::Record(record)) => self.record_fields(module, expr, items, record),
+            (Expr::Record(items), Ty::Record(record)) => {
+                self.record_fields(module, expr, items, record)
+            }
             (Expr::Record(items), Ty::Config(def)) => self.config_fields(module, items, *def),
             (Expr::Record(items), Ty::Map(value)) => self.map_entries(module, items, value),
             (Expr::List(items), Ty::List(element)) => self.list_elements(module, items, element),
             // A record can be used as a map, also after `with`.
-            (Expr::With { base, items }, Ty::Map(value)) if self.is_record_literal(module, *base) => {
+            (Expr::With { base, items }, Ty::Map(value))
+                if self.is_record_literal(module, *base) =>
+            {
                 self.check(module, *base, wanted, place);
                 self.map_entries(module, items, value);
             }
-            (Expr::If { condition, then, otherwise }, _) => {
+            (
+                Expr::If {
+                    condition,
+                    then,
+                    otherwise,
+                },
+                _,
+            ) => {
                 self.check(module, *condition, &Ty::Bool, ValueContext::Computed);
-                self.assuming(module, *condition, true, |checker| checker.check(module, *then, wanted, place));
-                self.assuming(module, *condition, false, |checker| checker.check(module, *otherwise, wanted, place));
+                self.assuming(module, *condition, true, |checker| {
+                    checker.check(module, *then, wanted, place)
+                });
+                self.assuming(module, *condition, false, |checker| {
+                    checker.check(module, *otherwise, wanted, place)
+                });
             }
             (Expr::Match { value, arms }, _) => {
                 self.infer_match(module, expr, *value, arms, Some((wanted, place)));
@@ -175,13 +210,20 @@ impl Checker<'_> {
             let span = program.expr_span(module, *value);
             self.mark_error(module, *value);
             self.report.push(|_| match inner {
-                Ty::Opt(_) | Ty::None => {
-                    diagnostics::may_be_none(span, "", "a scalar value", program.quoted(module, *value))
-                }
+                Ty::Opt(_) | Ty::None => diagnostics::may_be_none(
+                    span,
+                    "",
+                    "a scalar value",
+                    program.quoted(module, *value),
+                ),
                 other => diagnostics::not_scalar(span, "a string", &program.show(&general(other))),
             });
         }
-        if has_secret { Ty::Secret(Rc::new(Ty::Str)) } else { Ty::Str }
+        if has_secret {
+            Ty::Secret(Rc::new(Ty::Str))
+        } else {
+            Ty::Str
+        }
     }
 
     /// The common type of two branches.
@@ -198,9 +240,13 @@ impl Checker<'_> {
             self.complete(module, expr, b, &ty);
             return ty;
         }
-        let (first, second) = (program.expr_span(module, first), program.expr_span(module, second));
+        let (first, second) = (
+            program.expr_span(module, first),
+            program.expr_span(module, second),
+        );
         let (a, b) = (program.show(&general(a)), program.show(&general(b)));
-        self.report.push(|_| diagnostics::different_types(second, &b, (first, &a)));
+        self.report
+            .push(|_| diagnostics::different_types(second, &b, (first, &a)));
         Ty::Error
     }
 
@@ -208,7 +254,11 @@ impl Checker<'_> {
         let program = self.program;
         let ty = self.infer(module, base);
         // Literal types are widened, because `with` may set other values.
-        let whole = if matches!(ty, Ty::Alias(_)) { ty.clone() } else { general(&ty) };
+        let whole = if matches!(ty, Ty::Alias(_)) {
+            ty.clone()
+        } else {
+            general(&ty)
+        };
         match program.strip(&whole) {
             Ty::Config(def) => self.config_fields(module, items, *def),
             Ty::Record(record) => self.fields(module, items, record, super::blocks::Owner::Record),
@@ -223,15 +273,18 @@ impl Checker<'_> {
                 match other {
                     Ty::Error => {}
                     Ty::Secret(_) => drop(self.secret_used(module, base, span, "be changed")),
-                    other => self.report.push(|_| diagnostics::invalid_with(span, &program.show(other))),
+                    other => self
+                        .report
+                        .push(|_| diagnostics::invalid_with(span, &program.show(other))),
                 }
                 return Ty::Error;
             }
         }
         let has_conditions = match program.strip(&whole) {
-            Ty::Record(record) => {
-                record.fields.iter().any(|field| field.refinement.is_some() || program.needs_coercion(&field.ty))
-            }
+            Ty::Record(record) => record
+                .fields
+                .iter()
+                .any(|field| field.refinement.is_some() || program.needs_coercion(&field.ty)),
             Ty::Map(values) => program.needs_coercion(values),
             _ => false,
         };

@@ -22,9 +22,16 @@ pub(crate) fn method_names(ty: &Ty) -> &'static [&'static str] {
         Ty::Bytes | Ty::Duration => &["div", "max", "min", "mod"],
         Ty::Percent => &["of"],
         Ty::Cidr => &["contains", "host", "overlaps", "subnet"],
-        Ty::Str | Ty::Lit(Lit::Str(_)) => {
-            &["contains", "ends_with", "lower", "replace", "split", "starts_with", "trim", "upper"]
-        }
+        Ty::Str | Ty::Lit(Lit::Str(_)) => &[
+            "contains",
+            "ends_with",
+            "lower",
+            "replace",
+            "split",
+            "starts_with",
+            "trim",
+            "upper",
+        ],
         Ty::List(_) => &["distinct", "join", "reverse"],
         Ty::Map(_) => &["get"],
         _ => &[],
@@ -44,13 +51,17 @@ pub(crate) fn method_of(program: &Program, ty: &Ty, name: &str) -> Option<Method
         (Ty::Cidr, "overlaps") => (vec![Ty::Cidr], Ty::Bool),
         (Ty::Cidr, "host") => (vec![Ty::Int], Ty::Ip),
         (Ty::Cidr, "subnet") => (vec![Ty::Int, Ty::Int], Ty::Cidr),
-        (Ty::Str | Ty::Lit(Lit::Str(_)), "contains" | "starts_with" | "ends_with") => (vec![Ty::Str], Ty::Bool),
+        (Ty::Str | Ty::Lit(Lit::Str(_)), "contains" | "starts_with" | "ends_with") => {
+            (vec![Ty::Str], Ty::Bool)
+        }
         (Ty::Str | Ty::Lit(Lit::Str(_)), "lower" | "upper" | "trim") => (vec![], Ty::Str),
         (Ty::Str | Ty::Lit(Lit::Str(_)), "replace") => (vec![Ty::Str, Ty::Str], Ty::Str),
         (Ty::Str | Ty::Lit(Lit::Str(_)), "split") => (vec![Ty::Str], Ty::List(Rc::new(Ty::Str))),
         (Ty::List(element), "distinct") if !program.comparable(element, element) => return None,
         (Ty::List(_), "distinct" | "reverse") => (vec![], ty.clone()),
-        (Ty::List(element), "join") if program.is_scalar(element) || matches!(**element, Ty::Error | Ty::Never) => {
+        (Ty::List(element), "join")
+            if program.is_scalar(element) || matches!(**element, Ty::Error | Ty::Never) =>
+        {
             (vec![Ty::Str], Ty::Str)
         }
         (Ty::Map(value), "get") => (vec![Ty::Str], Ty::Opt(value.clone())),
@@ -76,7 +87,9 @@ impl Checker<'_> {
         let receiver_ty = base(program.strip(&receiver_ty));
         let uses_secrets = match &receiver_ty {
             Ty::Secret(_) => true,
-            Ty::List(element) => matches!(text, "distinct" | "join") && program.holds_secret(element),
+            Ty::List(element) => {
+                matches!(text, "distinct" | "join") && program.holds_secret(element)
+            }
             _ => false,
         };
         let method = method_of(program, &receiver_ty, text).filter(|_| !uses_secrets);
@@ -90,13 +103,15 @@ impl Checker<'_> {
                 Ty::Opt(_) | Ty::None => {
                     let written = program.quoted(module, receiver);
                     let span = program.expr_span(module, receiver);
-                    self.report.push(|_| diagnostics::field_of_none(span, text, written));
+                    self.report
+                        .push(|_| diagnostics::field_of_none(span, text, written));
                 }
                 other => {
                     let (owner, methods) = (program.show(&general(other)), method_names(other));
                     let attributes = super::attributes_of(other);
-                    self.report
-                        .push(|names| diagnostics::unknown_method(names, span, &owner, text, methods, attributes));
+                    self.report.push(|names| {
+                        diagnostics::unknown_method(names, span, &owner, text, methods, attributes)
+                    });
                 }
             }
             return Ty::Error;
@@ -111,7 +126,8 @@ impl Checker<'_> {
         if method.params.len() != args.len() {
             let span = program.expr_span(module, expr);
             let (expected, found) = (method.params.len(), args.len());
-            self.report.push(|_| diagnostics::method_argument_count(span, text, expected, found));
+            self.report
+                .push(|_| diagnostics::method_argument_count(span, text, expected, found));
             return Ty::Error;
         }
         method.result

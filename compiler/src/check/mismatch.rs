@@ -11,7 +11,14 @@ use crate::types::{Lit, Ty, general, widen};
 
 impl Checker<'_> {
     /// Reports a value of type `found` where `expected` is needed.
-    pub(super) fn mismatch(&mut self, module: u16, expr: ExprId, expected: &Ty, found: &Ty, place: ValueContext) {
+    pub(super) fn mismatch(
+        &mut self,
+        module: u16,
+        expr: ExprId,
+        expected: &Ty,
+        found: &Ty,
+        place: ValueContext,
+    ) {
         self.mark_error(module, expr);
         let program = self.program;
         let span = program.expr_span(module, expr);
@@ -29,7 +36,10 @@ impl Checker<'_> {
             other => other,
         };
         let found = program.strip(found);
-        let (expected_shown, found_shown) = (program.show(&widen(expected)), program.show(&general(found)));
+        let (expected_shown, found_shown) = (
+            program.show(&widen(expected)),
+            program.show(&general(found)),
+        );
         let written = program.quoted(module, expr);
         self.report.push(|names| match (expected, found) {
             (_, Ty::None) => diagnostics::may_be_none(span, subject, &expected_shown, None),
@@ -45,19 +55,29 @@ impl Checker<'_> {
                     .maybe_label(declaration(program, value))
             }
             (Ty::Ref(_), _) if let Some(name) = quoted_name(program, module, expr) => {
-                diagnostics::quoted_name(diagnostics::mismatch(span, subject, &expected_shown, &found_shown), name)
+                diagnostics::quoted_name(
+                    diagnostics::mismatch(span, subject, &expected_shown, &found_shown),
+                    name,
+                )
             }
-            (Ty::Lit(_) | Ty::Union(_), Ty::Lit(_) | Ty::Union(_)) if only_literals(program, expected) => {
+            (Ty::Lit(_) | Ty::Union(_), Ty::Lit(_) | Ty::Union(_))
+                if only_literals(program, expected) =>
+            {
                 let allowed = literal_texts(program, expected);
-                let value = literal_texts(program, found).into_iter().find(|text| !allowed.contains(text));
+                let value = literal_texts(program, found)
+                    .into_iter()
+                    .find(|text| !allowed.contains(text));
                 diagnostics::not_allowed(names, span, subject, &value.unwrap_or_default(), &allowed)
             }
             _ => {
                 let error = diagnostics::mismatch(span, subject, &expected_shown, &found_shown)
                     .maybe_label(declaration(program, value));
-                let interpolated = written.filter(|_| matches!(expected, Ty::Str) && program.is_scalar(found));
+                let interpolated =
+                    written.filter(|_| matches!(expected, Ty::Str) && program.is_scalar(found));
                 match (literal_hint(value, expected), interpolated) {
-                    (Some((help, Some(replacement))), _) => error.with_help(help).with_fix(span, replacement, true),
+                    (Some((help, Some(replacement))), _) => {
+                        error.with_help(help).with_fix(span, replacement, true)
+                    }
                     (Some((help, None)), _) => error.with_help(help),
                     (None, Some(name)) => error.with_help(format!("use \"${{{name}}}\"")),
                     (None, None) => error,
@@ -70,13 +90,25 @@ impl Checker<'_> {
 /// Label at the declaration of a named value.
 pub(super) fn declaration(program: &Program, value: &Expr) -> Option<(Span, String)> {
     let Expr::Def(def) = value else { return None };
-    Some((program.def_span(*def), format!("`{}` is declared here", program.path_of(*def))))
+    Some((
+        program.def_span(*def),
+        format!("`{}` is declared here", program.path_of(*def)),
+    ))
 }
 
 /// The text of a string that is a declared name, such as `"net"`.
 pub(super) fn quoted_name(program: &Program, module: u16, expr: ExprId) -> Option<&str> {
-    let Expr::Str(text) = program.expr(module, expr) else { return None };
-    matches!(program.module(module).by_name.get(&program.names.find(text)?)?, Binding::Def(_)).then_some(text)
+    let Expr::Str(text) = program.expr(module, expr) else {
+        return None;
+    };
+    matches!(
+        program
+            .module(module)
+            .by_name
+            .get(&program.names.find(text)?)?,
+        Binding::Def(_)
+    )
+    .then_some(text)
 }
 
 fn only_literals(program: &Program, ty: &Ty) -> bool {
@@ -92,7 +124,10 @@ pub(crate) fn literal_texts(program: &Program, ty: &Ty) -> Vec<String> {
     match program.strip(ty) {
         Ty::Lit(Lit::Str(text)) => vec![text.to_string()],
         Ty::Lit(Lit::Int(number)) => vec![number.to_string()],
-        Ty::Union(alternatives) => alternatives.iter().flat_map(|one| literal_texts(program, one)).collect(),
+        Ty::Union(alternatives) => alternatives
+            .iter()
+            .flat_map(|one| literal_texts(program, one))
+            .collect(),
         _ => Vec::new(),
     }
 }

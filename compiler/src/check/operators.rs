@@ -10,7 +10,8 @@ use crate::names::own;
 use crate::types::{Lit, Ty, base, general, widen};
 
 impl Checker<'_> {
-    /// True for a name with fields. Only the type of such an expression may be inferred twice: the time would double with each nesting level.
+    /// True for a name with fields. Only the type of such an expression may be inferred twice: the
+    /// time would double with each nesting level.
     pub(super) fn is_path(&self, module: u16, expr: ExprId) -> bool {
         match self.expr(module, expr) {
             Expr::Def(_) | Expr::Local(_) | Expr::Meta(_, None) => true,
@@ -24,7 +25,14 @@ impl Checker<'_> {
         }
     }
 
-    pub(super) fn binary(&mut self, module: u16, expr: ExprId, op: BinaryOp, left: ExprId, right: ExprId) -> Ty {
+    pub(super) fn binary(
+        &mut self,
+        module: u16,
+        expr: ExprId,
+        op: BinaryOp,
+        left: ExprId,
+        right: ExprId,
+    ) -> Ty {
         let program = self.program;
         match op {
             BinaryOp::And | BinaryOp::Or => {
@@ -35,7 +43,8 @@ impl Checker<'_> {
                         let span = program.expr_span(module, expr);
                         let hint = Some("use `??` for a default value".to_owned());
                         let right = program.show(&general(&right));
-                        self.report.push(|_| diagnostics::operands(span, "||", &left, &right, hint));
+                        self.report
+                            .push(|_| diagnostics::operands(span, "||", &left, &right, hint));
                         return Ty::Error;
                     }
                 }
@@ -57,38 +66,56 @@ impl Checker<'_> {
         }
         let left_ty = self.infer(module, left);
         // Ranges of other types than int are allowed only after `in`: `disk in 10GiB..=1TiB`.
-        if let (BinaryOp::In, Expr::Binary { op: BinaryOp::Range, left: first, right: last }) =
-            (op, self.expr(module, right))
-            && let ty @ (Ty::Bytes | Ty::Duration | Ty::Percent | Ty::Ip) = base(program.strip(&left_ty))
+        if let (
+            BinaryOp::In,
+            Expr::Binary {
+                op: BinaryOp::Range,
+                left: first,
+                right: last,
+            },
+        ) = (op, self.expr(module, right))
+            && let ty @ (Ty::Bytes | Ty::Duration | Ty::Percent | Ty::Ip) =
+                base(program.strip(&left_ty))
         {
             self.check(module, *first, &ty, ValueContext::Computed);
             self.check(module, *last, &ty, ValueContext::Computed);
             return Ty::Bool;
         }
         let right_ty = self.infer(module, right);
-        let (a, b) = (base(program.strip(&left_ty)), base(program.strip(&right_ty)));
+        let (a, b) = (
+            base(program.strip(&left_ty)),
+            base(program.strip(&right_ty)),
+        );
         if matches!(a, Ty::Error) || matches!(b, Ty::Error) {
             return Ty::Error;
         }
         if self.uses_secret(op, &left_ty, &right_ty) {
-            let action = if op.compares() || op == BinaryOp::In { "be compared" } else { COMPUTED };
+            let action = if op.compares() || op == BinaryOp::In {
+                "be compared"
+            } else {
+                COMPUTED
+            };
             return self.secret_used(module, expr, program.expr_span(module, expr), action);
         }
         let result = match op {
-            BinaryOp::Add | BinaryOp::Sub => {
-                (a == b && matches!(a, Ty::Int | Ty::Bytes | Ty::Duration | Ty::Percent)).then(|| a.clone())
-            }
+            BinaryOp::Add | BinaryOp::Sub => (a == b
+                && matches!(a, Ty::Int | Ty::Bytes | Ty::Duration | Ty::Percent))
+            .then(|| a.clone()),
             BinaryOp::Mul => match (&a, &b) {
                 (Ty::Int, ty @ (Ty::Int | Ty::Bytes | Ty::Duration | Ty::Percent))
                 | (ty @ (Ty::Bytes | Ty::Duration | Ty::Percent), Ty::Int) => Some(ty.clone()),
                 _ => None,
             },
             BinaryOp::Less | BinaryOp::LessEq | BinaryOp::Greater | BinaryOp::GreaterEq => {
-                let is_ordered = matches!(a, Ty::Int | Ty::Bytes | Ty::Duration | Ty::Percent | Ty::Str | Ty::Ip);
+                let is_ordered = matches!(
+                    a,
+                    Ty::Int | Ty::Bytes | Ty::Duration | Ty::Percent | Ty::Str | Ty::Ip
+                );
                 (is_ordered && a == b).then_some(Ty::Bool)
             }
             BinaryOp::Eq | BinaryOp::NotEq => {
-                let is_presence = (matches!(a, Ty::None) && self.is_optional_identity(module, right))
+                let is_presence = (matches!(a, Ty::None)
+                    && self.is_optional_identity(module, right))
                     || (matches!(b, Ty::None) && self.is_optional_identity(module, left));
                 (is_presence || program.comparable(&left_ty, &right_ty)).then_some(Ty::Bool)
             }
@@ -102,12 +129,15 @@ impl Checker<'_> {
                 };
                 fits.then_some(Ty::Bool)
             }
-            BinaryOp::Coalesce => return self.coalesce(module, expr, (left, &left_ty), (right, &right_ty)),
+            BinaryOp::Coalesce => {
+                return self.coalesce(module, expr, (left, &left_ty), (right, &right_ty));
+            }
             BinaryOp::And | BinaryOp::Or | BinaryOp::Range => None,
         };
         let Some(result) = result else {
             let span = program.expr_span(module, expr);
-            let (left_shown, right_shown) = (program.show(&general(&a)), program.show(&general(&b)));
+            let (left_shown, right_shown) =
+                (program.show(&general(&a)), program.show(&general(&b)));
             let hint = super::literal_hint(self.expr(module, right), &a)
                 .or_else(|| super::literal_hint(self.expr(module, left), &b));
             self.report.push(|_| {
@@ -124,14 +154,24 @@ impl Checker<'_> {
     }
 
     /// Compared values are converted to their common type: in `labels == {}`, `{}` is a map.
-    fn complete_compared(&mut self, module: u16, op: BinaryOp, left: (ExprId, &Ty), right: (ExprId, &Ty)) {
+    fn complete_compared(
+        &mut self,
+        module: u16,
+        op: BinaryOp,
+        left: (ExprId, &Ty),
+        right: (ExprId, &Ty),
+    ) {
         let program = self.program;
         let whole = |ty: &Ty| match program.strip(ty) {
             Ty::Opt(inner) => (**inner).clone(),
             _ => ty.clone(),
         };
         let (a, b) = (whole(left.1), whole(right.1));
-        let common = |a: &Ty, b: &Ty| program.join(a, b).map(|common| Ty::Opt(Rc::new(general(&common))));
+        let common = |a: &Ty, b: &Ty| {
+            program
+                .join(a, b)
+                .map(|common| Ty::Opt(Rc::new(general(&common))))
+        };
         if op != BinaryOp::In {
             if let Some(common) = common(&a, &b) {
                 self.complete(module, left.0, &a, &common);
@@ -149,12 +189,16 @@ impl Checker<'_> {
     fn is_declared(&mut self, module: u16, expr: ExprId) -> bool {
         match self.expr(module, expr) {
             Expr::Def(def) => {
-                matches!(self.program.def(*def).kind, DefKind::Param { .. } | DefKind::Let { ty: Some(_), .. })
+                matches!(
+                    self.program.def(*def).kind,
+                    DefKind::Param { .. } | DefKind::Let { ty: Some(_), .. }
+                )
             }
             Expr::Local(slot) => !self.loop_variables.contains(&(self.base + *slot as usize)),
             Expr::Field { base, .. } if self.is_path(module, *base) => {
                 let owner = self.infer(module, *base);
-                matches!(owner, Ty::Alias(_)) || matches!(self.program.strip(&owner), Ty::Config(_) | Ty::Ref(_))
+                matches!(owner, Ty::Alias(_))
+                    || matches!(self.program.strip(&owner), Ty::Config(_) | Ty::Ref(_))
             }
             _ => false,
         }
@@ -168,8 +212,7 @@ impl Checker<'_> {
                 Ty::Opt(inner) | Ty::List(inner) => program.strip(inner),
                 other => other,
             };
-            let is_choice =
-                matches!(of, Ty::Union(all) if all.iter().all(|one| matches!(program.strip(one), Ty::Lit(_))));
+            let is_choice = matches!(of, Ty::Union(all) if all.iter().all(|one| matches!(program.strip(one), Ty::Lit(_))));
             if !is_choice || !self.is_declared(module, path) {
                 continue;
             }
@@ -200,7 +243,13 @@ impl Checker<'_> {
         }
     }
 
-    fn coalesce(&mut self, module: u16, expr: ExprId, left: (ExprId, &Ty), right: (ExprId, &Ty)) -> Ty {
+    fn coalesce(
+        &mut self,
+        module: u16,
+        expr: ExprId,
+        left: (ExprId, &Ty),
+        right: (ExprId, &Ty),
+    ) -> Ty {
         let program = self.program;
         let inner = match program.strip(left.1) {
             Ty::Opt(inner) => (**inner).clone(),
@@ -209,12 +258,17 @@ impl Checker<'_> {
             _ => {
                 let span = program.expr_span(module, left.0);
                 let is_index = matches!(self.expr(module, left.0), Expr::Index { .. });
-                self.report.push(|_| diagnostics::never_none(span, is_index));
+                self.report
+                    .push(|_| diagnostics::never_none(span, is_index));
                 return left.1.clone();
             }
         };
         // The default of a named record type has its conditions, too.
-        if matches!((&inner, program.strip(&inner)), (Ty::Alias(_), Ty::Record(_))) && program.fits(right.1, &inner) {
+        if matches!(
+            (&inner, program.strip(&inner)),
+            (Ty::Alias(_), Ty::Record(_))
+        ) && program.fits(right.1, &inner)
+        {
             self.checked.completed.insert((module, expr), inner.clone());
             return inner;
         }
@@ -227,15 +281,19 @@ impl Checker<'_> {
             None => {
                 let span = program.expr_span(module, right.0);
                 let (expected, found) = (program.show(&inner), program.show(&widen(right.1)));
-                self.report.push(|_| diagnostics::mismatch(span, "", &expected, &found));
+                self.report
+                    .push(|_| diagnostics::mismatch(span, "", &expected, &found));
                 Ty::Error
             }
         }
     }
 
-    /// True for the IP or volume of a member. Conditions may compare it with `none`, also if all current members have one.
+    /// True for the IP or volume of a member. Conditions may compare it with `none`, also if all
+    /// current members have one.
     fn is_optional_identity(&mut self, module: u16, expr: ExprId) -> bool {
-        let Expr::Field { base, name, .. } = self.expr(module, expr) else { return false };
+        let Expr::Field { base, name, .. } = self.expr(module, expr) else {
+            return false;
+        };
         if !matches!(*name, own::IP | own::VOLUME) || !self.is_path(module, *base) {
             return false;
         }

@@ -17,7 +17,12 @@ impl Checker<'_> {
                     continue;
                 };
                 let outer = std::mem::take(self.report);
-                self.check(file.module, *value, &program.without_secrets(ty), ValueContext::Named(*name));
+                self.check(
+                    file.module,
+                    *value,
+                    &program.without_secrets(ty),
+                    ValueContext::Named(*name),
+                );
                 let found = std::mem::replace(self.report, outer).into_sorted();
                 self.report.extend(match program.holds_secret(ty) {
                     true => diagnostics::without_values(found),

@@ -41,14 +41,25 @@ impl<'a> Checker<'a> {
     ) -> Ty {
         let program = self.program;
         // In the arm of one value, a nested `match` of the same path is not an error.
-        let is_one = self.matched_type(module, value).is_some_and(|ty| matches!(ty, Ty::Lit(_)));
-        let outer = if is_one { std::mem::take(&mut self.matched) } else { Vec::new() };
+        let is_one = self
+            .matched_type(module, value)
+            .is_some_and(|ty| matches!(ty, Ty::Lit(_)));
+        let outer = if is_one {
+            std::mem::take(&mut self.matched)
+        } else {
+            Vec::new()
+        };
         let mut ty = self.infer(module, value);
         if is_one {
             self.matched = outer;
         }
         if program.holds_secret(&ty) {
-            ty = self.secret_used(module, value, program.expr_span(module, value), "be matched");
+            ty = self.secret_used(
+                module,
+                value,
+                program.expr_span(module, value),
+                "be matched",
+            );
         }
         // A constant may be changed: `let kind = "prod"` is any string.
         if let Ty::Lit(_) = program.strip(&ty) {
@@ -64,7 +75,10 @@ impl<'a> Checker<'a> {
                     let ty = self.infer(module, arm.value);
                     result = Some(match result {
                         None => (ty, arm.value),
-                        Some((before, first)) => (self.joined(module, expr, (&before, first), (&ty, arm.value)), first),
+                        Some((before, first)) => (
+                            self.joined(module, expr, (&before, first), (&ty, arm.value)),
+                            first,
+                        ),
                     });
                 }
             }
@@ -85,21 +99,32 @@ impl<'a> Checker<'a> {
         let mut has_error = matches!(program.strip(value), Ty::Error);
         let mut narrowed: Vec<Ty> = Vec::with_capacity(arms.len());
         for arm in arms {
-            let is_unreachable = has_rest || (arm.patterns.is_empty() && self.missing(value, &matched).is_empty());
+            let is_unreachable =
+                has_rest || (arm.patterns.is_empty() && self.missing(value, &matched).is_empty());
             if is_unreachable && !has_error {
                 let span = program.span(module, arm.span);
-                self.report.push(|_| diagnostics::unreachable_arm(span, "the arms above match all values"));
+                self.report.push(|_| {
+                    diagnostics::unreachable_arm(span, "the arms above match all values")
+                });
             }
             if arm.patterns.is_empty() {
                 has_rest = true;
-                narrowed.push(if has_error { Ty::Error } else { self.remaining(value, &matched) });
+                narrowed.push(if has_error {
+                    Ty::Error
+                } else {
+                    self.remaining(value, &matched)
+                });
                 continue;
             }
             let mut types: Vec<Ty> = Vec::new();
             for pattern in &arm.patterns {
                 let ty = match pattern {
-                    Pattern::Value(pattern) => self.value_pattern(module, *pattern, value, &mut matched),
-                    Pattern::Type(ty, span) => self.type_pattern(ty, program.span(module, *span), value, &mut matched),
+                    Pattern::Value(pattern) => {
+                        self.value_pattern(module, *pattern, value, &mut matched)
+                    }
+                    Pattern::Type(ty, span) => {
+                        self.type_pattern(ty, program.span(module, *span), value, &mut matched)
+                    }
                 };
                 has_error |= matches!(ty, Ty::Error);
                 types.push(ty);
@@ -112,20 +137,33 @@ impl<'a> Checker<'a> {
             if !missing.is_empty() {
                 let span = program.expr_span(module, expr);
                 self.mark_error(module, expr);
-                self.report.push(|_| diagnostics::missing_arms(span, &missing));
+                self.report
+                    .push(|_| diagnostics::missing_arms(span, &missing));
             }
         }
         narrowed
     }
 
     /// The type of the values that a literal or a range matches, or the error type.
-    fn value_pattern(&mut self, module: u16, pattern: ExprId, value: &Ty, matched: &mut Vec<Matched<'a>>) -> Ty {
+    fn value_pattern(
+        &mut self,
+        module: u16,
+        pattern: ExprId,
+        value: &Ty,
+        matched: &mut Vec<Matched<'a>>,
+    ) -> Ty {
         let program = self.program;
         let span = program.expr_span(module, pattern);
         let described = self.expr(module, pattern);
         let ty = match (described, self.infer(module, pattern)) {
             (_, Ty::Error) => return Ty::Error,
-            (Expr::Binary { op: BinaryOp::Range, .. }, Ty::List(element)) => (*element).clone(),
+            (
+                Expr::Binary {
+                    op: BinaryOp::Range,
+                    ..
+                },
+                Ty::List(element),
+            ) => (*element).clone(),
             (_, ty) => ty,
         };
         let numbers = self.numbers(module, described);
@@ -135,14 +173,21 @@ impl<'a> Checker<'a> {
             _ => true,
         };
         let allowed = literals_of(program, value);
-        let is_known = matches!(described, Expr::None) || allowed.iter().flatten().any(is_matched) || allowed.is_none();
+        let is_known = matches!(described, Expr::None)
+            || allowed.iter().flatten().any(is_matched)
+            || allowed.is_none();
         if !program.comparable(&ty, value) {
             let (expected, found) = (program.show(value), program.show(&widen(&ty)));
-            self.report.push(|_| diagnostics::mismatch(span, "", &expected, &found));
+            self.report
+                .push(|_| diagnostics::mismatch(span, "", &expected, &found));
         } else if !is_known {
             let allowed = super::literal_texts(program, value);
-            let text = super::literal_texts(program, &ty).into_iter().next().unwrap_or_default();
-            self.report.push(|names| diagnostics::impossible_pattern(names, span, &text, &allowed));
+            let text = super::literal_texts(program, &ty)
+                .into_iter()
+                .next()
+                .unwrap_or_default();
+            self.report
+                .push(|names| diagnostics::impossible_pattern(names, span, &text, &allowed));
         } else {
             let is_repeated = matched.iter().any(|known| match known {
                 Matched::Type(of) => **of == widen(&ty),
@@ -150,15 +195,26 @@ impl<'a> Checker<'a> {
                 Matched::Numbers(_) => false,
             });
             if is_repeated
-                || numbers.is_some_and(|numbers| numbers.first > numbers.last || are_matched(numbers, matched))
+                || numbers.is_some_and(|numbers| {
+                    numbers.first > numbers.last || are_matched(numbers, matched)
+                })
             {
-                self.report
-                    .push(|_| diagnostics::unreachable_arm(span, "the range is empty, or the arms above match it"));
+                self.report.push(|_| {
+                    diagnostics::unreachable_arm(
+                        span,
+                        "the range is empty, or the arms above match it",
+                    )
+                });
             }
             matched.push(numbers.map_or(Matched::Value(described), Matched::Numbers));
             return match (numbers, allowed) {
                 // The literals in a range.
-                (Some(_), Some(allowed)) => either(allowed.into_iter().filter(|lit| is_matched(lit)).map(Ty::Lit)),
+                (Some(_), Some(allowed)) => either(
+                    allowed
+                        .into_iter()
+                        .filter(|lit| is_matched(lit))
+                        .map(Ty::Lit),
+                ),
                 _ => ty,
             };
         }
@@ -170,38 +226,67 @@ impl<'a> Checker<'a> {
     fn numbers(&self, module: u16, pattern: &Expr) -> Option<Numbers> {
         let number = |expr: &Expr| match expr {
             Expr::Int(number) => Some(*number),
-            Expr::Unary { op: UnaryOp::Negate, operand } => match self.expr(module, *operand) {
+            Expr::Unary {
+                op: UnaryOp::Negate,
+                operand,
+            } => match self.expr(module, *operand) {
                 Expr::Int(number) => number.checked_neg(),
                 _ => None,
             },
             _ => None,
         };
         match pattern {
-            Expr::Binary { op: BinaryOp::Range, left, right } => {
-                Some(Numbers { first: number(self.expr(module, *left))?, last: number(self.expr(module, *right))? })
-            }
-            other => number(other).map(|number| Numbers { first: number, last: number }),
+            Expr::Binary {
+                op: BinaryOp::Range,
+                left,
+                right,
+            } => Some(Numbers {
+                first: number(self.expr(module, *left))?,
+                last: number(self.expr(module, *right))?,
+            }),
+            other => number(other).map(|number| Numbers {
+                first: number,
+                last: number,
+            }),
         }
     }
 
-    fn type_pattern(&mut self, ty: &'a Ty, span: Span, value: &Ty, matched: &mut Vec<Matched<'a>>) -> Ty {
+    fn type_pattern(
+        &mut self,
+        ty: &'a Ty,
+        span: Span,
+        value: &Ty,
+        matched: &mut Vec<Matched<'a>>,
+    ) -> Ty {
         let program = self.program;
         if !program.comparable(ty, value) {
             let (expected, found) = (program.show(value), program.show(ty));
-            self.report.push(|_| diagnostics::mismatch(span, "", &expected, &found));
+            self.report
+                .push(|_| diagnostics::mismatch(span, "", &expected, &found));
             return Ty::Error;
         }
-        if matched.iter().any(|known| matches!(known, Matched::Type(known) if *known == ty)) {
-            self.report.push(|_| diagnostics::unreachable_arm(span, "the arms above match it"));
+        if matched
+            .iter()
+            .any(|known| matches!(known, Matched::Type(known) if *known == ty))
+        {
+            self.report
+                .push(|_| diagnostics::unreachable_arm(span, "the arms above match it"));
         }
         matched.push(Matched::Type(ty));
-        either(program.alternatives(value).into_iter().filter(|one| widen(program.strip(one)) == *ty))
+        either(
+            program
+                .alternatives(value)
+                .into_iter()
+                .filter(|one| widen(program.strip(one)) == *ty),
+        )
     }
 
     /// The values of a type that no pattern matches.
     fn missing(&self, value: &Ty, matched: &[Matched<'_>]) -> Vec<String> {
         let has = |wanted: &Expr| {
-            matched.iter().any(|known| matches!(known, Matched::Value(known) if same_literal(known, wanted)))
+            matched
+                .iter()
+                .any(|known| matches!(known, Matched::Value(known) if same_literal(known, wanted)))
         };
         if is_matched(self.program, value, matched) {
             return Vec::new();
@@ -209,14 +294,21 @@ impl<'a> Checker<'a> {
         match self.program.strip(value) {
             Ty::Error => Vec::new(),
             Ty::Bool => {
-                let missing = [true, false].into_iter().filter(|truth| !has(&Expr::Bool(*truth)));
+                let missing = [true, false]
+                    .into_iter()
+                    .filter(|truth| !has(&Expr::Bool(*truth)));
                 missing.map(|truth| truth.to_string()).collect()
             }
             Ty::Opt(inner) => {
                 let none = (!has(&Expr::None)).then(|| "none".to_owned());
-                none.into_iter().chain(self.missing(inner, matched)).collect()
+                none.into_iter()
+                    .chain(self.missing(inner, matched))
+                    .collect()
             }
-            Ty::Union(alternatives) => alternatives.iter().flat_map(|one| self.missing(one, matched)).collect(),
+            Ty::Union(alternatives) => alternatives
+                .iter()
+                .flat_map(|one| self.missing(one, matched))
+                .collect(),
             other @ Ty::Lit(_) => vec![self.program.show(other)],
             other => vec![self.program.show(other)],
         }
@@ -225,8 +317,14 @@ impl<'a> Checker<'a> {
     /// The type of the values that no pattern matches.
     fn remaining(&self, value: &Ty, matched: &[Matched<'_>]) -> Ty {
         let alternatives = self.program.alternatives(value).into_iter();
-        let left: Vec<Ty> = alternatives.filter(|one| !is_matched(self.program, one, matched)).collect();
-        if left.is_empty() { value.clone() } else { either(left) }
+        let left: Vec<Ty> = alternatives
+            .filter(|one| !is_matched(self.program, one, matched))
+            .collect();
+        if left.is_empty() {
+            value.clone()
+        } else {
+            either(left)
+        }
     }
 }
 
@@ -234,7 +332,10 @@ impl Program {
     /// The alternatives of a type, including `none`.
     fn alternatives(&self, ty: &Ty) -> Vec<Ty> {
         match self.strip(ty) {
-            Ty::Union(alternatives) => alternatives.iter().flat_map(|one| self.alternatives(one)).collect(),
+            Ty::Union(alternatives) => alternatives
+                .iter()
+                .flat_map(|one| self.alternatives(one))
+                .collect(),
             Ty::Opt(inner) => {
                 let mut all = self.alternatives(inner);
                 all.push(Ty::None);
@@ -266,7 +367,11 @@ fn either(types: impl IntoIterator<Item = Ty>) -> Ty {
         1 => all.swap_remove(0),
         _ => Ty::Union(all.into()),
     };
-    if is_optional { Ty::Opt(Rc::new(ty)) } else { ty }
+    if is_optional {
+        Ty::Opt(Rc::new(ty))
+    } else {
+        ty
+    }
 }
 
 /// True if patterns match all values of a type that is not a union.
@@ -308,7 +413,10 @@ fn literals_of(program: &Program, ty: &Ty) -> Option<Vec<Lit>> {
         Ty::Lit(lit) => Some(vec![lit.clone()]),
         Ty::Opt(inner) => literals_of(program, inner),
         Ty::Union(alternatives) => {
-            let literals: Option<Vec<Vec<Lit>>> = alternatives.iter().map(|one| literals_of(program, one)).collect();
+            let literals: Option<Vec<Vec<Lit>>> = alternatives
+                .iter()
+                .map(|one| literals_of(program, one))
+                .collect();
             Some(literals?.concat())
         }
         _ => None,

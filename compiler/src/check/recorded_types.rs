@@ -14,8 +14,16 @@ pub(crate) struct RecordedTypes {
 
 impl RecordedTypes {
     pub(crate) fn new(program: &Program) -> Self {
-        let empty: Vec<Vec<Option<Ty>>> = program.modules.iter().map(|module| vec![None; module.exprs.len()]).collect();
-        Self { found: empty.clone(), wanted: empty, definitions: Vec::new() }
+        let empty: Vec<Vec<Option<Ty>>> = program
+            .modules
+            .iter()
+            .map(|module| vec![None; module.exprs.len()])
+            .collect();
+        Self {
+            found: empty.clone(),
+            wanted: empty,
+            definitions: Vec::new(),
+        }
     }
 
     pub(crate) fn found(&mut self, module: u16, expr: ExprId, ty: &Ty) {
@@ -38,7 +46,10 @@ impl RecordedTypes {
 }
 
 fn set(all: &mut [Vec<Option<Ty>>], module: u16, expr: ExprId, ty: &Ty) {
-    if let Some(place) = all.get_mut(usize::from(module)).and_then(|all| all.get_mut(expr.0 as usize)) {
+    if let Some(place) = all
+        .get_mut(usize::from(module))
+        .and_then(|all| all.get_mut(expr.0 as usize))
+    {
         *place = Some(ty.clone());
     }
 }

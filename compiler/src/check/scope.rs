@@ -1,4 +1,5 @@
-//! Constants that depend on a parameter, a resource or a group. Functions, default values and components cannot use them.
+//! Constants that depend on a parameter, a resource or a group. Functions, default values and
+//! components cannot use them.
 
 use std::collections::BTreeMap;
 
@@ -16,21 +17,29 @@ impl Checker<'_> {
         let program = self.program;
         let mut known: BTreeMap<u16, ClusterDependent> = BTreeMap::new();
         for (constant, span) in &program.hidden_constants {
-            let of_cluster = known.entry(constant.module).or_insert_with(|| of_cluster(program, constant.module));
+            let of_cluster = known
+                .entry(constant.module)
+                .or_insert_with(|| of_cluster(program, constant.module));
             if !of_cluster.contains_key(&constant.index) {
                 let name = program.names.text(program.def(*constant).name);
-                self.report.push(|_| diagnostics::shadowed(*span, program.def_span(*constant), name));
+                self.report
+                    .push(|_| diagnostics::shadowed(*span, program.def_span(*constant), name));
             }
         }
-        for (index, module) in (0..).zip(&program.modules).filter(|(_, module)| !module.is_std) {
+        for (index, module) in (0..)
+            .zip(&program.modules)
+            .filter(|(_, module)| !module.is_std)
+        {
             for def in &module.defs {
                 let roots = match &def.kind {
-                    DefKind::Fn { params, body, .. } => {
-                        params.iter().filter_map(|param| param.default).chain([*body]).collect()
-                    }
-                    DefKind::Type { ty, .. } | DefKind::Param { ty, .. } | DefKind::Let { ty: Some(ty), .. } => {
-                        defaults_in(ty, index)
-                    }
+                    DefKind::Fn { params, body, .. } => params
+                        .iter()
+                        .filter_map(|param| param.default)
+                        .chain([*body])
+                        .collect(),
+                    DefKind::Type { ty, .. }
+                    | DefKind::Param { ty, .. }
+                    | DefKind::Let { ty: Some(ty), .. } => defaults_in(ty, index),
                     _ => continue,
                 };
                 for (expr, constant) in constants_in(program, index, roots) {
@@ -58,16 +67,24 @@ impl Checker<'_> {
         in_component: bool,
     ) {
         let program = self.program;
-        let of_cluster = known.entry(constant.module).or_insert_with(|| of_cluster(program, constant.module));
-        let Some(source) = of_cluster.get(&constant.index).copied() else { return };
+        let of_cluster = known
+            .entry(constant.module)
+            .or_insert_with(|| of_cluster(program, constant.module));
+        let Some(source) = of_cluster.get(&constant.index).copied() else {
+            return;
+        };
         if self.checked.has_error(module, expr) {
             return;
         }
         self.mark_error(module, expr);
-        let (constant, path, kind) =
-            (program.path_of(constant), program.path_of(source), program.def(source).kind.kind());
+        let (constant, path, kind) = (
+            program.path_of(constant),
+            program.path_of(source),
+            program.def(source).kind.kind(),
+        );
         let span = program.expr_span(module, expr);
-        self.report.push(|_| diagnostics::not_visible(span, in_component, (kind, &path), Some(&constant)));
+        self.report
+            .push(|_| diagnostics::not_visible(span, in_component, (kind, &path), Some(&constant)));
     }
 }
 
@@ -76,10 +93,20 @@ fn defaults_in(ty: &Ty, module: u16) -> Vec<ExprId> {
     match ty {
         Ty::Record(record) => {
             let own = record.fields.iter().filter_map(|field| field.default);
-            let own = own.filter(|default| default.module == module).map(|default| default.expr);
-            own.chain(record.fields.iter().flat_map(|field| defaults_in(&field.ty, module))).collect()
+            let own = own
+                .filter(|default| default.module == module)
+                .map(|default| default.expr);
+            own.chain(
+                record
+                    .fields
+                    .iter()
+                    .flat_map(|field| defaults_in(&field.ty, module)),
+            )
+            .collect()
         }
-        Ty::List(inner) | Ty::Map(inner) | Ty::Opt(inner) | Ty::Secret(inner) => defaults_in(inner, module),
+        Ty::List(inner) | Ty::Map(inner) | Ty::Opt(inner) | Ty::Secret(inner) => {
+            defaults_in(inner, module)
+        }
         _ => Vec::new(),
     }
 }
@@ -89,7 +116,9 @@ fn constants_in(program: &Program, module: u16, mut left: Vec<ExprId>) -> Vec<(E
     let mut found = Vec::new();
     while let Some(expr) = left.pop() {
         match program.expr(module, expr) {
-            Expr::Def(def) if matches!(program.def(*def).kind, DefKind::Let { .. }) => found.push((expr, *def)),
+            Expr::Def(def) if matches!(program.def(*def).kind, DefKind::Let { .. }) => {
+                found.push((expr, *def))
+            }
             _ => parts_of_expr(program, module, expr, &mut left),
         }
     }
@@ -101,7 +130,9 @@ fn of_cluster(program: &Program, module: u16) -> ClusterDependent {
     let mut found = ClusterDependent::new();
     let mut users: BTreeMap<u32, Vec<u32>> = BTreeMap::new();
     for (index, def) in (0..).zip(&program.module(module).defs) {
-        let DefKind::Let { value, .. } = &def.kind else { continue };
+        let DefKind::Let { value, .. } = &def.kind else {
+            continue;
+        };
         let mut left = vec![*value];
         while let Some(expr) = left.pop() {
             let Expr::Def(named) = program.expr(module, expr) else {
@@ -112,7 +143,9 @@ fn of_cluster(program: &Program, module: u16) -> ClusterDependent {
                 DefKind::Param { .. } | DefKind::Resource { .. } | DefKind::Group { .. } => {
                     found.entry(index).or_insert(*named);
                 }
-                DefKind::Let { .. } if named.module == module => users.entry(named.index).or_default().push(index),
+                DefKind::Let { .. } if named.module == module => {
+                    users.entry(named.index).or_default().push(index)
+                }
                 _ => {}
             }
         }

@@ -19,20 +19,29 @@ impl Checker<'_> {
             BinaryOp::Coalesce => true,
             BinaryOp::Eq | BinaryOp::NotEq => is_none(left) || is_none(right),
             // The keys of a map are not secret.
-            BinaryOp::In => !program.holds_secret(left) && matches!(program.strip(right), Ty::Map(_)),
+            BinaryOp::In => {
+                !program.holds_secret(left) && matches!(program.strip(right), Ty::Map(_))
+            }
             _ => false,
         };
         !is_allowed && (program.holds_secret(left) || program.holds_secret(right))
     }
 
     /// Reports that a secret cannot `action`, and returns the error type.
-    pub(super) fn secret_used(&mut self, module: u16, expr: ExprId, span: Span, action: &str) -> Ty {
+    pub(super) fn secret_used(
+        &mut self,
+        module: u16,
+        expr: ExprId,
+        span: Span,
+        action: &str,
+    ) -> Ty {
         self.mark_error(module, expr);
         self.report.push(|_| diagnostics::secret_used(span, action));
         Ty::Error
     }
 
-    /// The error of a secret where no secret is allowed, or of a literal where a secret is expected.
+    /// The error of a secret where no secret is allowed, or of a literal where a secret is
+    /// expected.
     pub(super) fn secret_mismatch(
         &self,
         module: u16,
@@ -56,7 +65,9 @@ impl Checker<'_> {
             Ty::Opt(inner) => program.strip(inner),
             other => other,
         };
-        let Ty::Secret(inner) = expected else { return None };
+        let Ty::Secret(inner) = expected else {
+            return None;
+        };
         let literal = self.expr(module, expr);
         let is_literal = literal.is_literal() && !matches!(literal, Expr::None);
         (is_literal && program.fits(found, inner)).then(|| diagnostics::secret_in_file(span))

@@ -9,7 +9,9 @@ use crate::codes;
 use crate::hir::{DefKind, DefRef, Expr, ExprId, Item, Program};
 use crate::names::Name;
 use crate::types::Ty;
-use crate::value::{Data, Origin, Resource, ResourceConfig, ResourceKind, RuntimeValue, Value, ValueMap};
+use crate::value::{
+    Data, Origin, Resource, ResourceConfig, ResourceKind, RuntimeValue, Value, ValueMap,
+};
 
 impl<'a> Evaluator<'a> {
     /// The value of a name. A declared resource is a reference, not its configuration.
@@ -22,14 +24,23 @@ impl<'a> Evaluator<'a> {
                 Data::Map(entries) => {
                     let entry = |(index, (key, value)): (u32, (&Rc<str>, &Value))| {
                         let is_unresolved = value.is_unresolved();
-                        let data =
-                            if is_unresolved { value.data.clone() } else { reference(ResourceKind::Entry, index) };
+                        let data = if is_unresolved {
+                            value.data.clone()
+                        } else {
+                            reference(ResourceKind::Entry, index)
+                        };
                         (key.clone(), Value::new(data, value.origin))
                     };
-                    Data::Map(Rc::new((0..).zip(entries.iter()).map(entry).collect::<ValueMap>()))
+                    Data::Map(Rc::new(
+                        (0..).zip(entries.iter()).map(entry).collect::<ValueMap>(),
+                    ))
                 }
                 Data::None => Data::None,
-                Data::Unknown(unknown) if self.checked.is_optional_resource(self.program.written_def(def)) => {
+                Data::Unknown(unknown)
+                    if self
+                        .checked
+                        .is_optional_resource(self.program.written_def(def)) =>
+                {
                     Data::Unknown(unknown)
                 }
                 // The resource exists, also if its configuration is unknown.
@@ -41,7 +52,14 @@ impl<'a> Evaluator<'a> {
         Value::new(data, origin)
     }
 
-    pub(super) fn field(&mut self, module: u16, expr: ExprId, base: ExprId, name: Name, origin: Origin) -> Value {
+    pub(super) fn field(
+        &mut self,
+        module: u16,
+        expr: ExprId,
+        base: ExprId,
+        name: Name,
+        origin: Origin,
+    ) -> Value {
         let is_presence_test = std::mem::take(&mut self.is_presence_test);
         let value = self.eval(module, base);
         self.is_presence_test = is_presence_test;
@@ -49,11 +67,14 @@ impl<'a> Evaluator<'a> {
         let program = self.program;
         let error = Value::new(Data::Error, origin);
         match &value.data {
-            Data::Record(fields) => {
-                fields.iter().find(|(known, _)| *known == name).map_or(error, |(_, value)| value.clone())
-            }
+            Data::Record(fields) => fields
+                .iter()
+                .find(|(known, _)| *known == name)
+                .map_or(error, |(_, value)| value.clone()),
             Data::Config(config) => {
-                let Some(position) = program.schema(config.def).position(name) else { return error };
+                let Some(position) = program.schema(config.def).position(name) else {
+                    return error;
+                };
                 match &config.fields[position] {
                     value if matches!(value.data, Data::Missing) => {
                         let config = config.clone();
@@ -72,7 +93,8 @@ impl<'a> Evaluator<'a> {
             Data::Runtime(_) => self.runtime_value_used(module, expr),
             data => {
                 if let Data::Map(entries) = data {
-                    self.steps += u64::try_from(entries.len()).unwrap_or(u64::MAX) / super::PARTS_OF_A_STEP;
+                    self.steps +=
+                        u64::try_from(entries.len()).unwrap_or(u64::MAX) / super::PARTS_OF_A_STEP;
                 }
                 match self.attribute(data, name, origin, value.origin) {
                     Some(value) => value,
@@ -84,7 +106,13 @@ impl<'a> Evaluator<'a> {
     }
 
     /// A field that a configuration does not set: a constant default value, `none`, or an error.
-    fn unset_field(&mut self, module: u16, expr: ExprId, config: &ResourceConfig, name: Name) -> Value {
+    fn unset_field(
+        &mut self,
+        module: u16,
+        expr: ExprId,
+        config: &ResourceConfig,
+        name: Name,
+    ) -> Value {
         let program = self.program;
         let field = program.schema(config.def).field(name);
         if let Some(field) = field {
@@ -105,7 +133,12 @@ impl<'a> Evaluator<'a> {
     }
 
     /// A field of a declared resource: from its configuration, or known only at run time.
-    pub(crate) fn resource_field(&mut self, resource: Resource, name: Name, origin: Origin) -> Value {
+    pub(crate) fn resource_field(
+        &mut self,
+        resource: Resource,
+        name: Name,
+        origin: Origin,
+    ) -> Value {
         let program = self.program;
         let error = Value::new(Data::Error, origin);
         if !matches!(resource.kind, ResourceKind::Resource | ResourceKind::Entry) {
@@ -121,7 +154,9 @@ impl<'a> Evaluator<'a> {
             Data::Config(config) => {
                 let schema = program.schema(config.def);
                 match schema.position(name) {
-                    Some(position) if schema.fields[position].is_runtime => self.runtime_field(resource, name, origin),
+                    Some(position) if schema.fields[position].is_runtime => {
+                        self.runtime_field(resource, name, origin)
+                    }
                     Some(position) if !matches!(config.fields[position].data, Data::Missing) => {
                         config.fields[position].clone()
                     }
@@ -136,21 +171,41 @@ impl<'a> Evaluator<'a> {
     pub(super) fn config_of(&mut self, resource: Resource) -> Value {
         let value = self.def_value(resource.def);
         match (&value.data, resource.kind) {
-            (Data::Map(entries), ResourceKind::Entry) => {
-                entries.get_index(resource.index as usize).map_or(value.clone(), |(_, value)| value.clone())
-            }
+            (Data::Map(entries), ResourceKind::Entry) => entries
+                .get_index(resource.index as usize)
+                .map_or(value.clone(), |(_, value)| value.clone()),
             _ => value,
         }
     }
 
     /// A field that is known only at run time. The graph refers to it by address.
-    pub(crate) fn runtime_field(&mut self, resource: Resource, name: Name, origin: Origin) -> Value {
-        let address = format!("{}.{}", self.address(resource), self.program.names.text(name));
-        self.uses_runtime_field_of_group |= !matches!(resource.kind, ResourceKind::Resource | ResourceKind::Entry);
-        Value::new(Data::Runtime(Rc::new(RuntimeValue::Field(resource, address))), origin)
+    pub(crate) fn runtime_field(
+        &mut self,
+        resource: Resource,
+        name: Name,
+        origin: Origin,
+    ) -> Value {
+        let address = format!(
+            "{}.{}",
+            self.address(resource),
+            self.program.names.text(name)
+        );
+        self.uses_runtime_field_of_group |=
+            !matches!(resource.kind, ResourceKind::Resource | ResourceKind::Entry);
+        Value::new(
+            Data::Runtime(Rc::new(RuntimeValue::Field(resource, address))),
+            origin,
+        )
     }
 
-    pub(super) fn index(&mut self, module: u16, expr: ExprId, base: ExprId, index: ExprId, origin: Origin) -> Value {
+    pub(super) fn index(
+        &mut self,
+        module: u16,
+        expr: ExprId,
+        base: ExprId,
+        index: ExprId,
+        origin: Origin,
+    ) -> Value {
         let value = self.eval(module, base);
         let key = self.eval(module, index);
         self.at = Some((module, expr));
@@ -160,30 +215,58 @@ impl<'a> Evaluator<'a> {
             }
         }
         let out_of_range = |evaluator: &mut Self, position: i64, count: usize| {
-            let message = || format!("index {position} is out of range: the list has {count} elements");
-            evaluator.fail(codes::NO_ENTRY, module, index, message, Some("the first index is 0"))
+            let message =
+                || format!("index {position} is out of range: the list has {count} elements");
+            evaluator.fail(
+                codes::NO_ENTRY,
+                module,
+                index,
+                message,
+                Some("the first index is 0"),
+            )
         };
         match (&value.data, &key.data) {
             (Data::List(items), Data::Int(position)) => {
-                let item = usize::try_from(*position).ok().and_then(|position| items.get(position));
-                item.cloned().unwrap_or_else(|| out_of_range(self, *position, items.len()))
+                let item = usize::try_from(*position)
+                    .ok()
+                    .and_then(|position| items.get(position));
+                item.cloned()
+                    .unwrap_or_else(|| out_of_range(self, *position, items.len()))
             }
             (Data::Range(first, last), Data::Int(position)) => {
-                match first.checked_add(*position).filter(|number| *position >= 0 && number <= last) {
+                match first
+                    .checked_add(*position)
+                    .filter(|number| *position >= 0 && number <= last)
+                {
                     Some(number) => Value::new(Data::Int(number), origin),
                     None => {
-                        let count = last.checked_sub(*first).map_or(0, |count| count.saturating_add(1).max(0));
-                        out_of_range(self, *position, usize::try_from(count).unwrap_or(usize::MAX))
+                        let count = last
+                            .checked_sub(*first)
+                            .map_or(0, |count| count.saturating_add(1).max(0));
+                        out_of_range(
+                            self,
+                            *position,
+                            usize::try_from(count).unwrap_or(usize::MAX),
+                        )
                     }
                 }
             }
             (Data::Map(entries), Data::Str(wanted)) => match entries.get(wanted) {
                 Some(entry) => entry.clone(),
-                None => self.unknown_key(module, index, wanted, entries.keys().map(|key| &**key), "the map has no key"),
+                None => self.unknown_key(
+                    module,
+                    index,
+                    wanted,
+                    entries.keys().map(|key| &**key),
+                    "the map has no key",
+                ),
             },
             (Data::Record(fields), Data::Str(wanted)) => {
                 let program = self.program;
-                match fields.iter().find(|(name, _)| program.names.text(*name) == &**wanted) {
+                match fields
+                    .iter()
+                    .find(|(name, _)| program.names.text(*name) == &**wanted)
+                {
                     Some((_, value)) => value.clone(),
                     None => {
                         let names = fields.iter().map(|(name, _)| program.names.text(*name));
@@ -191,7 +274,9 @@ impl<'a> Evaluator<'a> {
                     }
                 }
             }
-            (Data::Resource(resource), Data::Str(wanted)) if resource.kind == ResourceKind::Members => {
+            (Data::Resource(resource), Data::Str(wanted))
+                if resource.kind == ResourceKind::Members =>
+            {
                 self.member_by_id(module, index, resource.def, wanted, origin)
             }
             _ => Value::new(Data::Error, origin),
@@ -207,10 +292,12 @@ impl<'a> Evaluator<'a> {
         message: &str,
     ) -> Value {
         let span = self.program.expr_span(module, key);
-        self.report.push_of(self.cause(module, key), codes::NO_ENTRY, span, |names| {
-            let error = Diagnostic::error(codes::NO_ENTRY, span, format!("{message} \"{wanted}\""));
-            names.suggest(error, wanted, keys, "keys")
-        });
+        self.report
+            .push_of(self.cause(module, key), codes::NO_ENTRY, span, |names| {
+                let error =
+                    Diagnostic::error(codes::NO_ENTRY, span, format!("{message} \"{wanted}\""));
+                names.suggest(error, wanted, keys, "keys")
+            });
         Value::new(Data::Error, Origin::expr(module, key))
     }
 }

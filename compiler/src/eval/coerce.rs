@@ -1,4 +1,5 @@
-//! Conversion of values to a type: default values are added, records become maps or resource configurations, conditions are checked.
+//! Conversion of values to a type: default values are added, records become maps or resource
+//! configurations, conditions are checked.
 
 use std::borrow::Cow;
 use std::rc::Rc;
@@ -28,7 +29,13 @@ pub(crate) struct ErrorSite {
 
 impl Default for ErrorSite {
     fn default() -> Self {
-        Self { mismatch: codes::MISMATCH, refinement: codes::REFINEMENT, span: None, parts: None, declared: None }
+        Self {
+            mismatch: codes::MISMATCH,
+            refinement: codes::REFINEMENT,
+            span: None,
+            parts: None,
+            declared: None,
+        }
     }
 }
 
@@ -38,14 +45,21 @@ impl ErrorSite {
         let Some(parts) = self.parts.as_ref().and_then(|parts| parts.step(&step())) else {
             return Cow::Borrowed(self);
         };
-        Cow::Owned(Self { span: Some(parts.span), parts: Some(Rc::clone(parts)), ..self.clone() })
+        Cow::Owned(Self {
+            span: Some(parts.span),
+            parts: Some(Rc::clone(parts)),
+            ..self.clone()
+        })
     }
 }
 
 impl Evaluator<'_> {
     /// Converts a value to a type.
     pub(crate) fn coerce(&mut self, value: Value, ty: &Ty, site: &ErrorSite) -> Value {
-        if matches!(value.data, Data::Error | Data::Unknown(_) | Data::Runtime(_) | Data::Missing) {
+        if matches!(
+            value.data,
+            Data::Error | Data::Unknown(_) | Data::Runtime(_) | Data::Missing
+        ) {
             return value;
         }
         self.steps += 1;
@@ -58,7 +72,9 @@ impl Evaluator<'_> {
         let is_written = site.span.is_none() || value.origin.kind == OriginKind::Expr;
         match (ty, &value.data) {
             (Ty::Alias(def), _) => {
-                let DefKind::Type { ty, refinement } = &program.def(*def).kind else { return value };
+                let DefKind::Type { ty, refinement } = &program.def(*def).kind else {
+                    return value;
+                };
                 let value = self.coerce(value, ty, site);
                 self.refined(value, refinement.as_ref(), site, "")
             }
@@ -68,7 +84,9 @@ impl Evaluator<'_> {
             (Ty::Secret(_), _) => Value::new(Data::Error, value.origin),
             (ty, _) if ty.is_scalar() && self.is_of(&value, ty) => value,
             (Ty::Script, Data::Script(_))
-            | (Ty::Ref(_) | Ty::Group(_) | Ty::Members(_) | Ty::Member(_), Data::Resource(_)) => value,
+            | (Ty::Ref(_) | Ty::Group(_) | Ty::Members(_) | Ty::Member(_), Data::Resource(_)) => {
+                value
+            }
             (Ty::List(element), Data::List(items)) => {
                 // The checker has checked the values of the file.
                 if site.span.is_none() && !program.needs_coercion(element) {
@@ -76,12 +94,18 @@ impl Evaluator<'_> {
                 }
                 let items = items.clone();
                 let coerced = |(index, item): (usize, &Value)| {
-                    self.coerce(item.clone(), element, &site.inside(|| json_spans::element(index)))
+                    self.coerce(
+                        item.clone(),
+                        element,
+                        &site.inside(|| json_spans::element(index)),
+                    )
                 };
                 let items = items.iter().enumerate().map(coerced).collect();
                 Value::new(Data::List(Rc::new(items)), value.origin)
             }
-            (Ty::List(element), Data::Range(..)) if matches!(**element, Ty::Int | Ty::Error) => value,
+            (Ty::List(element), Data::Range(..)) if matches!(**element, Ty::Int | Ty::Error) => {
+                value
+            }
             (Ty::List(_), Data::Range(first, last)) => {
                 if last.saturating_sub(*first) >= super::MAX_ELEMENTS as i64 {
                     let span = site.span.unwrap_or_else(|| self.origin_span(value.origin));
@@ -89,8 +113,14 @@ impl Evaluator<'_> {
                     self.report.error(codes::TOO_MUCH, span, message);
                     return Value::new(Data::Error, value.origin);
                 }
-                let numbers = (*first..=*last).map(|number| Value::new(Data::Int(number), value.origin)).collect();
-                self.coerce(Value::new(Data::List(Rc::new(numbers)), value.origin), ty, site)
+                let numbers = (*first..=*last)
+                    .map(|number| Value::new(Data::Int(number), value.origin))
+                    .collect();
+                self.coerce(
+                    Value::new(Data::List(Rc::new(numbers)), value.origin),
+                    ty,
+                    site,
+                )
             }
             (Ty::Map(of), Data::Record(fields)) => {
                 let fields = fields.clone();
@@ -108,7 +138,10 @@ impl Evaluator<'_> {
                 }
                 let entries = entries.clone();
                 let coerced = |(key, entry): (&Rc<str>, &Value)| {
-                    (key.clone(), self.coerce(entry.clone(), of, &site.inside(|| key.to_string())))
+                    (
+                        key.clone(),
+                        self.coerce(entry.clone(), of, &site.inside(|| key.to_string())),
+                    )
                 };
                 let entries = entries.iter().map(coerced).collect();
                 Value::new(Data::Map(Rc::new(entries)), value.origin)
@@ -129,10 +162,12 @@ impl Evaluator<'_> {
                 self.complete(&config.fields, *def, value.origin, None);
                 value
             }
-            (Ty::Union(alternatives), _) => match alternatives.iter().find(|one| self.is_of(&value, one)) {
-                Some(one) => self.coerce(value, one, site),
-                None => self.not_of_type(&value, ty, site),
-            },
+            (Ty::Union(alternatives), _) => {
+                match alternatives.iter().find(|one| self.is_of(&value, one)) {
+                    Some(one) => self.coerce(value, one, site),
+                    None => self.not_of_type(&value, ty, site),
+                }
+            }
             _ => self.not_of_type(&value, ty, site),
         }
     }
@@ -155,27 +190,38 @@ impl Evaluator<'_> {
         }
     }
 
-    /// Reports a value of the wrong type. It is from outside of the file, because the checker has checked the file.
+    /// Reports a value of the wrong type. It is from outside of the file, because the checker has
+    /// checked the file.
     fn not_of_type(&mut self, value: &Value, ty: &Ty, site: &ErrorSite) -> Value {
         let program = self.program;
         let span = site.span.unwrap_or_else(|| self.origin_span(value.origin));
         let (expected, found) = (program.show(ty), show_value(program, value));
         self.report.push(|_| {
-            let error = diagnostics::mismatch(span, "", &expected, &found)
-                .maybe_label(site.declared.map(|declared| (declared, "declared here".to_owned())));
-            Diagnostic { code: site.mismatch, ..error }
+            let error = diagnostics::mismatch(span, "", &expected, &found).maybe_label(
+                site.declared
+                    .map(|declared| (declared, "declared here".to_owned())),
+            );
+            Diagnostic {
+                code: site.mismatch,
+                ..error
+            }
         });
         Value::new(Data::Error, value.origin)
     }
 
     /// Returns the record with all fields of its type, in their order.
     fn coerce_record(&mut self, value: Value, record: &RecordTy, site: &ErrorSite) -> Value {
-        let Data::Record(entries) = &value.data else { return value };
+        let Data::Record(entries) = &value.data else {
+            return value;
+        };
         let program = self.program;
         let mut fields = Vec::with_capacity(record.fields.len());
         let mut missing = Vec::new();
         for field in &record.fields {
-            let found = entries.iter().find(|(name, _)| *name == field.name).map(|(_, value)| value.clone());
+            let found = entries
+                .iter()
+                .find(|(name, _)| *name == field.name)
+                .map(|(_, value)| value.clone());
             let coerced = match (found, field.default) {
                 (Some(found), _) => {
                     let name = program.names.text(field.name);
@@ -196,21 +242,32 @@ impl Evaluator<'_> {
         }
         if !missing.is_empty() {
             let span = site.span.unwrap_or_else(|| self.origin_span(value.origin));
-            self.report.push(|_| diagnostics::missing_fields(program, span, "", missing));
+            self.report
+                .push(|_| diagnostics::missing_fields(program, span, "", missing));
         }
         Value::new(Data::Record(Rc::new(fields)), value.origin)
     }
 
     /// Converts a record to a resource configuration.
     fn coerce_config(&mut self, value: Value, def: DefRef) -> Value {
-        let Data::Record(entries) = &value.data else { return value };
+        let Data::Record(entries) = &value.data else {
+            return value;
+        };
         let schema = self.program.schema(def);
         // An unknown field is probably a missing one with a wrong name.
-        let is_unknown = entries.iter().any(|(name, _)| schema.position(*name).is_none());
-        let missing = if is_unknown { Data::Error } else { Data::Missing };
+        let is_unknown = entries
+            .iter()
+            .any(|(name, _)| schema.position(*name).is_none());
+        let missing = if is_unknown {
+            Data::Error
+        } else {
+            Data::Missing
+        };
         let mut fields = vec![Value::new(missing, value.origin); schema.fields.len()];
         for (name, found) in entries.iter() {
-            let Some(position) = schema.position(*name) else { continue };
+            let Some(position) = schema.position(*name) else {
+                continue;
+            };
             fields[position] = match self.program.component(def) {
                 Some(_) => found.clone(),
                 None => self.field_value(found.clone(), &schema.fields[position]),
@@ -218,12 +275,20 @@ impl Evaluator<'_> {
         }
         self.fill_defaults(def, &mut fields, value.origin);
         self.complete(&fields, def, value.origin, None);
-        Value::new(Data::Config(Rc::new(ResourceConfig { def, fields })), value.origin)
+        Value::new(
+            Data::Config(Rc::new(ResourceConfig { def, fields })),
+            value.origin,
+        )
     }
 }
 
 /// The entries of a map as the fields of a record.
 fn named(program: &Program, record: &RecordTy, entries: &ValueMap) -> Data {
-    let field = |field: &FieldTy| Some((field.name, entries.get(program.names.text(field.name))?.clone()));
+    let field = |field: &FieldTy| {
+        Some((
+            field.name,
+            entries.get(program.names.text(field.name))?.clone(),
+        ))
+    };
     Data::Record(Rc::new(record.fields.iter().filter_map(field).collect()))
 }

@@ -23,19 +23,35 @@ impl<'a> Evaluator<'a> {
         }
         let mut entries = ValueMap::default();
         let flow = self.entries(module, items, &mut entries);
-        Value::new(flow.map_or_else(|other| other.data, |()| Data::Map(Rc::new(entries))), origin)
+        Value::new(
+            flow.map_or_else(|other| other.data, |()| Data::Map(Rc::new(entries))),
+            origin,
+        )
     }
 
-    pub(super) fn entries(&mut self, module: u16, items: &'a [Item], entries: &mut ValueMap) -> Flow {
+    pub(super) fn entries(
+        &mut self,
+        module: u16,
+        items: &'a [Item],
+        entries: &mut ValueMap,
+    ) -> Flow {
         for item in items {
             match item {
-                Item::Field { name, span: written, value } => {
-                    let (key, span) = (self.program.names.shared(*name), self.program.span(module, *written));
+                Item::Field {
+                    name,
+                    span: written,
+                    value,
+                } => {
+                    let (key, span) = (
+                        self.program.names.shared(*name),
+                        self.program.span(module, *written),
+                    );
                     let value = self.eval(module, *value);
                     if let Some(first) = entries.get(&key) {
                         let first = self.origin_span(first.origin);
                         // `for tier in … { tier = 1 }` has the key "tier" each time.
-                        let is_variable = self.program.module(module).variable_keys.contains(written);
+                        let is_variable =
+                            self.program.module(module).variable_keys.contains(written);
                         self.report.push(|_| {
                             let error = diagnostics::field_twice(span, first, &key);
                             let help =
@@ -49,16 +65,27 @@ impl<'a> Evaluator<'a> {
                 Item::Entry { key, value } => {
                     let key_value = self.eval(module, *key);
                     let Data::Str(text) = &key_value.data else {
-                        return Err(self.undecided(module, *key, key_value, Origin::expr(module, *key)));
+                        return Err(self.undecided(
+                            module,
+                            *key,
+                            key_value,
+                            Origin::expr(module, *key),
+                        ));
                     };
                     let value = self.eval(module, *value);
                     if text.starts_with('$') {
-                        let message = || format!("invalid key {text:?}: keys with `$` are reserved in the graph");
+                        let message = || {
+                            format!("invalid key {text:?}: keys with `$` are reserved in the graph")
+                        };
                         return Err(self.fail(codes::BAD_NAME, module, *key, message, None));
                     }
                     if let Some(first) = entries.get(text) {
-                        let (span, first) = (self.program.expr_span(module, *key), self.origin_span(first.origin));
-                        self.report.push(|_| diagnostics::field_twice(span, first, text));
+                        let (span, first) = (
+                            self.program.expr_span(module, *key),
+                            self.origin_span(first.origin),
+                        );
+                        self.report
+                            .push(|_| diagnostics::field_twice(span, first, text));
                         return Err(Value::new(Data::Error, value.origin));
                     }
                     if entries.len() >= MAX_ELEMENTS {
@@ -67,14 +94,18 @@ impl<'a> Evaluator<'a> {
                     entries.insert(text.clone(), value);
                 }
                 Item::For(repeated) => {
-                    self.repeat(module, repeated, |evaluator| evaluator.entries(module, &repeated.items, entries))?;
+                    self.repeat(module, repeated, |evaluator| {
+                        evaluator.entries(module, &repeated.items, entries)
+                    })?;
                 }
                 Item::If(conditional) => {
                     if self.holds(module, conditional.condition)? {
                         self.entries(module, &conditional.items, entries)?;
                     }
                 }
-                Item::Error => return Err(Value::new(Data::Error, Origin::expr(module, ExprId(0)))),
+                Item::Error => {
+                    return Err(Value::new(Data::Error, Origin::expr(module, ExprId(0))));
+                }
                 Item::Element(_) | Item::Member(_) | Item::Require(_) => {}
             }
         }
@@ -82,16 +113,37 @@ impl<'a> Evaluator<'a> {
     }
 
     pub(super) fn too_many(&mut self, module: u16, at: ExprId) -> Value {
-        self.fail(codes::TOO_MUCH, module, at, || format!("more than {MAX_ELEMENTS} elements"), None)
+        self.fail(
+            codes::TOO_MUCH,
+            module,
+            at,
+            || format!("more than {MAX_ELEMENTS} elements"),
+            None,
+        )
     }
 
-    pub(super) fn list(&mut self, module: u16, expr: ExprId, items: &'a [Item], origin: Origin) -> Value {
+    pub(super) fn list(
+        &mut self,
+        module: u16,
+        expr: ExprId,
+        items: &'a [Item],
+        origin: Origin,
+    ) -> Value {
         let mut elements = Vec::with_capacity(items.len());
         let flow = self.elements(module, expr, items, &mut elements);
-        Value::new(flow.map_or_else(|other| other.data, |()| Data::List(Rc::new(elements))), origin)
+        Value::new(
+            flow.map_or_else(|other| other.data, |()| Data::List(Rc::new(elements))),
+            origin,
+        )
     }
 
-    fn elements(&mut self, module: u16, expr: ExprId, items: &'a [Item], elements: &mut Vec<Value>) -> Flow {
+    fn elements(
+        &mut self,
+        module: u16,
+        expr: ExprId,
+        items: &'a [Item],
+        elements: &mut Vec<Value>,
+    ) -> Flow {
         for item in items {
             match item {
                 Item::Element(value) => {
@@ -132,7 +184,10 @@ impl<'a> Evaluator<'a> {
         mut work: impl FnMut(&mut Self) -> Flow,
     ) -> Flow {
         let mut iterated = self.eval(module, repeated.iterated);
-        if let Some(ty) = self.checked.iterated_as(self.program.written(module), repeated.iterated) {
+        if let Some(ty) = self
+            .checked
+            .iterated_as(self.program.written(module), repeated.iterated)
+        {
             iterated = self.coerce(iterated, ty, &ErrorSite::default());
         }
         let origin = Origin::expr(module, repeated.iterated);
@@ -154,10 +209,17 @@ impl<'a> Evaluator<'a> {
         let mut iteration = |evaluator: &mut Self, first: Value, second: Option<Value>| -> Flow {
             evaluator.next_iteration(module, repeated.iterated)?;
             let depth = evaluator.stack.len();
-            debug_assert_eq!(depth - evaluator.base, repeated.slot as usize, "slots are numbered by depth");
+            debug_assert_eq!(
+                depth - evaluator.base,
+                repeated.slot as usize,
+                "slots are numbered by depth"
+            );
             evaluator.stack.push(first);
             evaluator.stack.extend(second);
-            let result = match repeated.condition.map(|condition| evaluator.holds(module, condition)) {
+            let result = match repeated
+                .condition
+                .map(|condition| evaluator.holds(module, condition))
+            {
                 None | Some(Ok(true)) => work(evaluator),
                 Some(Ok(false)) => Ok(()),
                 Some(Err(other)) => Err(other),
@@ -192,13 +254,21 @@ impl<'a> Evaluator<'a> {
             }
             Data::Map(entries) => {
                 for (key, value) in entries.iter() {
-                    iteration(self, Value::new(Data::Str(key.clone()), value.origin), Some(value.clone()))?;
+                    iteration(
+                        self,
+                        Value::new(Data::Str(key.clone()), value.origin),
+                        Some(value.clone()),
+                    )?;
                 }
             }
             Data::Record(fields) => {
                 for (name, value) in fields.iter() {
                     let key = self.program.names.shared(*name);
-                    iteration(self, Value::new(Data::Str(key), value.origin), Some(value.clone()))?;
+                    iteration(
+                        self,
+                        Value::new(Data::Str(key), value.origin),
+                        Some(value.clone()),
+                    )?;
                 }
             }
             Data::Resource(resource) => {

@@ -12,7 +12,8 @@ use crate::types::{FieldTy, Ty};
 use crate::value::{Data, Origin, OriginKind, RuntimeValue, Unknown, Value, show_value};
 
 impl Evaluator<'_> {
-    /// The value of a parameter, constant or output. The value of a resource is its configuration, or a map of configurations.
+    /// The value of a parameter, constant or output. The value of a resource is its configuration,
+    /// or a map of configurations.
     pub(crate) fn def_value(&mut self, def: DefRef) -> Value {
         match &self.slots[def.module as usize][def.index as usize] {
             Slot::Done(value) => return value.clone(),
@@ -35,11 +36,20 @@ impl Evaluator<'_> {
     fn compute_def(&mut self, def: DefRef) -> Value {
         let program = self.program;
         match &program.def(def).kind {
-            DefKind::Param { ty, default, refinement } => {
+            DefKind::Param {
+                ty,
+                default,
+                refinement,
+            } => {
                 if let Some(index) = program.instance_index(def.module) {
                     return self.instance_param(index, def);
                 }
-                if let Some(test_value) = self.given_by_test.get(&def.index).copied().filter(|_| def.module == 0) {
+                if let Some(test_value) = self
+                    .given_by_test
+                    .get(&def.index)
+                    .copied()
+                    .filter(|_| def.module == 0)
+                {
                     return self.param_of_test(def, test_value);
                 }
                 if let Some(test_value) = self.params.get(&def.index).filter(|_| def.module == 0) {
@@ -56,8 +66,15 @@ impl Evaluator<'_> {
                     let value = match &test_value.value {
                         InputValue::Known(value) => value.clone(),
                         InputValue::Written(module, value) => {
-                            let origin = Origin { kind: OriginKind::Param, module: 0, index: def.index };
-                            Value { origin, ..self.eval(*module, *value) }
+                            let origin = Origin {
+                                kind: OriginKind::Param,
+                                module: 0,
+                                index: def.index,
+                            };
+                            Value {
+                                origin,
+                                ..self.eval(*module, *value)
+                            }
                         }
                     };
                     let value = self.hide_secrets(value, ty, name, &site);
@@ -67,11 +84,17 @@ impl Evaluator<'_> {
                 if let Ty::Secret(_) = program.strip(ty) {
                     let name = program.names.shared(program.def(def).name);
                     if default.is_none() && self.mode == Mode::Check {
-                        return Value::new(Data::Unknown(Unknown::Param(def)), Self::def_origin(def));
+                        return Value::new(
+                            Data::Unknown(Unknown::Param(def)),
+                            Self::def_origin(def),
+                        );
                     }
                     // No value depends on a secret, so tests use placeholders.
                     if default.is_none() && self.in_test && def.module == 0 {
-                        return Value::new(Data::Runtime(Rc::new(RuntimeValue::Secret(name))), Self::def_origin(def));
+                        return Value::new(
+                            Data::Runtime(Rc::new(RuntimeValue::Secret(name))),
+                            Self::def_origin(def),
+                        );
                     }
                 }
                 match default {
@@ -79,8 +102,12 @@ impl Evaluator<'_> {
                         let value = self.eval(def.module, *default);
                         let site = ErrorSite::default();
                         let value = self.coerce(value, ty, &site);
-                        let value =
-                            self.refined(value, refinement.as_ref(), &site, program.names.text(program.def(def).name));
+                        let value = self.refined(
+                            value,
+                            refinement.as_ref(),
+                            &site,
+                            program.names.text(program.def(def).name),
+                        );
                         self.as_default(value)
                     }
                     None if self.mode == Mode::Check => {
@@ -99,8 +126,12 @@ impl Evaluator<'_> {
                                 Ty::Secret(_) => format!("use --secret {name}=@FILE"),
                                 _ => format!("use --set {name}=… ({type_name}), or --params FILE"),
                             };
-                            Diagnostic::error(codes::PARAM_MISSING, span, format!("missing parameter `{name}`"))
-                                .with_help(help)
+                            Diagnostic::error(
+                                codes::PARAM_MISSING,
+                                span,
+                                format!("missing parameter `{name}`"),
+                            )
+                            .with_help(help)
                         });
                         Value::new(Data::Error, Self::def_origin(def))
                     }
@@ -118,8 +149,13 @@ impl Evaluator<'_> {
                 // A record of configurations is a map.
                 match &value.data {
                     Data::Record(fields) => {
-                        let named = |(name, field): &(_, Value)| (program.names.shared(*name), field.clone());
-                        Value::new(Data::Map(Rc::new(fields.iter().map(named).collect())), value.origin)
+                        let named = |(name, field): &(_, Value)| {
+                            (program.names.shared(*name), field.clone())
+                        };
+                        Value::new(
+                            Data::Map(Rc::new(fields.iter().map(named).collect())),
+                            value.origin,
+                        )
                     }
                     _ => value,
                 }
@@ -139,12 +175,20 @@ impl Evaluator<'_> {
     /// The default value of a field, after its condition is checked.
     pub(crate) fn field_default(&mut self, default: ExprRef, field: &FieldTy) -> Value {
         let value = self.default_value(default, &field.ty);
-        self.refined(value, field.refinement.as_ref(), &ErrorSite::default(), self.program.names.text(field.name))
+        self.refined(
+            value,
+            field.refinement.as_ref(),
+            &ErrorSite::default(),
+            self.program.names.text(field.name),
+        )
     }
 
     /// The default value of a field or an argument. It is a constant and evaluated once.
     pub(super) fn default_value(&mut self, default: ExprRef, ty: &Ty) -> Value {
-        let default = ExprRef { module: self.home(default.module), ..default };
+        let default = ExprRef {
+            module: self.home(default.module),
+            ..default
+        };
         let key = (default.module, default.expr);
         if let Some(value) = self.defaults.get(&key) {
             return value.clone();
@@ -166,7 +210,9 @@ impl Evaluator<'_> {
         site: &ErrorSite,
         subject: &str,
     ) -> Value {
-        let Some(refinement) = refinement else { return value };
+        let Some(refinement) = refinement else {
+            return value;
+        };
         if value.first_unresolved().is_some() || matches!(value.data, Data::Runtime(_)) {
             return value;
         }
@@ -175,9 +221,16 @@ impl Evaluator<'_> {
         let home = self.home(refinement.module);
         let outer_quiet = self.is_quiet;
         self.is_quiet |= value.has_runtime_value();
-        let is_met = !matches!(self.eval(home, refinement.condition).data, Data::Bool(false));
+        let is_met = !matches!(
+            self.eval(home, refinement.condition).data,
+            Data::Bool(false)
+        );
         self.is_quiet = outer_quiet;
-        let message = match refinement.message.filter(|_| !is_met).map(|message| self.eval(home, message).data) {
+        let message = match refinement
+            .message
+            .filter(|_| !is_met)
+            .map(|message| self.eval(home, message).data)
+        {
             Some(Data::Str(text)) => text,
             _ => "the condition is not met".into(),
         };
@@ -190,12 +243,21 @@ impl Evaluator<'_> {
         let condition = self.program.span(refinement.module, refinement.span);
         let is_own = !self.program.module(refinement.module).is_std;
         let value_text = show_value(self.program, &value);
-        let Origin { kind, module, index } = value.origin;
-        let is_computed =
-            kind == OriginKind::Expr && matches!(self.program.expr(module, ExprId(index)), Expr::Binary { .. });
+        let Origin {
+            kind,
+            module,
+            index,
+        } = value.origin;
+        let is_computed = kind == OriginKind::Expr
+            && matches!(
+                self.program.expr(module, ExprId(index)),
+                Expr::Binary { .. }
+            );
         self.report.push(|_| {
             let text = match subject {
-                "" if is_computed => format!("the result of this calculation is {value_text}: {message}"),
+                "" if is_computed => {
+                    format!("the result of this calculation is {value_text}: {message}")
+                }
                 "" if message.contains(&value_text) => message.to_string(),
                 "" => format!("{value_text}: {message}"),
                 subject => format!("`{subject}` is {value_text}: {message}"),

@@ -28,7 +28,10 @@ pub(crate) struct Frame {
 
 impl Evaluator<'_> {
     pub(crate) fn begin(&mut self, task: Task) {
-        self.frames.push(Frame { task, used: self.at.take() });
+        self.frames.push(Frame {
+            task,
+            used: self.at.take(),
+        });
     }
 
     pub(crate) fn end(&mut self) {
@@ -42,26 +45,47 @@ impl Evaluator<'_> {
     /// Reports a task that depends on itself.
     pub(crate) fn cycle(&mut self, task: Task) {
         let program = self.program;
-        let begins = self.frames.iter().rposition(|frame| frame.task == task).unwrap_or_default();
-        let place = |at: Option<(u16, ExprId)>| at.map(|(module, expr)| program.expr_span(module, expr));
-        let step = |frame: &Frame| Step { name: self.task_name(frame.task), used: place(frame.used) };
+        let begins = self
+            .frames
+            .iter()
+            .rposition(|frame| frame.task == task)
+            .unwrap_or_default();
+        let place =
+            |at: Option<(u16, ExprId)>| at.map(|(module, expr)| program.expr_span(module, expr));
+        let step = |frame: &Frame| Step {
+            name: self.task_name(frame.task),
+            used: place(frame.used),
+        };
         let mut steps: Vec<Step> = self.frames[begins..].iter().map(step).collect();
-        let Some(first) = steps.first_mut() else { return };
+        let Some(first) = steps.first_mut() else {
+            return;
+        };
         first.used = place(self.at);
         let declared = match task {
             Task::Member(def, index) | Task::Ip(def, index) => self.member_span(def, index),
             Task::Def(_) | Task::Group(_) | Task::Machine(_) => None,
         };
-        let (Task::Def(def) | Task::Group(def) | Task::Machine(def) | Task::Member(def, _) | Task::Ip(def, _)) = task;
+        let (Task::Def(def)
+        | Task::Group(def)
+        | Task::Machine(def)
+        | Task::Member(def, _)
+        | Task::Ip(def, _)) = task;
         let declared = declared.unwrap_or_else(|| program.def_span(def));
-        let mut error = cycles::error(&format!("`{}` depends on itself", self.task_name(task)), declared, &steps);
+        let mut error = cycles::error(
+            &format!("`{}` depends on itself", self.task_name(task)),
+            declared,
+            &steps,
+        );
         if let (Task::Def(def), [_]) = (task, steps.as_slice())
             && matches!(program.def(def).kind, DefKind::Param { .. })
         {
             error = error.with_help("in a `where` condition, `it` is the value");
         }
         match self.at {
-            Some((module, expr)) => self.report.push_of(self.cause(module, expr), error.code, error.span, |_| error),
+            Some((module, expr)) => {
+                self.report
+                    .push_of(self.cause(module, expr), error.code, error.span, |_| error)
+            }
             None => self.report.push(|_| error),
         }
     }
@@ -70,8 +94,18 @@ impl Evaluator<'_> {
         match task {
             Task::Def(def) | Task::Group(def) => self.program.path_of(def),
             Task::Machine(def) => format!("{}.machine", self.program.path_of(def)),
-            Task::Member(def, index) => self.address(Resource { kind: ResourceKind::Member, def, index }),
-            Task::Ip(def, index) => self.address(Resource { kind: ResourceKind::Member, def, index }) + ".ip",
+            Task::Member(def, index) => self.address(Resource {
+                kind: ResourceKind::Member,
+                def,
+                index,
+            }),
+            Task::Ip(def, index) => {
+                self.address(Resource {
+                    kind: ResourceKind::Member,
+                    def,
+                    index,
+                }) + ".ip"
+            }
         }
     }
 }

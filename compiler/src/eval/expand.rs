@@ -23,7 +23,9 @@ use super::{Evaluator, LeaderGroup, Mode, RecordedGroup, RecordedValues, Slot};
 use crate::codes;
 use crate::hir::{DefKind, DefRef, ExprId, MemberDecl};
 use crate::names::Name;
-use crate::value::{Data, Origin, OriginKind, Resource, ResourceConfig, ResourceKind, Unknown, Value};
+use crate::value::{
+    Data, Origin, OriginKind, Resource, ResourceConfig, ResourceKind, Unknown, Value,
+};
 
 /// Evaluated parts of a group.
 #[derive(Debug, Default)]
@@ -122,11 +124,20 @@ impl<'a> Evaluator<'a> {
         self.duplicate_addresses();
         self.check_state_size();
         self.check_subnets(provider);
-        for (index, module) in (0..).zip(&program.modules).filter(|(_, module)| !module.is_component) {
+        for (index, module) in (0..)
+            .zip(&program.modules)
+            .filter(|(_, module)| !module.is_component)
+        {
             self.requires(index, &module.requires, &[], None);
             if index > 0 && !module.is_std {
-                for (number, _) in (0..).zip(&module.defs).filter(|(_, def)| matches!(def.kind, DefKind::Let { .. })) {
-                    self.def_value(DefRef { module: index, index: number });
+                for (number, _) in (0..)
+                    .zip(&module.defs)
+                    .filter(|(_, def)| matches!(def.kind, DefKind::Let { .. }))
+                {
+                    self.def_value(DefRef {
+                        module: index,
+                        index: number,
+                    });
                 }
             }
         }
@@ -134,8 +145,13 @@ impl<'a> Evaluator<'a> {
             self.unused_components(expanded.provider.as_ref());
         }
         for index in &module.outputs {
-            let value = self.def_value(DefRef { module: 0, index: *index });
-            expanded.outputs.push((module.defs[*index as usize].name, value));
+            let value = self.def_value(DefRef {
+                module: 0,
+                index: *index,
+            });
+            expanded
+                .outputs
+                .push((module.defs[*index as usize].name, value));
         }
         self.resource_cycles();
         expanded
@@ -145,19 +161,32 @@ impl<'a> Evaluator<'a> {
         let value = self.def_value(def);
         match &value.data {
             Data::Config(config) if self.is_of_kind(config, kind) => {
-                let resource = Resource { kind: ResourceKind::Resource, def, index: 0 };
+                let resource = Resource {
+                    kind: ResourceKind::Resource,
+                    def,
+                    index: 0,
+                };
                 self.declared_resource(resource, config, value.origin, provider);
             }
             Data::Map(entries) => {
                 for (index, (key, entry)) in (0..).zip(entries.iter()) {
                     if kind == Kind::ProviderResource {
-                        self.check_label(key, MAX_ID_BYTES, self.origin_span(entry.origin), "key of a resource");
+                        self.check_label(
+                            key,
+                            MAX_ID_BYTES,
+                            self.origin_span(entry.origin),
+                            "key of a resource",
+                        );
                         self.resource_known(def, entry);
                     }
                     if let Data::Config(config) = &entry.data
                         && self.is_of_kind(config, kind)
                     {
-                        let resource = Resource { kind: ResourceKind::Entry, def, index };
+                        let resource = Resource {
+                            kind: ResourceKind::Entry,
+                            def,
+                            index,
+                        };
                         self.declared_resource(resource, config, entry.origin, provider);
                     }
                 }
@@ -169,11 +198,21 @@ impl<'a> Evaluator<'a> {
 
     /// Reports a resource whose existence depends on a data source.
     fn resource_known(&mut self, def: DefRef, value: &Value) {
-        if matches!(value.data, Data::Unknown(Unknown::Lookup(..)) | Data::Runtime(_))
-            && let DefKind::Resource { value: whole } = self.program.def(def).kind
+        if matches!(
+            value.data,
+            Data::Unknown(Unknown::Lookup(..)) | Data::Runtime(_)
+        ) && let DefKind::Resource { value: whole } = self.program.def(def).kind
         {
-            let Origin { kind, module, index } = value.origin;
-            let at = if kind == OriginKind::Expr { (module, ExprId(index)) } else { (def.module, whole) };
+            let Origin {
+                kind,
+                module,
+                index,
+            } = value.origin;
+            let at = if kind == OriginKind::Expr {
+                (module, ExprId(index))
+            } else {
+                (def.module, whole)
+            };
             self.known_early(value, at.0, at.1, "the existence of a resource");
         }
     }
@@ -211,7 +250,10 @@ impl<'a> Evaluator<'a> {
         let inside = self.program.module(instance);
         self.requires(instance, &inside.requires, &[], None);
         for index in &inside.outputs {
-            self.def_value(DefRef { module: instance, index: *index });
+            self.def_value(DefRef {
+                module: instance,
+                index: *index,
+            });
         }
         self.leave_module(outer);
     }
@@ -221,7 +263,9 @@ impl<'a> Evaluator<'a> {
         self.resources(module, provider, Kind::Instance);
         for (index, def) in (0..).zip(&self.program.module(module).defs) {
             match &def.kind {
-                DefKind::Param { .. } | DefKind::Let { .. } => drop(self.def_value(DefRef { module, index })),
+                DefKind::Param { .. } | DefKind::Let { .. } => {
+                    drop(self.def_value(DefRef { module, index }))
+                }
                 DefKind::Group { .. } => self.group(DefRef { module, index }, provider),
                 _ => {}
             }
@@ -241,8 +285,14 @@ impl<'a> Evaluator<'a> {
         let program = self.program;
         // A group in such a component may lead a cluster later.
         let leads = std::mem::take(&mut self.leads);
-        for (module, read) in (0..).zip(&program.modules).filter(|(_, module)| !module.is_std && !module.is_component) {
-            for def in (0..).zip(&read.defs).map(|(index, _)| DefRef { module, index }) {
+        for (module, read) in (0..)
+            .zip(&program.modules)
+            .filter(|(_, module)| !module.is_std && !module.is_component)
+        {
+            for def in (0..)
+                .zip(&read.defs)
+                .map(|(index, _)| DefRef { module, index })
+            {
                 if program.component(def).is_some()
                     && self.is_unused(def)
                     && let Some(instance) = self.unused_instance(def)
@@ -270,7 +320,10 @@ impl<'a> Evaluator<'a> {
     /// Reports a resource of another provider, once for each provider.
     fn same_provider(&mut self, def: DefRef, origin: Origin, provider: Option<&Value>) {
         // An unused component may be for another cluster.
-        let Some(Value { data: Data::Config(config), origin: provider }) = provider.filter(|_| !self.is_in_unused())
+        let Some(Value {
+            data: Data::Config(config),
+            origin: provider,
+        }) = provider.filter(|_| !self.is_in_unused())
         else {
             return;
         };
@@ -279,60 +332,97 @@ impl<'a> Evaluator<'a> {
         }
         // A component of the standard library is reported at its instance.
         let is_std = self.program.module(origin.module).is_std;
-        let span = self.created_at(origin.module).filter(|_| is_std).unwrap_or_else(|| self.origin_span(origin));
+        let span = self
+            .created_at(origin.module)
+            .filter(|_| is_std)
+            .unwrap_or_else(|| self.origin_span(origin));
         let provider = self.origin_span(*provider);
         let (resource, cluster) = (self.program.path_of(def), self.program.path_of(config.def));
         self.report.push(|_| {
-            let message = format!("`{resource}` does not belong to the provider of the cluster, `{cluster}`");
-            Diagnostic::error(codes::FOREIGN_PROVIDER, span, message).with_label(provider, "provider of the cluster")
+            let message =
+                format!("`{resource}` does not belong to the provider of the cluster, `{cluster}`");
+            Diagnostic::error(codes::FOREIGN_PROVIDER, span, message)
+                .with_label(provider, "provider of the cluster")
         });
     }
 
-    /// Returns a value that must be known before data sources are queried. Returns None if it is not known, and reports an error if it never
-    /// can be.
-    fn known_early(&mut self, value: &Value, module: u16, expr: ExprId, what: &str) -> Option<Value> {
+    /// Returns a value that must be known before data sources are queried. Returns None if it is
+    /// not known, and reports an error if it never can be.
+    fn known_early(
+        &mut self,
+        value: &Value,
+        module: u16,
+        expr: ExprId,
+        what: &str,
+    ) -> Option<Value> {
         let (source, label) = match value.first_unresolved().map(|value| &value.data) {
-            None if value.has_runtime_value() => ("a value that is known only at run time".to_owned(), None),
-            None => return Some(value.clone()),
-            Some(Data::Unknown(unknown @ Unknown::Lookup(module, expr))) => {
-                (self.describe_unknown(*unknown), Some(self.program.expr_span(*module, *expr)))
+            None if value.has_runtime_value() => {
+                ("a value that is known only at run time".to_owned(), None)
             }
+            None => return Some(value.clone()),
+            Some(Data::Unknown(unknown @ Unknown::Lookup(module, expr))) => (
+                self.describe_unknown(*unknown),
+                Some(self.program.expr_span(*module, *expr)),
+            ),
             Some(_) => return None,
         };
         let span = self.program.expr_span(module, expr);
-        self.report.push_of(self.cause(module, expr), codes::NEEDED_EARLIER, span, |_| {
-            let message = format!("{what} cannot depend on {source}");
-            let error =
-                Diagnostic::error(codes::NEEDED_EARLIER, span, message).with_help("use a parameter or a constant");
-            match label.filter(|label| *label != span) {
-                Some(label) => error.with_label(label, "data source"),
-                None => error,
-            }
-        });
+        self.report.push_of(
+            self.cause(module, expr),
+            codes::NEEDED_EARLIER,
+            span,
+            |_| {
+                let message = format!("{what} cannot depend on {source}");
+                let error = Diagnostic::error(codes::NEEDED_EARLIER, span, message)
+                    .with_help("use a parameter or a constant");
+                match label.filter(|label| *label != span) {
+                    Some(label) => error.with_label(label, "data source"),
+                    None => error,
+                }
+            },
+        );
         None
     }
 
     /// Takes the values and groups that were recorded for editors.
     pub(crate) fn take_recorded(&mut self) -> RecordedValues {
-        let Some(mut recorded) = self.recorded.take() else { return RecordedValues::default() };
+        let Some(mut recorded) = self.recorded.take() else {
+            return RecordedValues::default();
+        };
         for (module, slots) in (0..).zip(&self.slots).take(self.program.modules.len()) {
             for (index, slot) in (0..).zip(slots) {
                 if let Slot::Done(value) = slot {
-                    recorded.definitions.insert(DefRef { module, index }, value.clone());
+                    recorded
+                        .definitions
+                        .insert(DefRef { module, index }, value.clone());
                 }
             }
         }
         for (def, state) in &self.groups {
-            let population = state.population.as_ref().and_then(|population| population.as_ref().ok());
-            let members = population.iter().flat_map(|population| population.entries.iter().zip(&state.members));
+            let population = state
+                .population
+                .as_ref()
+                .and_then(|population| population.as_ref().ok());
+            let members = population
+                .iter()
+                .flat_map(|population| population.entries.iter().zip(&state.members));
             let members = members.map(|(entry, slot)| {
                 let span = self.program.span(def.module, entry.decl.span);
-                (entry.id.clone(), span, slot.value().map(|value| value.ip.clone()))
+                (
+                    entry.id.clone(),
+                    span,
+                    slot.value().map(|value| value.ip.clone()),
+                )
             });
             let members: Vec<_> = members.collect();
             let count = Data::Int(i64::try_from(members.len()).unwrap_or(i64::MAX));
-            let count = state.count.clone().unwrap_or_else(|| Value::new(count, Self::def_origin(*def)));
-            recorded.groups.insert(*def, RecordedGroup { count, members });
+            let count = state
+                .count
+                .clone()
+                .unwrap_or_else(|| Value::new(count, Self::def_origin(*def)));
+            recorded
+                .groups
+                .insert(*def, RecordedGroup { count, members });
         }
         recorded
     }
@@ -341,6 +431,10 @@ impl<'a> Evaluator<'a> {
     pub(crate) fn span_origin(&mut self, span: Span) -> Origin {
         let index = u32::try_from(self.spans.len()).unwrap_or(u32::MAX);
         self.spans.push(span);
-        Origin { kind: OriginKind::Place, module: 0, index }
+        Origin {
+            kind: OriginKind::Place,
+            module: 0,
+            index,
+        }
     }
 }

@@ -46,11 +46,19 @@ impl Evaluator<'_> {
     /// Begins the evaluation of definitions of a module or an instance.
     pub(crate) fn enter_module(&mut self, module: u16) -> OuterModule {
         if module == self.current {
-            return OuterModule { module, context: None };
+            return OuterModule {
+                module,
+                context: None,
+            };
         }
-        let context = self.created_at(module).map(|span| (span, "in this instance".to_owned()));
+        let context = self
+            .created_at(module)
+            .map(|span| (span, "in this instance".to_owned()));
         let context = Some(std::mem::replace(&mut self.report.context, context));
-        OuterModule { module: std::mem::replace(&mut self.current, module), context }
+        OuterModule {
+            module: std::mem::replace(&mut self.current, module),
+            context,
+        }
     }
 
     pub(crate) fn leave_module(&mut self, outer: OuterModule) {
@@ -60,12 +68,18 @@ impl Evaluator<'_> {
         }
     }
 
-    /// Begins the evaluation of a value that is kept. It must not depend on the expression that needs it first.
+    /// Begins the evaluation of a value that is kept. It must not depend on the expression that
+    /// needs it first.
     pub(crate) fn isolate(&mut self, module: u16) -> OuterContext {
         let module = self.enter_module(module);
         let base = std::mem::replace(&mut self.base, self.stack.len());
         let is_quiet = std::mem::take(&mut self.is_quiet);
-        OuterContext { module, base, is_quiet, is_presence_test: std::mem::take(&mut self.is_presence_test) }
+        OuterContext {
+            module,
+            base,
+            is_quiet,
+            is_presence_test: std::mem::take(&mut self.is_presence_test),
+        }
     }
 
     pub(crate) fn restore(&mut self, outer: OuterContext) {
@@ -87,7 +101,11 @@ impl Evaluator<'_> {
 
     /// The module or instance in which an expression of a type is evaluated.
     pub(super) fn home(&self, module: u16) -> u16 {
-        if self.program.written(self.current) == module { self.current } else { module }
+        if self.program.written(self.current) == module {
+            self.current
+        } else {
+            module
+        }
     }
 
     fn enclosing_instance(&self, module: u16) -> Option<&Instance> {
@@ -95,12 +113,23 @@ impl Evaluator<'_> {
     }
 
     /// The instance of a declared resource. Returns None after an error.
-    pub(crate) fn instance(&mut self, resource: Resource, config: &Rc<ResourceConfig>, origin: Origin) -> Option<u16> {
-        let entry = if resource.kind == ResourceKind::Entry { resource.index } else { u32::MAX };
+    pub(crate) fn instance(
+        &mut self,
+        resource: Resource,
+        config: &Rc<ResourceConfig>,
+        origin: Origin,
+    ) -> Option<u16> {
+        let entry = if resource.kind == ResourceKind::Entry {
+            resource.index
+        } else {
+            u32::MAX
+        };
         if let Some(known) = self.instance_of.get(&(resource.def, entry)) {
             return Some(*known);
         }
-        let depth = self.enclosing_instance(resource.def.module).map_or(1, |outer| outer.depth + 1);
+        let depth = self
+            .enclosing_instance(resource.def.module)
+            .map_or(1, |outer| outer.depth + 1);
         let address = self.address(resource);
         if depth > MAX_INSTANCE_DEPTH || self.instances.len() >= MAX_INSTANCES {
             let span = self.origin_span(origin);
@@ -132,8 +161,14 @@ impl Evaluator<'_> {
     ) -> Option<u16> {
         let component = self.program.component(config.def)?;
         let module = self.program.add_instance(component, address.into())?;
-        self.slots.push(vec![Slot::New; self.program.module(component).defs.len()]);
-        self.instances.push(Instance { config, origin, depth, is_unused });
+        self.slots
+            .push(vec![Slot::New; self.program.module(component).defs.len()]);
+        self.instances.push(Instance {
+            config,
+            origin,
+            depth,
+            is_unused,
+        });
         Some(module)
     }
 
@@ -143,13 +178,18 @@ impl Evaluator<'_> {
             return None;
         }
         let described = self.config_of(resource);
-        let Data::Config(config) = &described.data else { return None };
+        let Data::Config(config) = &described.data else {
+            return None;
+        };
         self.program.component(config.def)?;
         let instance = self.instance(resource, config, described.origin)?;
         let inside = self.program.module(instance);
         let mut outputs = Vec::with_capacity(inside.outputs.len());
         for index in &inside.outputs {
-            let value = self.def_value(DefRef { module: instance, index: *index });
+            let value = self.def_value(DefRef {
+                module: instance,
+                index: *index,
+            });
             outputs.push((inside.defs[*index as usize].name, value));
         }
         Some(Value::new(Data::Record(Rc::new(outputs)), described.origin))
@@ -157,22 +197,33 @@ impl Evaluator<'_> {
 
     /// True if the file has no instance of a component.
     pub(crate) fn is_unused(&self, component: DefRef) -> bool {
-        !self.instances.iter().any(|instance| instance.config.def == component)
+        !self
+            .instances
+            .iter()
+            .any(|instance| instance.config.def == component)
     }
 
     /// The value of a parameter of an instance.
     pub(super) fn instance_param(&mut self, index: usize, def: DefRef) -> Value {
         let program = self.program;
         let origin = Self::def_origin(def);
-        let (Some(instance), DefKind::Param { ty, default, refinement }) =
-            (self.instances.get(index), &program.def(def).kind)
+        let (
+            Some(instance),
+            DefKind::Param {
+                ty,
+                default,
+                refinement,
+            },
+        ) = (self.instances.get(index), &program.def(def).kind)
         else {
             return Value::new(Data::Error, origin);
         };
         let name = program.def(def).name;
         let is_unused = instance.is_unused;
         let position = program.schema(instance.config.def).position(name);
-        let argument = position.and_then(|position| instance.config.fields.get(position)).cloned();
+        let argument = position
+            .and_then(|position| instance.config.fields.get(position))
+            .cloned();
         let site = ErrorSite::default();
         let argument = argument.filter(|argument| !matches!(argument.data, Data::Missing));
         let value = match (argument, default) {
@@ -182,8 +233,12 @@ impl Evaluator<'_> {
                 let value = self.coerce(value, ty, &site);
                 self.as_default(value)
             }
-            (None, None) if is_unused => return Value::new(Data::Unknown(Unknown::Param(def)), origin),
-            (None, None) if matches!(program.strip(ty), Ty::Opt(_)) => Value::new(Data::None, origin),
+            (None, None) if is_unused => {
+                return Value::new(Data::Unknown(Unknown::Param(def)), origin);
+            }
+            (None, None) if matches!(program.strip(ty), Ty::Opt(_)) => {
+                Value::new(Data::None, origin)
+            }
             // Missing parameters are reported for the configuration.
             (None, None) => return Value::new(Data::Error, origin),
         };
@@ -212,7 +267,10 @@ impl Evaluator<'_> {
     /// The places where an instance and those around it are declared, from the inside.
     pub(crate) fn created_within(&self, mut module: u16) -> Vec<Span> {
         let mut places = Vec::new();
-        while let Some(instance) = self.enclosing_instance(module).filter(|instance| !instance.is_unused) {
+        while let Some(instance) = self
+            .enclosing_instance(module)
+            .filter(|instance| !instance.is_unused)
+        {
             places.push(self.origin_span(instance.origin));
             module = instance.origin.module;
         }

@@ -35,7 +35,9 @@ impl Evaluator<'_> {
         origin: Origin,
     ) -> Value {
         let program = self.program;
-        let Some(MetaKind::Value { params, ty, .. }) = program.meta_entry(path).map(|entry| &entry.kind) else {
+        let Some(MetaKind::Value { params, ty, .. }) =
+            program.meta_entry(path).map(|entry| &entry.kind)
+        else {
             return Value::new(Data::Error, origin);
         };
         let mut key = program.meta_name(path);
@@ -46,7 +48,10 @@ impl Evaluator<'_> {
             let mut argument_texts: Vec<String> = Vec::new();
             for (index, param) in params.iter().enumerate() {
                 let default = param.default.map(|default| {
-                    let at = crate::hir::ExprRef { module: path.module, expr: default };
+                    let at = crate::hir::ExprRef {
+                        module: path.module,
+                        expr: default,
+                    };
                     self.default_value(at, &param.ty)
                 });
                 let value = match (args.get(index), &default) {
@@ -56,8 +61,15 @@ impl Evaluator<'_> {
                 };
                 if let Some(open) = value.first_unresolved() {
                     let open = open.clone();
-                    if let Some(found) = self.sends_local_data(path, &open, program.expr_span(module, expr)) {
-                        self.report.push_of(self.cause(module, expr), found.code, found.span, |_| found);
+                    if let Some(found) =
+                        self.sends_local_data(path, &open, program.expr_span(module, expr))
+                    {
+                        self.report.push_of(
+                            self.cause(module, expr),
+                            found.code,
+                            found.span,
+                            |_| found,
+                        );
                         return Value::new(Data::Error, origin);
                     }
                     return self.undecided(module, expr, open, origin);
@@ -67,16 +79,24 @@ impl Evaluator<'_> {
                 }
                 let name = program.names.text(param.name).to_owned();
                 let is_default = default.is_some_and(|default| default.data == value.data);
-                let lowered = convert::to_graph(program, &value, &|resource| self.address(resource));
+                let lowered =
+                    convert::to_graph(program, &value, &|resource| self.address(resource));
                 if !is_default {
                     let text = key_text(&lowered, is_of_pages);
-                    argument_texts.push(if param.default.is_some() { format!("{name} = {text}") } else { text });
+                    argument_texts.push(if param.default.is_some() {
+                        format!("{name} = {text}")
+                    } else {
+                        text
+                    });
                 }
                 argument_values.push((name, lowered));
             }
             let _ = write!(key, "({})", argument_texts.join(", "));
         }
-        let origin = Origin { kind: OriginKind::Lookup, ..origin };
+        let origin = Origin {
+            kind: OriginKind::Lookup,
+            ..origin
+        };
         let answer = self.answers.and_then(|answers| answers.get(&key));
         let is_secret = matches!(program.strip(ty), Ty::Secret(_));
         if is_secret && answer.is_some_and(|answer| answer.span.is_some()) {
@@ -94,41 +114,72 @@ impl Evaluator<'_> {
         };
         self.lookup_keys.insert((module, expr.0), key.clone());
         let span = program.expr_span(module, expr);
-        self.lookups.entry(key.clone()).or_insert_with(|| PendingLookup {
-            path: path.clone(),
-            args: argument_values,
-            span,
-            answered: value.is_some(),
-            data,
-        });
+        self.lookups
+            .entry(key.clone())
+            .or_insert_with(|| PendingLookup {
+                path: path.clone(),
+                args: argument_values,
+                span,
+                answered: value.is_some(),
+                data,
+            });
         if is_secret {
             let name = format!("meta.{key}");
             return match value {
                 Some(value) => {
                     let (mismatch, refinement) = (codes::METADATA_TYPE, codes::METADATA_TYPE);
-                    let site = ErrorSite { mismatch, refinement, span: Some(span), ..ErrorSite::default() };
+                    let site = ErrorSite {
+                        mismatch,
+                        refinement,
+                        span: Some(span),
+                        ..ErrorSite::default()
+                    };
                     self.hide_secrets(value, ty, &name, &site)
                 }
-                None => Value::new(Data::Runtime(std::rc::Rc::new(RuntimeValue::Secret(name.into()))), origin),
+                None => Value::new(
+                    Data::Runtime(std::rc::Rc::new(RuntimeValue::Secret(name.into()))),
+                    origin,
+                ),
             };
         }
         let Some(value) = value else {
             return Value::new(Data::Unknown(Unknown::Lookup(module, expr)), origin);
         };
         let span = answer.and_then(|answer| answer.span).unwrap_or(span);
-        let declared = program.meta_entry(path).map(|entry| program.span(path.module, entry.span));
+        let declared = program
+            .meta_entry(path)
+            .map(|entry| program.span(path.module, entry.span));
         let parts = answer.and_then(|answer| answer.parts.clone());
         let (mismatch, refinement) = (codes::METADATA_TYPE, codes::METADATA_TYPE);
-        let site = ErrorSite { mismatch, refinement, span: Some(span), parts, declared };
+        let site = ErrorSite {
+            mismatch,
+            refinement,
+            span: Some(span),
+            parts,
+            declared,
+        };
         self.coerce(value, ty, &site)
     }
 
     /// The error of a request with an argument that depends on local data.
-    fn sends_local_data(&self, path: &MetaPath, argument: &Value, span: Span) -> Option<Diagnostic> {
-        let Data::Unknown(Unknown::Lookup(module, expr)) = argument.data else { return None };
-        let Expr::Meta(unknown, _) = self.program.expr(module, expr) else { return None };
-        let (path, unknown) = (self.program.meta_name(path), self.program.meta_name(unknown));
-        (is_sent(&path) && is_local(&unknown)).then(|| refused(&path, &format!("`meta.{unknown}`"), span))
+    fn sends_local_data(
+        &self,
+        path: &MetaPath,
+        argument: &Value,
+        span: Span,
+    ) -> Option<Diagnostic> {
+        let Data::Unknown(Unknown::Lookup(module, expr)) = argument.data else {
+            return None;
+        };
+        let Expr::Meta(unknown, _) = self.program.expr(module, expr) else {
+            return None;
+        };
+        let (path, unknown) = (
+            self.program.meta_name(path),
+            self.program.meta_name(unknown),
+        );
+        (is_sent(&path) && is_local(&unknown))
+            .then(|| refused(&path, &format!("`meta.{unknown}`"), span))
     }
 
     /// Converts an answer to the declared type.
@@ -142,7 +193,8 @@ impl Evaluator<'_> {
         origin: Origin,
     ) -> Value {
         let program = self.program;
-        let Some((entry, MetaKind::Value { ty, .. })) = program.meta_entry(path).map(|entry| (entry, &entry.kind))
+        let Some((entry, MetaKind::Value { ty, .. })) =
+            program.meta_entry(path).map(|entry| (entry, &entry.kind))
         else {
             return Value::new(Data::Error, origin);
         };
@@ -164,7 +216,11 @@ impl Evaluator<'_> {
         let at = answer.span.unwrap_or(query_span);
         let found = if matches!(program.strip(ty), Ty::Secret(_)) {
             // A secret is not shown.
-            vec![Diagnostic::error(codes::METADATA_TYPE, at, format!("`{subject}`: expected {type_name}"))]
+            vec![Diagnostic::error(
+                codes::METADATA_TYPE,
+                at,
+                format!("`{subject}`: expected {type_name}"),
+            )]
         } else {
             problems.into_diagnostics(codes::METADATA_TYPE, answer.parts.as_ref(), at, &subject)
         };
@@ -189,8 +245,8 @@ const PAGES: &str = "http";
 /// The length of the digest of a hidden query string.
 const DIGITS: usize = 16;
 
-/// An argument in the key of a query. Graphs and snapshots contain the key, so the query string of a URL is replaced by a digest: it may be an
-/// access key.
+/// An argument in the key of a query. Graphs and snapshots contain the key, so the query string of
+/// a URL is replaced by a digest: it may be an access key.
 fn key_text(value: &kit_graph::Value, is_of_pages: bool) -> String {
     if is_of_pages
         && let kit_graph::Value::String(text) = value

@@ -6,7 +6,11 @@ use crate::types::FieldTy;
 use crate::value::{Origin, Value};
 
 /// Values of invariant expressions. None for expressions that change.
-type Cache = indexmap::IndexMap<(u16, ExprId), Option<Value>, std::hash::BuildHasherDefault<rustc_hash::FxHasher>>;
+type Cache = indexmap::IndexMap<
+    (u16, ExprId),
+    Option<Value>,
+    std::hash::BuildHasherDefault<rustc_hash::FxHasher>,
+>;
 
 /// Cache of one loop.
 #[derive(Default)]
@@ -19,7 +23,8 @@ pub(crate) struct LoopCache {
     fields: Cache,
 }
 
-/// Variables that do not change in a loop: one bit for each slot. Slots without a bit count as changing.
+/// Variables that do not change in a loop: one bit for each slot. Slots without a bit count as
+/// changing.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Invariants(u64);
 
@@ -41,17 +46,25 @@ impl Invariants {
 impl Evaluator<'_> {
     /// Begins a loop and returns the cache of the outer one, for `end_loop`.
     pub(crate) fn begin_loop(&mut self, base: usize, invariants: Invariants) -> Option<LoopCache> {
-        self.loop_cache.replace(LoopCache { base, invariants, ..LoopCache::default() })
+        self.loop_cache.replace(LoopCache {
+            base,
+            invariants,
+            ..LoopCache::default()
+        })
     }
 
     pub(crate) fn end_loop(&mut self, outer: Option<LoopCache>) {
         self.loop_cache = outer;
     }
 
-    /// Uses the cache of all members that a `for` creates. They are evaluated one by one, when they are needed.
+    /// Uses the cache of all members that a `for` creates. They are evaluated one by one, when they
+    /// are needed.
     pub(crate) fn begin_member(&mut self) -> Option<LoopCache> {
         let cache = std::mem::take(&mut self.member_cache);
-        self.loop_cache.replace(LoopCache { base: self.base, ..cache })
+        self.loop_cache.replace(LoopCache {
+            base: self.base,
+            ..cache
+        })
     }
 
     pub(crate) fn end_member(&mut self, outer: Option<LoopCache>) {
@@ -61,7 +74,10 @@ impl Evaluator<'_> {
     /// The value of a field in a loop, converted to its type.
     pub(crate) fn cached_field(&mut self, module: u16, expr: ExprId, field: &FieldTy) -> Value {
         let key = (module, expr);
-        let known = self.loop_cache.as_ref().and_then(|cache| cache.fields.get(&key));
+        let known = self
+            .loop_cache
+            .as_ref()
+            .and_then(|cache| cache.fields.get(&key));
         if let Some(Some(value)) = known {
             return value.clone();
         }
@@ -70,7 +86,9 @@ impl Evaluator<'_> {
         let value = self.field_value(value, field);
         if is_new && let Some(cache) = &mut self.loop_cache {
             let is_invariant = is_invariant(self.program, module, expr, cache.invariants);
-            cache.fields.insert(key, is_invariant.then(|| value.clone()));
+            cache
+                .fields
+                .insert(key, is_invariant.then(|| value.clone()));
         }
         value
     }
@@ -78,7 +96,10 @@ impl Evaluator<'_> {
     /// The value of an expression that does not change in the current loop.
     pub(super) fn cached(&mut self, module: u16, expr: ExprId, origin: Origin) -> Option<Value> {
         let base = self.base;
-        let cache = self.loop_cache.as_mut().filter(|cache| cache.base == base)?;
+        let cache = self
+            .loop_cache
+            .as_mut()
+            .filter(|cache| cache.base == base)?;
         if let Some(known) = cache.values.get(&(module, expr)) {
             return known.clone();
         }
@@ -95,9 +116,14 @@ impl Evaluator<'_> {
     }
 }
 
-/// True if an expression uses only invariant variables. False for some rare kinds of expressions, which is always correct.
+/// True if an expression uses only invariant variables. False for some rare kinds of expressions,
+/// which is always correct.
 fn is_invariant(program: &Program, module: u16, expr: ExprId, invariants: Invariants) -> bool {
-    let all = |exprs: &[ExprId]| exprs.iter().all(|expr| is_invariant(program, module, *expr, invariants));
+    let all = |exprs: &[ExprId]| {
+        exprs
+            .iter()
+            .all(|expr| is_invariant(program, module, *expr, invariants))
+    };
     match program.expr(module, expr) {
         Expr::Local(slot) => invariants.has(*slot),
         Expr::Field { base, .. } => all(&[*base]),
@@ -113,7 +139,11 @@ fn is_invariant(program: &Program, module: u16, expr: ExprId, invariants: Invari
                 _ => false,
             })
         }
-        Expr::Interpolation(_) | Expr::Meta(..) | Expr::With { .. } | Expr::If { .. } | Expr::Match { .. } => false,
+        Expr::Interpolation(_)
+        | Expr::Meta(..)
+        | Expr::With { .. }
+        | Expr::If { .. }
+        | Expr::Match { .. } => false,
         _ => true,
     }
 }

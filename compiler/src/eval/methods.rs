@@ -26,29 +26,52 @@ const BYTES_OF_A_PART: usize = 16;
 
 impl Evaluator<'_> {
     /// An attribute. `from` is the origin of the value that has it, and of the keys of a map.
-    pub(super) fn attribute(&self, data: &Data, name: Name, origin: Origin, from: Origin) -> Option<Value> {
+    pub(super) fn attribute(
+        &self,
+        data: &Data,
+        name: Name,
+        origin: Origin,
+        from: Origin,
+    ) -> Option<Value> {
         let whole = |count: usize| Data::Int(i64::try_from(count).unwrap_or(i64::MAX));
         let found = match (data, self.program.names.text(name)) {
             (Data::Cidr(net), "first") => Data::Ip(net.network()),
             (Data::Cidr(net), "last") => Data::Ip(net.broadcast()),
             (Data::Cidr(net), "prefix") => Data::Int(i64::from(net.prefix_len())),
             (Data::List(items), "count") => whole(items.len()),
-            (Data::Range(first, last), "count") => Data::Int(last.checked_sub(*first)?.checked_add(1)?.max(0)),
+            (Data::Range(first, last), "count") => {
+                Data::Int(last.checked_sub(*first)?.checked_add(1)?.max(0))
+            }
             (Data::Range(first, last), "first" | "last") if first > last => Data::None,
             (Data::Range(first, _), "first") => Data::Int(*first),
             (Data::Range(_, last), "last") => Data::Int(*last),
             (Data::List(items), "first") => {
-                return Some(items.first().cloned().unwrap_or(Value::new(Data::None, origin)));
+                return Some(
+                    items
+                        .first()
+                        .cloned()
+                        .unwrap_or(Value::new(Data::None, origin)),
+                );
             }
             (Data::List(items), "last") => {
-                return Some(items.last().cloned().unwrap_or(Value::new(Data::None, origin)));
+                return Some(
+                    items
+                        .last()
+                        .cloned()
+                        .unwrap_or(Value::new(Data::None, origin)),
+                );
             }
             (Data::Map(entries), "count") => whole(entries.len()),
             (Data::Map(entries), "keys") => {
-                let keys = entries.keys().map(|key| Value::new(Data::Str(key.clone()), from)).collect();
+                let keys = entries
+                    .keys()
+                    .map(|key| Value::new(Data::Str(key.clone()), from))
+                    .collect();
                 Data::List(Rc::new(keys))
             }
-            (Data::Map(entries), "values") => Data::List(Rc::new(entries.values().cloned().collect())),
+            (Data::Map(entries), "values") => {
+                Data::List(Rc::new(entries.values().cloned().collect()))
+            }
             (Data::Str(text), "length") => whole(text.chars().count()),
             (Data::Script(script), "compressed_length") => {
                 whole(miniz_oxide::deflate::compress_to_vec(script.text.as_bytes(), 9).len())
@@ -97,15 +120,21 @@ impl Evaluator<'_> {
                 return self.too_many(module, base);
             }
             Data::Range(first, last) => {
-                let numbers = (first..=last).map(|number| Value::new(Data::Int(number), value.origin));
+                let numbers =
+                    (first..=last).map(|number| Value::new(Data::Int(number), value.origin));
                 Value::new(Data::List(Rc::new(numbers.collect())), value.origin)
             }
             _ => value,
         };
-        let (first, second) = (first.map(|value| value.data), second.map(|value| value.data));
+        let (first, second) = (
+            first.map(|value| value.data),
+            second.map(|value| value.data),
+        );
         match apply(&value, text, first.as_ref(), second.as_ref(), origin) {
             Ok(data) => Value::new(data, origin),
-            Err(Failure::None(message)) => self.fail(codes::ARITHMETIC, module, expr, || message, None),
+            Err(Failure::None(message)) => {
+                self.fail(codes::ARITHMETIC, module, expr, || message, None)
+            }
             Err(Failure::Overflow) => self.overflow(module, expr),
             Err(Failure::NotApplicable) => match value.first_unresolved() {
                 Some(open) => {
@@ -131,9 +160,15 @@ fn apply(
         (_, "div" | "mod", Some(Data::Int(0) | Data::Bytes(0) | Data::Duration(0))) => {
             return Err(Failure::None("division by zero".to_owned()));
         }
-        (Data::Int(a), "div", Some(Data::Int(b))) => Data::Int(a.checked_div_euclid(*b).ok_or(Failure::Overflow)?),
-        (Data::Int(a), "mod", Some(Data::Int(b))) => Data::Int(a.checked_rem_euclid(*b).ok_or(Failure::Overflow)?),
-        (Data::Bytes(a), "div", Some(Data::Int(b))) => Data::Bytes(a.checked_div_euclid(*b).ok_or(Failure::Overflow)?),
+        (Data::Int(a), "div", Some(Data::Int(b))) => {
+            Data::Int(a.checked_div_euclid(*b).ok_or(Failure::Overflow)?)
+        }
+        (Data::Int(a), "mod", Some(Data::Int(b))) => {
+            Data::Int(a.checked_rem_euclid(*b).ok_or(Failure::Overflow)?)
+        }
+        (Data::Bytes(a), "div", Some(Data::Int(b))) => {
+            Data::Bytes(a.checked_div_euclid(*b).ok_or(Failure::Overflow)?)
+        }
         (Data::Bytes(a), "mod", Some(Data::Bytes(b))) => {
             Data::Bytes(a.checked_rem_euclid(*b).ok_or(Failure::Overflow)?)
         }
@@ -145,7 +180,11 @@ fn apply(
         }
         (_, "min" | "max", Some(other)) => {
             let order = compare(base, other).ok_or(Failure::NotApplicable)?;
-            let keep = if name == "min" { order.is_le() } else { order.is_ge() };
+            let keep = if name == "min" {
+                order.is_le()
+            } else {
+                order.is_ge()
+            };
             if keep { base.clone() } else { other.clone() }
         }
         (Data::Percent(percent), "of", Some(Data::Int(whole))) => {
@@ -159,39 +198,60 @@ fn apply(
         }
         (Data::Cidr(net), "host", Some(Data::Int(number))) => Data::Ip(host(net, *number)?),
         (Data::Cidr(net), "subnet", Some(Data::Int(prefix))) => {
-            let Some(Data::Int(number)) = second else { return Err(Failure::NotApplicable) };
+            let Some(Data::Int(number)) = second else {
+                return Err(Failure::NotApplicable);
+            };
             Data::Cidr(subnet(net, *prefix, *number)?)
         }
         (Data::Str(text), "contains", Some(Data::Str(part))) => Data::Bool(text.contains(&**part)),
-        (Data::Str(text), "starts_with", Some(Data::Str(part))) => Data::Bool(text.starts_with(&**part)),
-        (Data::Str(text), "ends_with", Some(Data::Str(part))) => Data::Bool(text.ends_with(&**part)),
+        (Data::Str(text), "starts_with", Some(Data::Str(part))) => {
+            Data::Bool(text.starts_with(&**part))
+        }
+        (Data::Str(text), "ends_with", Some(Data::Str(part))) => {
+            Data::Bool(text.ends_with(&**part))
+        }
         (Data::Str(text), "lower", None) => Data::Str(text.to_lowercase().into()),
         (Data::Str(text), "upper", None) => Data::Str(text.to_uppercase().into()),
         (Data::Str(text), "trim", None) => Data::Str(text.trim().into()),
         (Data::Str(text), "replace", Some(Data::Str(from))) => {
-            let Some(Data::Str(to)) = second else { return Err(Failure::NotApplicable) };
+            let Some(Data::Str(to)) = second else {
+                return Err(Failure::NotApplicable);
+            };
             if from.is_empty() {
-                return Err(Failure::None("an empty string cannot be replaced".to_owned()));
+                return Err(Failure::None(
+                    "an empty string cannot be replaced".to_owned(),
+                ));
             }
             let grown = text.len() + text.matches(&**from).count() * to.len();
             if grown > MAX_TEXT_BYTES {
-                return Err(Failure::None(format!("the string has more than {MAX_TEXT_BYTES} bytes")));
+                return Err(Failure::None(format!(
+                    "the string has more than {MAX_TEXT_BYTES} bytes"
+                )));
             }
             Data::Str(text.replace(&**from, to).into())
         }
         (Data::Str(text), "split", Some(Data::Str(separator))) => {
             if separator.is_empty() {
-                return Err(Failure::None("a string cannot be split at an empty string".to_owned()));
+                return Err(Failure::None(
+                    "a string cannot be split at an empty string".to_owned(),
+                ));
             }
-            let parts = text.split(&**separator).map(|part| Value::new(Data::Str(part.into()), origin)).collect();
+            let parts = text
+                .split(&**separator)
+                .map(|part| Value::new(Data::Str(part.into()), origin))
+                .collect();
             Data::List(Rc::new(parts))
         }
-        (Data::List(items), "reverse", None) => Data::List(Rc::new(items.iter().rev().cloned().collect())),
+        (Data::List(items), "reverse", None) => {
+            Data::List(Rc::new(items.iter().rev().cloned().collect()))
+        }
         (Data::List(items), "distinct", None) => {
             /// Longer lists take seconds.
             const MAX_COMPARED: usize = 5_000;
             if items.len() > MAX_COMPARED {
-                return Err(Failure::None(format!("`distinct` supports at most {MAX_COMPARED} elements")));
+                return Err(Failure::None(format!(
+                    "`distinct` supports at most {MAX_COMPARED} elements"
+                )));
             }
             if value.first_unresolved().is_some() || value.has_runtime_value() {
                 return Err(Failure::NotApplicable);
@@ -214,14 +274,16 @@ fn apply(
                     return Err(Failure::NotApplicable);
                 }
                 if text.len() > MAX_TEXT_BYTES {
-                    return Err(Failure::None(format!("the string has more than {MAX_TEXT_BYTES} bytes")));
+                    return Err(Failure::None(format!(
+                        "the string has more than {MAX_TEXT_BYTES} bytes"
+                    )));
                 }
             }
             Data::Str(text.into())
         }
-        (Data::Map(entries), "get", Some(Data::Str(key))) => {
-            entries.get(key).map_or(Data::None, |value| value.data.clone())
-        }
+        (Data::Map(entries), "get", Some(Data::Str(key))) => entries
+            .get(key)
+            .map_or(Data::None, |value| value.data.clone()),
         _ => return Err(Failure::NotApplicable),
     })
 }
@@ -234,7 +296,9 @@ fn span_of(net: &IpNet) -> u128 {
 
 fn add_to(ip: IpAddr, offset: u128) -> Option<IpAddr> {
     Some(match ip {
-        IpAddr::V4(ip) => IpAddr::V4(Ipv4Addr::from(u32::from(ip).checked_add(u32::try_from(offset).ok()?)?)),
+        IpAddr::V4(ip) => IpAddr::V4(Ipv4Addr::from(
+            u32::from(ip).checked_add(u32::try_from(offset).ok()?)?,
+        )),
         IpAddr::V6(ip) => IpAddr::V6(Ipv6Addr::from(u128::from(ip).checked_add(offset)?)),
     })
 }
@@ -245,22 +309,42 @@ fn host(net: &IpNet, number: i64) -> Result<IpAddr, Failure> {
         .ok()
         .filter(|offset| *offset <= span_of(net))
         .and_then(|offset| add_to(net.network(), offset))
-        .ok_or_else(|| Failure::None(format!("{net} has no address {number}: the last one is {}", span_of(net))))
+        .ok_or_else(|| {
+            Failure::None(format!(
+                "{net} has no address {number}: the last one is {}",
+                span_of(net)
+            ))
+        })
 }
 
 /// The subnet of a network with a prefix length and a number. The first one is 0.
 fn subnet(net: &IpNet, prefix: i64, number: i64) -> Result<IpNet, Failure> {
     let (own, max) = (net.prefix_len(), net.max_prefix_len());
-    let prefix = u8::try_from(prefix).ok().filter(|length| (own..=max).contains(length)).ok_or_else(|| {
-        Failure::None(format!("{net} has no subnets with prefix length {prefix}: use {own} to {max}"))
-    })?;
-    let last = 1u128.checked_shl(u32::from(prefix - own)).map_or(u128::MAX, |count| count - 1);
-    let none =
-        || Failure::None(format!("{net} has no subnet {number} with prefix length {prefix}: the last one is {last}"));
+    let prefix = u8::try_from(prefix)
+        .ok()
+        .filter(|length| (own..=max).contains(length))
+        .ok_or_else(|| {
+            Failure::None(format!(
+                "{net} has no subnets with prefix length {prefix}: use {own} to {max}"
+            ))
+        })?;
+    let last = 1u128
+        .checked_shl(u32::from(prefix - own))
+        .map_or(u128::MAX, |count| count - 1);
+    let none = || {
+        Failure::None(format!(
+            "{net} has no subnet {number} with prefix length {prefix}: the last one is {last}"
+        ))
+    };
     let step = u32::from(max - prefix);
-    let number = u128::try_from(number).ok().filter(|number| *number <= last).ok_or_else(none)?;
+    let number = u128::try_from(number)
+        .ok()
+        .filter(|number| *number <= last)
+        .ok_or_else(none)?;
     // The step of the whole address space does not fit, and the number is 0.
-    let offset = number.checked_mul(1u128.checked_shl(step).unwrap_or(0)).ok_or_else(none)?;
+    let offset = number
+        .checked_mul(1u128.checked_shl(step).unwrap_or(0))
+        .ok_or_else(none)?;
     match add_to(net.network(), offset).ok_or_else(none)? {
         IpAddr::V4(ip) => Ipv4Net::new(ip, prefix).map(IpNet::V4).map_err(|_| none()),
         IpAddr::V6(ip) => Ipv6Net::new(ip, prefix).map(IpNet::V6).map_err(|_| none()),

@@ -11,7 +11,13 @@ use crate::value::{Data, Origin, Value};
 
 impl Evaluator<'_> {
     pub(super) fn overflow(&mut self, module: u16, expr: ExprId) -> Value {
-        self.fail(codes::ARITHMETIC, module, expr, || "the result exceeds 64 bits".to_owned(), None)
+        self.fail(
+            codes::ARITHMETIC,
+            module,
+            expr,
+            || "the result exceeds 64 bits".to_owned(),
+            None,
+        )
     }
 
     pub(super) fn binary(
@@ -26,9 +32,18 @@ impl Evaluator<'_> {
         // Comparing the IP of a member with `none` is not an error if the member has none.
         let program = self.program;
         let is_none = |expr| matches!(program.expr(module, expr), Expr::None);
-        let is_own = |expr| matches!(program.expr(module, expr), Expr::Field { name: own::IP | own::VOLUME, .. });
+        let is_own = |expr| {
+            matches!(
+                program.expr(module, expr),
+                Expr::Field {
+                    name: own::IP | own::VOLUME,
+                    ..
+                }
+            )
+        };
         let compares = matches!(op, BinaryOp::Eq | BinaryOp::NotEq);
-        self.is_presence_test = is_own(left) && (op == BinaryOp::Coalesce || (compares && is_none(right)));
+        self.is_presence_test =
+            is_own(left) && (op == BinaryOp::Coalesce || (compares && is_none(right)));
         let a = self.eval(module, left);
         self.is_presence_test = false;
         match (op, &a.data) {
@@ -52,7 +67,11 @@ impl Evaluator<'_> {
                 }
                 let b = self.eval(module, right);
                 let decided = Data::Bool(op == BinaryOp::Or);
-                return if b.data == decided { Value::new(decided, origin) } else { Value::new(a.data, origin) };
+                return if b.data == decided {
+                    Value::new(decided, origin)
+                } else {
+                    Value::new(a.data, origin)
+                };
             }
             (BinaryOp::Coalesce, Data::None) => return self.eval(module, right),
             // A runtime value is never `none`.
@@ -63,17 +82,28 @@ impl Evaluator<'_> {
             (BinaryOp::Coalesce, _) => return a,
             _ => {}
         }
-        if let (BinaryOp::In, Expr::Binary { op: BinaryOp::Range, left: first, right: last }) =
-            (op, self.program.expr(module, right))
-            && matches!(a.data, Data::Bytes(_) | Data::Duration(_) | Data::Percent(_) | Data::Ip(_))
+        if let (
+            BinaryOp::In,
+            Expr::Binary {
+                op: BinaryOp::Range,
+                left: first,
+                right: last,
+            },
+        ) = (op, self.program.expr(module, right))
+            && matches!(
+                a.data,
+                Data::Bytes(_) | Data::Duration(_) | Data::Percent(_) | Data::Ip(_)
+            )
         {
             return self.between(module, &a, (*first, *last), origin);
         }
         self.is_presence_test = compares && is_none(left) && is_own(right);
         let b = self.eval(module, right);
         self.is_presence_test = false;
-        if matches!((&a.data, &b.data), (Data::Runtime(_), Data::None) | (Data::None, Data::Runtime(_)))
-            && matches!(op, BinaryOp::Eq | BinaryOp::NotEq)
+        if matches!(
+            (&a.data, &b.data),
+            (Data::Runtime(_), Data::None) | (Data::None, Data::Runtime(_))
+        ) && matches!(op, BinaryOp::Eq | BinaryOp::NotEq)
         {
             return Value::new(Data::Bool(op == BinaryOp::NotEq), origin);
         }
@@ -117,7 +147,8 @@ impl Evaluator<'_> {
                 (Data::Int(first), Data::Int(last)) => Data::Range(*first, *last),
                 _ => Data::Error,
             },
-            BinaryOp::Add | BinaryOp::Sub | BinaryOp::Mul => match arithmetic(op, &a.data, &b.data) {
+            BinaryOp::Add | BinaryOp::Sub | BinaryOp::Mul => match arithmetic(op, &a.data, &b.data)
+            {
                 Some(Some(data)) => data,
                 Some(None) => return self.overflow(module, expr),
                 None => Data::Error,
@@ -128,7 +159,13 @@ impl Evaluator<'_> {
     }
 
     /// `disk in 10GiB..=1TiB`
-    fn between(&mut self, module: u16, value: &Value, ends: (ExprId, ExprId), origin: Origin) -> Value {
+    fn between(
+        &mut self,
+        module: u16,
+        value: &Value,
+        ends: (ExprId, ExprId),
+        origin: Origin,
+    ) -> Value {
         let mut lies_between = true;
         for (end, beyond) in [(ends.0, Ordering::Less), (ends.1, Ordering::Greater)] {
             let limit = self.eval(module, end);
@@ -140,7 +177,14 @@ impl Evaluator<'_> {
         Value::new(Data::Bool(lies_between), origin)
     }
 
-    fn membership(&mut self, module: u16, right: ExprId, a: &Value, b: &Value, origin: Origin) -> Value {
+    fn membership(
+        &mut self,
+        module: u16,
+        right: ExprId,
+        a: &Value,
+        b: &Value,
+        origin: Origin,
+    ) -> Value {
         if let Data::List(items) = &b.data {
             self.steps += u64::try_from(items.len()).unwrap_or(u64::MAX) / super::PARTS_OF_A_STEP;
         }
@@ -149,16 +193,21 @@ impl Evaluator<'_> {
             (Data::Cidr(inner), Data::Cidr(net)) => net.contains(inner),
             (Data::Int(number), Data::Range(first, last)) => (first..=last).contains(&number),
             (Data::Str(key), Data::Map(entries)) => entries.contains_key(key),
-            (Data::Str(key), Data::Record(fields)) => {
-                fields.iter().any(|(name, _)| self.program.names.text(*name) == &**key)
-            }
+            (Data::Str(key), Data::Record(fields)) => fields
+                .iter()
+                .any(|(name, _)| self.program.names.text(*name) == &**key),
             (_, Data::List(items)) => {
                 if items.iter().any(|item| item.data == a.data) {
                     true
-                } else if let Some(open) = std::iter::once(a).chain(items.iter()).find_map(Value::first_unresolved) {
+                } else if let Some(open) = std::iter::once(a)
+                    .chain(items.iter())
+                    .find_map(Value::first_unresolved)
+                {
                     let open = open.clone();
                     return self.undecided(module, right, open, origin);
-                } else if !items.is_empty() && (a.has_runtime_value() || items.iter().any(Value::has_runtime_value)) {
+                } else if !items.is_empty()
+                    && (a.has_runtime_value() || items.iter().any(Value::has_runtime_value))
+                {
                     return self.runtime_value_used(module, right);
                 } else {
                     false
@@ -178,17 +227,28 @@ fn is_total(program: &Program, module: u16, expr: ExprId) -> bool {
         Expr::Field { base, .. } => each(&[*base]),
         Expr::Unary { operand, .. } => each(&[*operand]),
         Expr::Binary { left, right, .. } => each(&[*left, *right]),
-        Expr::If { condition, then, otherwise } => each(&[*condition, *then, *otherwise]),
-        Expr::CallMethod { base, name, args, .. } => {
+        Expr::If {
+            condition,
+            then,
+            otherwise,
+        } => each(&[*condition, *then, *otherwise]),
+        Expr::CallMethod {
+            base, name, args, ..
+        } => {
             let divides = matches!(program.names.text(*name), "div" | "mod");
             let is_total = !matches!(program.names.text(*name), "host" | "subnet")
-                && (!divides || args.iter().all(|arg| matches!(program.expr(module, *arg), Expr::Int(1..))));
+                && (!divides
+                    || args
+                        .iter()
+                        .all(|arg| matches!(program.expr(module, *arg), Expr::Int(1..))));
             is_total && each(&[*base]) && each(args)
         }
-        Expr::List(items) => items.iter().all(|item| matches!(item, Item::Element(element) if each(&[*element]))),
-        Expr::Interpolation(pieces) => {
-            pieces.iter().all(|piece| !matches!(piece, Piece::Value(value) if !is_total(program, module, *value)))
-        }
+        Expr::List(items) => items
+            .iter()
+            .all(|item| matches!(item, Item::Element(element) if each(&[*element]))),
+        Expr::Interpolation(pieces) => pieces.iter().all(
+            |piece| !matches!(piece, Piece::Value(value) if !is_total(program, module, *value)),
+        ),
         Expr::Record(_) | Expr::Construct { .. } | Expr::Meta(_, Some(_)) | Expr::Error => false,
         _ => true,
     }
@@ -210,18 +270,21 @@ pub(super) fn compare(a: &Data, b: &Data) -> Option<Ordering> {
 
 /// The result of an operator. `Some(None)` is an overflow, `None` a wrong type.
 fn arithmetic(op: BinaryOp, a: &Data, b: &Data) -> Option<Option<Data>> {
-    let sum = |a: i64, b: i64| if op == BinaryOp::Add { a.checked_add(b) } else { a.checked_sub(b) };
+    let sum = |a: i64, b: i64| {
+        if op == BinaryOp::Add {
+            a.checked_add(b)
+        } else {
+            a.checked_sub(b)
+        }
+    };
     Some(match (op, a, b) {
         (BinaryOp::Mul, Data::Int(a), Data::Int(b)) => a.checked_mul(*b).map(Data::Int),
-        (BinaryOp::Mul, Data::Int(a), Data::Bytes(b)) | (BinaryOp::Mul, Data::Bytes(a), Data::Int(b)) => {
-            a.checked_mul(*b).map(Data::Bytes)
-        }
-        (BinaryOp::Mul, Data::Int(a), Data::Duration(b)) | (BinaryOp::Mul, Data::Duration(a), Data::Int(b)) => {
-            a.checked_mul(*b).map(Data::Duration)
-        }
-        (BinaryOp::Mul, Data::Int(a), Data::Percent(b)) | (BinaryOp::Mul, Data::Percent(a), Data::Int(b)) => {
-            a.checked_mul(*b).map(Data::Percent)
-        }
+        (BinaryOp::Mul, Data::Int(a), Data::Bytes(b))
+        | (BinaryOp::Mul, Data::Bytes(a), Data::Int(b)) => a.checked_mul(*b).map(Data::Bytes),
+        (BinaryOp::Mul, Data::Int(a), Data::Duration(b))
+        | (BinaryOp::Mul, Data::Duration(a), Data::Int(b)) => a.checked_mul(*b).map(Data::Duration),
+        (BinaryOp::Mul, Data::Int(a), Data::Percent(b))
+        | (BinaryOp::Mul, Data::Percent(a), Data::Int(b)) => a.checked_mul(*b).map(Data::Percent),
         (_, Data::Int(a), Data::Int(b)) => sum(*a, *b).map(Data::Int),
         (_, Data::Bytes(a), Data::Bytes(b)) => sum(*a, *b).map(Data::Bytes),
         (_, Data::Duration(a), Data::Duration(b)) => sum(*a, *b).map(Data::Duration),

@@ -36,13 +36,19 @@ impl RecordedValues {
             return;
         }
         let known = self.expressions.entry((module, expr.0)).or_default();
-        if known.len() < MAX_VALUES && !known.last().is_some_and(|last| is_same(&last.data, &value.data)) {
+        if known.len() < MAX_VALUES
+            && !known
+                .last()
+                .is_some_and(|last| is_same(&last.data, &value.data))
+        {
             known.push(value.clone());
         }
     }
 
     pub(crate) fn of(&self, module: u16, expr: ExprId) -> &[Value] {
-        self.expressions.get(&(module, expr.0)).map_or(&[], Vec::as_slice)
+        self.expressions
+            .get(&(module, expr.0))
+            .map_or(&[], Vec::as_slice)
     }
 }
 

@@ -12,7 +12,13 @@ use crate::value::{Data, Origin, ResourceConfig, Value, ValueMap};
 
 impl<'a> Evaluator<'a> {
     /// `aws.Machine { … }`. Fields that are not set stay missing, because a member can set them.
-    pub(super) fn construct(&mut self, module: u16, def: DefRef, items: &'a [Item], origin: Origin) -> Value {
+    pub(super) fn construct(
+        &mut self,
+        module: u16,
+        def: DefRef,
+        items: &'a [Item],
+        origin: Origin,
+    ) -> Value {
         let program = self.program;
         let schema = program.schema(def);
         let mut fields = Vec::with_capacity(schema.fields.len());
@@ -21,11 +27,20 @@ impl<'a> Evaluator<'a> {
             return Value::new(other.data, origin);
         }
         self.fill_defaults(def, &mut fields, origin);
-        Value::new(Data::Config(Rc::new(ResourceConfig { def, fields })), origin)
+        Value::new(
+            Data::Config(Rc::new(ResourceConfig { def, fields })),
+            origin,
+        )
     }
 
     /// Sets the fields of a configuration.
-    pub(crate) fn set_fields(&mut self, module: u16, def: DefRef, items: &'a [Item], fields: &mut [Value]) -> Flow {
+    pub(crate) fn set_fields(
+        &mut self,
+        module: u16,
+        def: DefRef,
+        items: &'a [Item],
+        fields: &mut [Value],
+    ) -> Flow {
         self.set_once(module, items, &mut Vec::new())?;
         let program = self.program;
         let schema = program.schema(def);
@@ -44,7 +59,11 @@ impl<'a> Evaluator<'a> {
                     }
                     let value = self.eval(module, *value);
                     // The parameters of an instance are converted when it is created.
-                    fields[position] = if is_component { value } else { self.field_value(value, field) };
+                    fields[position] = if is_component {
+                        value
+                    } else {
+                        self.field_value(value, field)
+                    };
                 }
                 Item::If(conditional) => match self.holds(module, conditional.condition) {
                     Ok(true) => self.set_fields(module, def, &conditional.items, fields)?,
@@ -62,7 +81,10 @@ impl<'a> Evaluator<'a> {
         if let Some(unknown) = unknown {
             // An unknown field is probably a missing one with a wrong name.
             let error = Value::new(Data::Error, Origin::expr(module, unknown));
-            for field in fields.iter_mut().filter(|field| matches!(field.data, Data::Missing)) {
+            for field in fields
+                .iter_mut()
+                .filter(|field| matches!(field.data, Data::Missing))
+            {
                 *field = error.clone();
             }
         }
@@ -70,21 +92,31 @@ impl<'a> Evaluator<'a> {
     }
 
     /// Reports a field that two `if`s with true conditions set.
-    fn set_once(&mut self, module: u16, items: &'a [Item], seen: &mut Vec<(Name, TextSpan)>) -> Flow {
+    fn set_once(
+        &mut self,
+        module: u16,
+        items: &'a [Item],
+        seen: &mut Vec<(Name, TextSpan)>,
+    ) -> Flow {
         let program = self.program;
         for item in items {
-            let Item::If(conditional) = item else { continue };
+            let Item::If(conditional) = item else {
+                continue;
+            };
             if !matches!(self.holds(module, conditional.condition), Ok(true)) {
                 continue;
             }
             for item in &conditional.items {
-                let Item::Field { name, span, .. } = item else { continue };
+                let Item::Field { name, span, .. } = item else {
+                    continue;
+                };
                 let Some((_, first)) = seen.iter().find(|(known, _)| known == name) else {
                     seen.push((*name, *span));
                     continue;
                 };
                 let (span, first) = (program.span(module, *span), program.span(module, *first));
-                self.report.push(|_| diagnostics::field_twice(span, first, program.names.text(*name)));
+                self.report
+                    .push(|_| diagnostics::field_twice(span, first, program.names.text(*name)));
                 return Err(Value::new(Data::Error, self.span_origin(span)));
             }
             self.set_once(module, &conditional.items, seen)?;
@@ -99,8 +131,12 @@ impl<'a> Evaluator<'a> {
         }
         if field.refinement.is_some() {
             let program = self.program;
-            value =
-                self.refined(value, field.refinement.as_ref(), &ErrorSite::default(), program.names.text(field.name));
+            value = self.refined(
+                value,
+                field.refinement.as_ref(),
+                &ErrorSite::default(),
+                program.names.text(field.name),
+            );
         }
         value
     }
@@ -127,22 +163,40 @@ impl<'a> Evaluator<'a> {
     /// `none` for an optional field, after its condition is checked.
     pub(crate) fn absent(&mut self, field: &FieldTy, origin: Origin) -> Value {
         let name = self.program.names.text(field.name);
-        self.refined(Value::new(Data::None, origin), field.refinement.as_ref(), &ErrorSite::default(), name)
+        self.refined(
+            Value::new(Data::None, origin),
+            field.refinement.as_ref(),
+            &ErrorSite::default(),
+            name,
+        )
     }
 
-    pub(super) fn with(&mut self, module: u16, base: ExprId, items: &'a [Item], origin: Origin) -> Value {
+    pub(super) fn with(
+        &mut self,
+        module: u16,
+        base: ExprId,
+        items: &'a [Item],
+        origin: Origin,
+    ) -> Value {
         let value = self.eval(module, base);
         match &value.data {
             Data::Config(config) => {
                 let mut fields = config.fields.clone();
                 let flow = self.set_fields(module, config.def, items, &mut fields);
-                with_data(flow, origin, || Data::Config(Rc::new(ResourceConfig { def: config.def, fields })))
+                with_data(flow, origin, || {
+                    Data::Config(Rc::new(ResourceConfig {
+                        def: config.def,
+                        fields,
+                    }))
+                })
             }
             // A record that is used as a map.
             Data::Record(fields) if has_keys(items) => {
                 let mut overriding = ValueMap::default();
                 let flow = self.entries(module, items, &mut overriding);
-                let named = |(name, value): &(Name, Value)| (self.program.names.shared(*name), value.clone());
+                let named = |(name, value): &(Name, Value)| {
+                    (self.program.names.shared(*name), value.clone())
+                };
                 let entries = fields.iter().map(named).chain(overriding);
                 with_data(flow, origin, || Data::Map(Rc::new(entries.collect())))
             }
@@ -154,7 +208,10 @@ impl<'a> Evaluator<'a> {
             Data::Map(entries) => {
                 let mut overriding = ValueMap::default();
                 let flow = self.entries(module, items, &mut overriding);
-                let entries = entries.iter().map(|(key, value)| (key.clone(), value.clone())).chain(overriding);
+                let entries = entries
+                    .iter()
+                    .map(|(key, value)| (key.clone(), value.clone()))
+                    .chain(overriding);
                 with_data(flow, origin, || Data::Map(Rc::new(entries.collect())))
             }
             Data::Script(script) => match self.script_variables(module, script, items) {
@@ -165,7 +222,12 @@ impl<'a> Evaluator<'a> {
         }
     }
 
-    pub(super) fn replace_fields(&mut self, module: u16, items: &'a [Item], fields: &mut Vec<(Name, Value)>) -> Flow {
+    pub(super) fn replace_fields(
+        &mut self,
+        module: u16,
+        items: &'a [Item],
+        fields: &mut Vec<(Name, Value)>,
+    ) -> Flow {
         self.set_once(module, items, &mut Vec::new())?;
         for item in items {
             match item {

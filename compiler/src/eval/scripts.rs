@@ -28,17 +28,21 @@ impl<'a> Evaluator<'a> {
             }
             let span = self.origin_span(value.origin);
             let error = if holds_nul(&value) {
-                let message = format!("the value of `{name}` has a NUL character, which no shell supports");
+                let message =
+                    format!("the value of `{name}` has a NUL character, which no shell supports");
                 Some(Diagnostic::error(codes::SCRIPT_VALUE, span, message))
             } else if let Some(field) = field_of_member(&value) {
                 let message = format!(
                     "`{field}` cannot be a script variable: it changes when Kit replaces its machine or volume"
                 );
-                let help =
-                    "use the member's `ip`, which never changes. A script can ask its own machine for other values";
+                let help = "use the member's `ip`, which never changes. A script can ask its own machine for other values";
                 Some(Diagnostic::error(codes::SCRIPT_VALUE, span, message).with_help(help))
             } else if variables.len() >= MAX_VARIABLES {
-                Some(Diagnostic::error(codes::TOO_MUCH, span, format!("more than {MAX_VARIABLES} script variables")))
+                Some(Diagnostic::error(
+                    codes::TOO_MUCH,
+                    span,
+                    format!("more than {MAX_VARIABLES} script variables"),
+                ))
             } else {
                 // The checker has checked constant names.
                 diagnostics::script_variable_name(&name, span)
@@ -49,13 +53,18 @@ impl<'a> Evaluator<'a> {
             }
             variables.insert(name, value);
         }
-        Ok(Script { text: script.text.clone(), variables })
+        Ok(Script {
+            text: script.text.clone(),
+            variables,
+        })
     }
 }
 
 /// Returns the first runtime field of a member's machine or volume in `value`.
 fn field_of_member(value: &Value) -> Option<&str> {
-    let Data::Runtime(runtime) = &value.data else { return None };
+    let Data::Runtime(runtime) = &value.data else {
+        return None;
+    };
     match &**runtime {
         RuntimeValue::Field(resource, address) => {
             matches!(resource.kind, ResourceKind::Machine | ResourceKind::Volume).then_some(address)

@@ -13,15 +13,23 @@ use crate::types::{Lit, Ty};
 use crate::value::{Data, RuntimeValue, Value, write_scalar};
 
 impl Evaluator<'_> {
-    /// Replaces each secret in a value by its name: the parameter and the path from there, such as `login.password` or `tokens[0]`.
-    pub(crate) fn hide_secrets(&mut self, value: Value, ty: &Ty, path: &str, site: &ErrorSite) -> Value {
+    /// Replaces each secret in a value by its name: the parameter and the path from there, such as
+    /// `login.password` or `tokens[0]`.
+    pub(crate) fn hide_secrets(
+        &mut self,
+        value: Value,
+        ty: &Ty,
+        path: &str,
+        site: &ErrorSite,
+    ) -> Value {
         let program = self.program;
         if !program.holds_secret(ty) {
             return value;
         }
         let origin = value.origin;
         match (program.strip(ty), &value.data) {
-            (_, Data::Error | Data::Unknown(_) | Data::Missing | Data::Runtime(_)) | (Ty::Opt(_), Data::None) => value,
+            (_, Data::Error | Data::Unknown(_) | Data::Missing | Data::Runtime(_))
+            | (Ty::Opt(_), Data::None) => value,
             (Ty::Opt(inner), _) => self.hide_secrets(value, inner, path, site),
             (Ty::Secret(inner), _) => self.hidden(value, inner, path, site),
             (Ty::List(element), Data::List(items)) => {
@@ -30,15 +38,24 @@ impl Evaluator<'_> {
                     let site = site.inside(|| json_spans::element(index));
                     self.hide_secrets(item.clone(), element, &format!("{path}[{index}]"), &site)
                 };
-                Value::new(Data::List(Rc::new(items.iter().enumerate().map(hide).collect())), origin)
+                Value::new(
+                    Data::List(Rc::new(items.iter().enumerate().map(hide).collect())),
+                    origin,
+                )
             }
             (Ty::Map(of), Data::Map(entries)) => {
                 let entries = entries.clone();
                 let hide = |(key, entry): (&Rc<str>, &Value)| {
                     let site = site.inside(|| key.to_string());
-                    (key.clone(), self.hide_secrets(entry.clone(), of, &format!("{path}[{key:?}]"), &site))
+                    (
+                        key.clone(),
+                        self.hide_secrets(entry.clone(), of, &format!("{path}[{key:?}]"), &site),
+                    )
                 };
-                Value::new(Data::Map(Rc::new(entries.iter().map(hide).collect())), origin)
+                Value::new(
+                    Data::Map(Rc::new(entries.iter().map(hide).collect())),
+                    origin,
+                )
             }
             (Ty::Map(of), Data::Record(fields)) => {
                 let fields = fields.clone();
@@ -49,7 +66,10 @@ impl Evaluator<'_> {
                     let hidden = self.hide_secrets(entry.clone(), of, &at, &site);
                     (key, hidden)
                 };
-                Value::new(Data::Map(Rc::new(fields.iter().map(hide).collect())), origin)
+                Value::new(
+                    Data::Map(Rc::new(fields.iter().map(hide).collect())),
+                    origin,
+                )
             }
             (Ty::Record(record), Data::Record(fields)) => {
                 let fields = fields.clone();
@@ -59,7 +79,12 @@ impl Evaluator<'_> {
                         Some(of) => {
                             let text = program.names.text(*name);
                             let site = site.inside(|| text.to_owned());
-                            self.hide_secrets(field.clone(), &of.ty, &format!("{path}.{text}"), &site)
+                            self.hide_secrets(
+                                field.clone(),
+                                &of.ty,
+                                &format!("{path}.{text}"),
+                                &site,
+                            )
                         }
                         None => field.clone(),
                     };
@@ -94,12 +119,21 @@ impl Evaluator<'_> {
                 }
                 self.secrets.insert(path.to_owned(), SecretText::new(text));
             }
-            return Value::new(Data::Runtime(Rc::new(RuntimeValue::Secret(path.into()))), origin);
+            return Value::new(
+                Data::Runtime(Rc::new(RuntimeValue::Secret(path.into()))),
+                origin,
+            );
         }
         let span = site.span.unwrap_or_else(|| self.origin_span(origin));
-        let reason = self.constant_message(inner).map_or_else(String::new, |message| format!(": {message}"));
+        let reason = self
+            .constant_message(inner)
+            .map_or_else(String::new, |message| format!(": {message}"));
         self.report.push(|_| {
-            Diagnostic::error(site.refinement, span, format!("invalid value of the secret `{path}`{reason}"))
+            Diagnostic::error(
+                site.refinement,
+                span,
+                format!("invalid value of the secret `{path}`{reason}"),
+            )
         });
         Value::new(Data::Error, origin)
     }
@@ -116,8 +150,17 @@ impl Evaluator<'_> {
     /// The message of the condition of a named type, if it does not contain the value.
     fn constant_message(&self, ty: &Ty) -> Option<String> {
         let Ty::Alias(def) = ty else { return None };
-        let DefKind::Type { refinement: Some(refinement), .. } = &self.program.def(*def).kind else { return None };
-        match self.program.expr(self.program.written(refinement.module), refinement.message?) {
+        let DefKind::Type {
+            refinement: Some(refinement),
+            ..
+        } = &self.program.def(*def).kind
+        else {
+            return None;
+        };
+        match self
+            .program
+            .expr(self.program.written(refinement.module), refinement.message?)
+        {
             Expr::Str(words) => Some(words.to_string()),
             _ => None,
         }

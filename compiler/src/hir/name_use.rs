@@ -50,11 +50,18 @@ pub(crate) struct NameUse {
 
 impl NameUse {
     pub(crate) fn new(span: Span, target: Target) -> Self {
-        Self { span, target, declares: false }
+        Self {
+            span,
+            target,
+            declares: false,
+        }
     }
 
     /// Marks the name as a declaration.
     pub(crate) fn declaring(self) -> Self {
-        Self { declares: true, ..self }
+        Self {
+            declares: true,
+            ..self
+        }
     }
 }

@@ -7,7 +7,8 @@ use std::rc::Rc;
 use kit_lang::{SourceId, Span};
 
 use super::{
-    Binding, Def, DefKind, DefRef, Expr, ExprId, MetaEntry, MetaKind, MetaPath, Module, NameUse, RecordTy, TextSpan, Ty,
+    Binding, Def, DefKind, DefRef, Expr, ExprId, MetaEntry, MetaKind, MetaPath, Module, NameUse,
+    RecordTy, TextSpan, Ty,
 };
 use crate::names::{Name, Names};
 
@@ -19,10 +20,11 @@ pub(crate) struct Program {
     pub(crate) modules: Vec<Module>,
     /// Parameter files.
     pub(crate) params_files: Vec<ParamsFile>,
-    /// Instances of components. Their module numbers follow those of `modules`. They share the expressions and definitions of the
-    /// component.
+    /// Instances of components. Their module numbers follow those of `modules`. They share the
+    /// expressions and definitions of the component.
     instances: RefCell<Vec<InstanceName>>,
-    /// Constants whose names are hidden by components, with the place. This is an error if the component can use the constant.
+    /// Constants whose names are hidden by components, with the place. This is an error if the
+    /// component can use the constant.
     pub(crate) hidden_constants: Vec<(DefRef, Span)>,
     /// Source texts, for quotes in messages.
     pub(crate) texts: BTreeMap<SourceId, Rc<str>>,
@@ -61,12 +63,18 @@ impl Program {
 
     /// Returns a program that records names for editors.
     pub(crate) fn recording() -> Self {
-        Self { names_used: Some(RefCell::default()), ..Self::new() }
+        Self {
+            names_used: Some(RefCell::default()),
+            ..Self::new()
+        }
     }
 
     /// Returns a program for an incremental check.
     pub(crate) fn skipping(skipped: Vec<bool>) -> Self {
-        Self { skipped, ..Self::new() }
+        Self {
+            skipped,
+            ..Self::new()
+        }
     }
 
     /// True if names are recorded.
@@ -84,7 +92,10 @@ impl Program {
 
     /// Removes and returns the recorded names.
     pub(crate) fn take_names_used(&mut self) -> Vec<NameUse> {
-        self.names_used.take().map(RefCell::into_inner).unwrap_or_default()
+        self.names_used
+            .take()
+            .map(RefCell::into_inner)
+            .unwrap_or_default()
     }
 
     /// A module, or the component of an instance.
@@ -96,13 +107,20 @@ impl Program {
     /// The module of the source text: for an instance, that of its component.
     #[inline]
     pub(crate) fn written(&self, module: u16) -> u16 {
-        if usize::from(module) < self.modules.len() { module } else { self.component_of(module) }
+        if usize::from(module) < self.modules.len() {
+            module
+        } else {
+            self.component_of(module)
+        }
     }
 
     #[cold]
     fn component_of(&self, module: u16) -> u16 {
         let index = usize::from(module) - self.modules.len();
-        self.instances.borrow().get(index).map_or(0, |instance| instance.component)
+        self.instances
+            .borrow()
+            .get(index)
+            .map_or(0, |instance| instance.component)
     }
 
     /// The index of an instance. None for other modules.
@@ -125,7 +143,10 @@ impl Program {
 
     /// The definition in the source text: for an instance, that of its component.
     pub(crate) fn written_def(&self, def: DefRef) -> DefRef {
-        DefRef { module: self.written(def.module), index: def.index }
+        DefRef {
+            module: self.written(def.module),
+            index: def.index,
+        }
     }
 
     /// The module of a component. None for other definitions.
@@ -139,10 +160,16 @@ impl Program {
     /// An output or a parameter of a component.
     pub(crate) fn offered(&self, module: u16, name: Name) -> Option<DefRef> {
         let inside = self.module(module);
-        let index = match inside.outputs.iter().find(|index| inside.defs[**index as usize].name == name) {
+        let index = match inside
+            .outputs
+            .iter()
+            .find(|index| inside.defs[**index as usize].name == name)
+        {
             Some(index) => *index,
             None => match inside.by_name.get(&name) {
-                Some(Binding::Def(index)) if matches!(inside.defs[*index as usize].kind, DefKind::Param { .. }) => {
+                Some(Binding::Def(index))
+                    if matches!(inside.defs[*index as usize].kind, DefKind::Param { .. }) =>
+                {
                     *index
                 }
                 _ => return None,
@@ -169,31 +196,55 @@ impl Program {
             },
             expr => expr,
         };
-        matches!(expr, Expr::Binary { op: super::BinaryOp::Range, .. })
+        matches!(
+            expr,
+            Expr::Binary {
+                op: super::BinaryOp::Range,
+                ..
+            }
+        )
     }
 
     /// True if the value of a lookup such as `vault.token("a")` is secret.
     pub(crate) fn is_secret_lookup(&self, key: &str) -> bool {
-        let path: Vec<&str> = key.split('(').next().unwrap_or_default().split('.').collect();
-        self.modules.iter().any(|module| self.is_secret_entry(&module.metadata, &path))
+        let path: Vec<&str> = key
+            .split('(')
+            .next()
+            .unwrap_or_default()
+            .split('.')
+            .collect();
+        self.modules
+            .iter()
+            .any(|module| self.is_secret_entry(&module.metadata, &path))
     }
 
     fn is_secret_entry(&self, entries: &[MetaEntry], path: &[&str]) -> bool {
-        let [first, rest @ ..] = path else { return false };
-        entries.iter().filter(|entry| self.names.text(entry.name) == *first).any(|entry| match &entry.kind {
-            MetaKind::Group(inner) => self.is_secret_entry(inner, rest),
-            MetaKind::Value { ty, .. } => rest.is_empty() && self.holds_secret(ty),
-        })
+        let [first, rest @ ..] = path else {
+            return false;
+        };
+        entries
+            .iter()
+            .filter(|entry| self.names.text(entry.name) == *first)
+            .any(|entry| match &entry.kind {
+                MetaKind::Group(inner) => self.is_secret_entry(inner, rest),
+                MetaKind::Value { ty, .. } => rest.is_empty() && self.holds_secret(ty),
+            })
     }
 
-    /// The source text of a path such as `net.subnet`. None for other expressions, which may be long or secret.
+    /// The source text of a path such as `net.subnet`. None for other expressions, which may be
+    /// long or secret.
     pub(crate) fn quoted(&self, module: u16, expr: ExprId) -> Option<&str> {
         /// The maximum length of a path in a message.
         const MAX_LENGTH: usize = 40;
         let span = self.expr_span(module, expr);
-        let text = self.texts.get(&span.source)?.get(span.start as usize..span.end as usize)?;
+        let text = self
+            .texts
+            .get(&span.source)?
+            .get(span.start as usize..span.end as usize)?;
         let is_path = text.starts_with(|first: char| first.is_ascii_lowercase())
-            && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'.'));
+            && text
+                .bytes()
+                .all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'.'));
         let is_word = matches!(text, "none" | "true" | "false");
         (is_path && !is_word && text.len() <= MAX_LENGTH).then_some(text)
     }
@@ -204,7 +255,11 @@ impl Program {
     }
 
     pub(crate) fn span(&self, module: u16, span: TextSpan) -> Span {
-        Span { source: self.module(module).source, start: span.start, end: span.end }
+        Span {
+            source: self.module(module).source,
+            start: span.start,
+            end: span.end,
+        }
     }
 
     /// The place of the name of a definition.
@@ -212,7 +267,8 @@ impl Program {
         self.span(def.module, self.def(def).name_span)
     }
 
-    /// The name of a definition, with its module: `aws.Machine`. In an instance of a component it is the address: `a.net`.
+    /// The name of a definition, with its module: `aws.Machine`. In an instance of a component it
+    /// is the address: `a.net`.
     pub(crate) fn path_of(&self, def: DefRef) -> String {
         let module = self.module(def.module);
         let name = self.names.text(self.def(def).name);
@@ -221,7 +277,11 @@ impl Program {
         {
             return format!("{}.{name}", instance.address);
         }
-        if module.name.is_empty() { name.to_owned() } else { format!("{}.{name}", module.name) }
+        if module.name.is_empty() {
+            name.to_owned()
+        } else {
+            format!("{}.{name}", module.name)
+        }
     }
 
     /// The fields of a resource type, a role or a component. Empty for other definitions.
@@ -244,15 +304,22 @@ impl Program {
     fn all(&self, is_one: fn(&DefKind) -> bool) -> impl Iterator<Item = DefRef> {
         let modules = (0..).zip(&self.modules);
         modules.flat_map(move |(module, read)| {
-            let defs = (0..).zip(&read.defs).filter(move |(_, def)| is_one(&def.kind));
+            let defs = (0..)
+                .zip(&read.defs)
+                .filter(move |(_, def)| is_one(&def.kind));
             defs.map(move |(index, _)| DefRef { module, index })
         })
     }
 
     /// The group with this name in a module.
     pub(crate) fn group_named(&self, module: u16, name: &str) -> Option<DefRef> {
-        let Binding::Def(index) = self.module(module).by_name.get(&self.names.find(name)?)? else { return None };
-        let def = DefRef { module, index: *index };
+        let Binding::Def(index) = self.module(module).by_name.get(&self.names.find(name)?)? else {
+            return None;
+        };
+        let def = DefRef {
+            module,
+            index: *index,
+        };
         matches!(self.def(def).kind, DefKind::Group { .. }).then_some(def)
     }
 
@@ -282,7 +349,9 @@ impl Program {
         let mut entries = &self.module(path.module).metadata;
         let mut text = String::new();
         for index in &path.indexes {
-            let Some(entry) = entries.get(*index as usize) else { break };
+            let Some(entry) = entries.get(*index as usize) else {
+                break;
+            };
             if !text.is_empty() {
                 text.push('.');
             }

@@ -8,7 +8,8 @@ use crate::names::{Name, own};
 /// A type. Large parts are shared, so clones are cheap.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Ty {
-    /// The type of an expression with an error. It is accepted everywhere, so one mistake gives one error.
+    /// The type of an expression with an error. It is accepted everywhere, so one mistake gives one
+    /// error.
     Error,
     /// The type of fields that depend on the provider. It can only be compared with `none`.
     Any,
@@ -95,7 +96,11 @@ pub(crate) struct FieldTy {
 impl PartialEq for RecordTy {
     fn eq(&self, other: &Self) -> bool {
         self.fields.len() == other.fields.len()
-            && self.fields.iter().zip(&other.fields).all(|(a, b)| a.name == b.name && a.ty == b.ty)
+            && self
+                .fields
+                .iter()
+                .zip(&other.fields)
+                .all(|(a, b)| a.name == b.name && a.ty == b.ty)
     }
 }
 

@@ -91,25 +91,41 @@ impl Index {
             Target::Def(def) => {
                 let path = program.path_of(*def);
                 // Declared types are shown as declared.
-                let ty = self.type_of_def(*def).map(|ty| match &program.def(*def).kind {
-                    DefKind::Let { ty: None, .. } | DefKind::Output { ty: None, .. } => type_name(&ty),
-                    _ => program.show(&ty),
-                });
+                let ty = self
+                    .type_of_def(*def)
+                    .map(|ty| match &program.def(*def).kind {
+                        DefKind::Let { ty: None, .. } | DefKind::Output { ty: None, .. } => {
+                            type_name(&ty)
+                        }
+                        _ => program.show(&ty),
+                    });
                 (self.kind_of(*def), path, ty, self.is_std(def.module))
             }
-            Target::Module(module) => {
-                (SymbolKind::Module, program.module(*module).name.to_string(), None, self.is_std(*module))
-            }
+            Target::Module(module) => (
+                SymbolKind::Module,
+                program.module(*module).name.to_string(),
+                None,
+                self.is_std(*module),
+            ),
             Target::Variable { module, .. } => {
                 let ty = self.type_of_use(symbol).as_ref().map(type_name);
-                (SymbolKind::Variable, String::new(), ty, self.is_std(*module))
+                (
+                    SymbolKind::Variable,
+                    String::new(),
+                    ty,
+                    self.is_std(*module),
+                )
             }
             Target::Field { module, span } => {
                 let declared = self.field_at(*module, *span);
                 let is_runtime = declared.as_ref().is_some_and(|(_, field)| field.is_runtime);
                 let path = match &declared {
                     Some((Some(owner), field)) => {
-                        format!("{}.{}", program.path_of(*owner), program.names.text(field.name))
+                        format!(
+                            "{}.{}",
+                            program.path_of(*owner),
+                            program.names.text(field.name)
+                        )
                     }
                     Some((None, field)) => program.names.text(field.name).to_owned(),
                     None => String::new(),
@@ -117,24 +133,44 @@ impl Index {
                 let ty = declared
                     .map(|(_, field)| program.show(&field.ty))
                     .or_else(|| self.type_of_use(symbol).as_ref().map(type_name));
-                let kind = if is_runtime { SymbolKind::RuntimeField } else { SymbolKind::Field };
+                let kind = if is_runtime {
+                    SymbolKind::RuntimeField
+                } else {
+                    SymbolKind::Field
+                };
                 (kind, path, ty, self.is_std(*module))
             }
             Target::Member { group, name } => {
                 let path = format!("{}.{}", program.path_of(*group), program.names.text(*name));
-                (SymbolKind::Member, path, Some(type_name(&Ty::Member(*group))), self.is_std(group.module))
+                (
+                    SymbolKind::Member,
+                    path,
+                    Some(type_name(&Ty::Member(*group))),
+                    self.is_std(group.module),
+                )
             }
             Target::Metadata(path) => {
                 let ty = match program.meta_entry(path).map(|entry| &entry.kind) {
                     Some(MetaKind::Value { ty, .. }) => Some(type_name(ty)),
                     _ => None,
                 };
-                (SymbolKind::Metadata, format!("meta.{}", program.meta_name(path)), ty, self.is_std(path.module))
+                (
+                    SymbolKind::Metadata,
+                    format!("meta.{}", program.meta_name(path)),
+                    ty,
+                    self.is_std(path.module),
+                )
             }
             Target::BuiltIn(BuiltIn::Method) => (SymbolKind::Method, String::new(), None, true),
             Target::BuiltIn(_) => (SymbolKind::BuiltInField, String::new(), None, true),
         };
-        Named { kind, path, ty, declared: self.declared(symbol), is_std }
+        Named {
+            kind,
+            path,
+            ty,
+            declared: self.declared(symbol),
+            is_std,
+        }
     }
 
     /// The kind of a symbol, and true for the standard library and built-in names.
@@ -147,8 +183,18 @@ impl Index {
             Target::Field { module, span } => {
                 // Only the standard library declares runtime fields.
                 let is_std = self.is_std(*module);
-                let is_runtime = is_std && self.field_at(*module, *span).is_some_and(|(_, field)| field.is_runtime);
-                (if is_runtime { SymbolKind::RuntimeField } else { SymbolKind::Field }, is_std)
+                let is_runtime = is_std
+                    && self
+                        .field_at(*module, *span)
+                        .is_some_and(|(_, field)| field.is_runtime);
+                (
+                    if is_runtime {
+                        SymbolKind::RuntimeField
+                    } else {
+                        SymbolKind::Field
+                    },
+                    is_std,
+                )
             }
             Target::Member { group, .. } => (SymbolKind::Member, self.is_std(group.module)),
             Target::Metadata(path) => (SymbolKind::Metadata, self.is_std(path.module)),
@@ -163,10 +209,18 @@ impl Index {
         let program = &self.program;
         Some(match &symbol.0 {
             Target::Def(def) => program.def_span(*def),
-            Target::Module(module) => Span { source: program.module(*module).source, start: 0, end: 0 },
-            Target::Variable { module, span } | Target::Field { module, span } => program.span(*module, *span),
+            Target::Module(module) => Span {
+                source: program.module(*module).source,
+                start: 0,
+                end: 0,
+            },
+            Target::Variable { module, span } | Target::Field { module, span } => {
+                program.span(*module, *span)
+            }
             Target::Member { group, name } => {
-                let DefKind::Group { items, .. } = &program.def(*group).kind else { return None };
+                let DefKind::Group { items, .. } = &program.def(*group).kind else {
+                    return None;
+                };
                 let member = items.iter().find_map(|item| match item {
                     crate::hir::Item::Member(member)
                         if matches!(member.id, crate::hir::MemberId::Name(id) if id == *name) =>
@@ -207,8 +261,12 @@ impl Index {
     fn declaration_of_type(&self, ty: &Ty) -> Option<Span> {
         match ty {
             Ty::Alias(def) | Ty::Config(def) | Ty::Ref(def) => Some(self.program.def_span(*def)),
-            Ty::Group(def) | Ty::Members(def) | Ty::Member(def) => Some(self.program.def_span(*def)),
-            Ty::List(inner) | Ty::Map(inner) | Ty::Opt(inner) | Ty::Secret(inner) => self.declaration_of_type(inner),
+            Ty::Group(def) | Ty::Members(def) | Ty::Member(def) => {
+                Some(self.program.def_span(*def))
+            }
+            Ty::List(inner) | Ty::Map(inner) | Ty::Opt(inner) | Ty::Secret(inner) => {
+                self.declaration_of_type(inner)
+            }
             Ty::Record(record) => {
                 let first = record.fields.first()?;
                 Some(self.program.span(first.home, first.span))
@@ -234,7 +292,9 @@ impl Index {
     /// The smallest expression with a type around a position.
     #[must_use]
     pub fn enclosing_expression(&self, source: kit_lang::SourceId, offset: u32) -> Option<Seen> {
-        let around = self.expressions(source).filter(|(.., span)| span.start <= offset && offset < span.end);
+        let around = self
+            .expressions(source)
+            .filter(|(.., span)| span.start <= offset && offset < span.end);
         let known = around.filter(|(module, expr, _)| self.types.of(*module, *expr).is_some());
         let (module, expr, _) = known.min_by_key(|(.., span)| span.end - span.start)?;
         self.seen_expression(module, expr)
@@ -244,13 +304,20 @@ impl Index {
         let ty = self.program.show(&general(self.types.of(module, expr)?));
         let is_literal = self.program.expr(module, expr).is_literal();
         let known = self.known_of(self.values.of(module, expr));
-        Some(Seen { span: self.program.expr_span(module, expr), ty, is_literal, known })
+        Some(Seen {
+            span: self.program.expr_span(module, expr),
+            ty,
+            is_literal,
+            known,
+        })
     }
 
     /// The value of a definition.
     #[must_use]
     pub fn known(&self, symbol: &SymbolId) -> Known {
-        let Target::Def(def) = &symbol.0 else { return Known::Nothing };
+        let Target::Def(def) = &symbol.0 else {
+            return Known::Nothing;
+        };
         match self.values.definitions.get(def) {
             Some(value) => self.known_of(std::slice::from_ref(value)),
             None => Known::Nothing,
@@ -258,7 +325,9 @@ impl Index {
     }
 
     pub(super) fn known_of(&self, values: &[Value]) -> Known {
-        let Some(first) = values.first() else { return Known::Nothing };
+        let Some(first) = values.first() else {
+            return Known::Nothing;
+        };
         match &first.data {
             Data::Error | Data::Missing => Known::Nothing,
             Data::Unknown(Unknown::Param(def)) => Known::Unknown(
@@ -277,26 +346,44 @@ impl Index {
                 RuntimeValue::Concat(_) => "a string with runtime values".to_owned(),
                 RuntimeValue::Secret(name) => format!("the secret `{name}`"),
             }),
-            _ => Known::Values(values.iter().map(|value| shown(&self.program, value)).collect()),
+            _ => Known::Values(
+                values
+                    .iter()
+                    .map(|value| shown(&self.program, value))
+                    .collect(),
+            ),
         }
     }
 
     /// The expression whose value a name has.
     pub(super) fn expression_of_use(&self, name: &super::Use) -> Option<(u16, ExprId)> {
-        let found =
-            self.expressions(name.span.source).filter(|(module, expr, span)| match self.program.expr(*module, *expr) {
-                Expr::Local(_) | Expr::Def(_) => span.end == name.span.end && span.start <= name.span.start,
-                Expr::Field { name_start, .. } | Expr::CallMethod { name_start, .. } => *name_start == name.span.start,
-                Expr::Meta(..) => span.start <= name.span.start && name.span.end <= span.end,
-                Expr::CallFn { .. } => span.start == name.span.start,
-                _ => false,
-            });
-        found.min_by_key(|(.., span)| span.end - span.start).map(|(module, expr, _)| (module, expr))
+        let found = self
+            .expressions(name.span.source)
+            .filter(
+                |(module, expr, span)| match self.program.expr(*module, *expr) {
+                    Expr::Local(_) | Expr::Def(_) => {
+                        span.end == name.span.end && span.start <= name.span.start
+                    }
+                    Expr::Field { name_start, .. } | Expr::CallMethod { name_start, .. } => {
+                        *name_start == name.span.start
+                    }
+                    Expr::Meta(..) => span.start <= name.span.start && name.span.end <= span.end,
+                    Expr::CallFn { .. } => span.start == name.span.start,
+                    _ => false,
+                },
+            );
+        found
+            .min_by_key(|(.., span)| span.end - span.start)
+            .map(|(module, expr, _)| (module, expr))
     }
 
     /// The type of a variable or a field, from its uses.
     pub(super) fn type_of_use(&self, symbol: &SymbolId) -> Option<Ty> {
-        let uses = self.uses.values().flatten().filter(|name| name.symbol == *symbol && !name.declares);
+        let uses = self
+            .uses
+            .values()
+            .flatten()
+            .filter(|name| name.symbol == *symbol && !name.declares);
         let mut types = uses.filter_map(|name| {
             let (module, expr) = self.expression_of_use(name)?;
             self.types.of(module, expr).cloned()
@@ -315,7 +402,10 @@ impl Index {
             DefKind::Fn { ret: Some(ret), .. } => Some(ret.clone()),
             _ => {
                 let known = self.types.definitions.get(usize::from(def.module))?;
-                known.get(def.index as usize)?.clone().filter(|ty| !matches!(ty, Ty::Error))
+                known
+                    .get(def.index as usize)?
+                    .clone()
+                    .filter(|ty| !matches!(ty, Ty::Error))
             }
         }
     }
@@ -354,5 +444,8 @@ pub(super) fn shown(program: &Program, value: &Value) -> DisplayValue {
             | Data::Percent(_)
             | Data::None
     );
-    DisplayValue { text: show_value(program, value), is_single }
+    DisplayValue {
+        text: show_value(program, value),
+        is_single,
+    }
 }

@@ -40,8 +40,12 @@ impl Index {
     /// The fields and methods of the expression at a place.
     #[must_use]
     pub fn fields_of(&self, span: Span) -> Vec<Field> {
-        let Some((module, expr)) = self.expression_at(span) else { return Vec::new() };
-        let Some(ty) = self.types.of(module, expr) else { return Vec::new() };
+        let Some((module, expr)) = self.expression_at(span) else {
+            return Vec::new();
+        };
+        let Some(ty) = self.types.of(module, expr) else {
+            return Vec::new();
+        };
         self.readable(ty)
     }
 
@@ -63,7 +67,10 @@ impl Index {
                     let mut fields = self.all(program.schema(*def), Access::Read);
                     if matches!(program.strip(ty), Ty::Ref(_)) {
                         fields.extend(program.module(inside).outputs.iter().map(|index| {
-                            let output = DefRef { module: inside, index: *index };
+                            let output = DefRef {
+                                module: inside,
+                                index: *index,
+                            };
                             let ty = self.type_of_def(output).unwrap_or(Ty::Error);
                             Field {
                                 kind: SymbolKind::Output,
@@ -77,7 +84,10 @@ impl Index {
                 None => {
                     let live = matches!(program.strip(ty), Ty::Ref(_));
                     let fields = self.all(program.schema(*def), Access::Read);
-                    fields.into_iter().filter(|field| live || field.kind != SymbolKind::RuntimeField).collect()
+                    fields
+                        .into_iter()
+                        .filter(|field| live || field.kind != SymbolKind::RuntimeField)
+                        .collect()
                 }
             },
             Ty::Group(def) => {
@@ -86,7 +96,9 @@ impl Index {
                     built_in("members", &Ty::Members(*def)),
                     built_in("name", &Ty::Str),
                 ];
-                let DefKind::Group { items, .. } = &program.def(*def).kind else { return fields };
+                let DefKind::Group { items, .. } = &program.def(*def).kind else {
+                    return fields;
+                };
                 fields.extend(items.iter().filter_map(|item| match item {
                     Item::Member(member) => match member.id {
                         crate::hir::MemberId::Name(name) => Some(Field {
@@ -118,7 +130,10 @@ impl Index {
                 });
                 let methods = method_names(&other).iter().filter_map(|name| {
                     let method = method_of(program, &other, name)?;
-                    Some(Field { kind: SymbolKind::Method, ..built_in(name, &method.result) })
+                    Some(Field {
+                        kind: SymbolKind::Method,
+                        ..built_in(name, &method.result)
+                    })
                 });
                 attributes.chain(methods).collect()
             }
@@ -155,14 +170,21 @@ impl Index {
         }
     }
 
-    /// The fields that can be set in a group or in its members. `group` is the place of the name of the group.
+    /// The fields that can be set in a group or in its members. `group` is the place of the name of
+    /// the group.
     #[must_use]
     pub fn fields_of_group(&self, name: Span, in_member: bool) -> Vec<Field> {
         let program = &self.program;
-        let Some(def) = self.def_at(name) else { return Vec::new() };
-        let DefKind::Group { role, items } = &program.def(def).kind else { return Vec::new() };
+        let Some(def) = self.def_at(name) else {
+            return Vec::new();
+        };
+        let DefKind::Group { role, items } = &program.def(def).kind else {
+            return Vec::new();
+        };
         if in_member {
-            let Some(machine) = self.machine_of(def) else { return Vec::new() };
+            let Some(machine) = self.machine_of(def) else {
+                return Vec::new();
+            };
             return self.all(program.schema(machine), Access::Given);
         }
         let own = |name: &str, ty: &str, example: &str| Field {
@@ -174,7 +196,10 @@ impl Index {
             example: example.to_owned(),
             is_given: gives(program, items, name),
         };
-        let mut fields = vec![own("machine", "the description of a machine", ""), own("count", "int", "1")];
+        let mut fields = vec![
+            own("machine", "the description of a machine", ""),
+            own("count", "int", "1"),
+        ];
         if let Some(role) = role {
             fields.extend(self.all(program.schema(*role), Access::Given));
         }
@@ -187,8 +212,12 @@ impl Index {
     /// The allowed values at a place, if there are only a few.
     #[must_use]
     pub fn values_wanted(&self, span: Span) -> Vec<String> {
-        let Some((module, expr)) = self.expression_at(span) else { return Vec::new() };
-        let Some(ty) = self.types.wanted_of(module, expr) else { return Vec::new() };
+        let Some((module, expr)) = self.expression_at(span) else {
+            return Vec::new();
+        };
+        let Some(ty) = self.types.wanted_of(module, expr) else {
+            return Vec::new();
+        };
         self.alternatives(ty)
     }
 
@@ -208,7 +237,10 @@ impl Index {
     }
 
     fn all(&self, record: &RecordTy, access: Access) -> Vec<Field> {
-        let visible = record.fields.iter().filter(|field| access == Access::Read || !field.is_runtime);
+        let visible = record
+            .fields
+            .iter()
+            .filter(|field| access == Access::Read || !field.is_runtime);
         visible.map(|field| self.field(field)).collect()
     }
 
@@ -218,7 +250,11 @@ impl Index {
         Field {
             name: program.names.text(field.name).to_owned(),
             ty: program.show(&field.ty),
-            kind: if field.is_runtime { SymbolKind::RuntimeField } else { SymbolKind::Field },
+            kind: if field.is_runtime {
+                SymbolKind::RuntimeField
+            } else {
+                SymbolKind::Field
+            },
             is_required: !field.may_be_absent(),
             declared: is_place.then(|| program.span(field.home, field.span)),
             example: self.example(&field.ty),
@@ -242,30 +278,46 @@ impl Index {
             Ty::List(_) => "[]".to_owned(),
             Ty::Opt(_) => "none".to_owned(),
             Ty::Union(_) | Ty::Lit(_) => {
-                self.alternatives(ty).into_iter().next().unwrap_or_else(|| match program.strip(ty) {
-                    Ty::Union(all) => all.first().map_or_else(String::new, |first| self.example(first)),
-                    _ => String::new(),
+                self.alternatives(ty).into_iter().next().unwrap_or_else(|| {
+                    match program.strip(ty) {
+                        Ty::Union(all) => all
+                            .first()
+                            .map_or_else(String::new, |first| self.example(first)),
+                        _ => String::new(),
+                    }
                 })
             }
             // An existing resource, if there is one.
             Ty::Ref(def) => {
                 let module = program.module(0);
                 let found = (0_u32..).zip(&module.defs).find(|(index, _)| {
-                    let resource = DefRef { module: 0, index: *index };
+                    let resource = DefRef {
+                        module: 0,
+                        index: *index,
+                    };
                     matches!(self.type_of_def(resource), Some(Ty::Ref(of)) if of == *def)
                 });
-                found.map_or_else(|| "none".to_owned(), |(_, resource)| program.names.text(resource.name).to_owned())
+                found.map_or_else(
+                    || "none".to_owned(),
+                    |(_, resource)| program.names.text(resource.name).to_owned(),
+                )
             }
             _ => "{}".to_owned(),
         }
     }
 
     /// The field declared at a place, and the definition that has it.
-    pub(super) fn field_at(&self, module: u16, span: TextSpan) -> Option<(Option<DefRef>, &FieldTy)> {
+    pub(super) fn field_at(
+        &self,
+        module: u16,
+        span: TextSpan,
+    ) -> Option<(Option<DefRef>, &FieldTy)> {
         fn within(ty: &Ty, module: u16, span: TextSpan) -> Option<&FieldTy> {
             match ty {
                 Ty::Record(record) => in_record(record, module, span),
-                Ty::List(inner) | Ty::Map(inner) | Ty::Opt(inner) | Ty::Secret(inner) => within(inner, module, span),
+                Ty::List(inner) | Ty::Map(inner) | Ty::Opt(inner) | Ty::Secret(inner) => {
+                    within(inner, module, span)
+                }
                 _ => None,
             }
         }
@@ -292,9 +344,13 @@ impl Index {
     }
 
     pub(super) fn machine_of(&self, group: DefRef) -> Option<DefRef> {
-        let DefKind::Group { items, .. } = &self.program.def(group).kind else { return None };
+        let DefKind::Group { items, .. } = &self.program.def(group).kind else {
+            return None;
+        };
         let machine = items.iter().find_map(|item| match item {
-            Item::Field { name, value, .. } if self.program.names.text(*name) == "machine" => Some(*value),
+            Item::Field { name, value, .. } if self.program.names.text(*name) == "machine" => {
+                Some(*value)
+            }
             _ => None,
         })?;
         match self.program.strip(self.types.of(group.module, machine)?) {
@@ -305,7 +361,10 @@ impl Index {
 
     /// The definition with its name at a place.
     pub(super) fn def_at(&self, name: Span) -> Option<DefRef> {
-        let uses = self.uses(name.source).iter().filter(|found| found.span == name);
+        let uses = self
+            .uses(name.source)
+            .iter()
+            .filter(|found| found.span == name);
         uses.filter_map(|found| match &found.symbol.0 {
             Target::Def(def) => Some(*def),
             _ => None,
@@ -315,5 +374,7 @@ impl Index {
 }
 
 fn gives(program: &crate::hir::Program, items: &[Item], wanted: &str) -> bool {
-    items.iter().any(|item| matches!(item, Item::Field { name, .. } if program.names.text(*name) == wanted))
+    items
+        .iter()
+        .any(|item| matches!(item, Item::Field { name, .. } if program.names.text(*name) == wanted))
 }

@@ -44,13 +44,17 @@ impl Index {
     /// The groups of a file.
     #[must_use]
     pub fn groups(&self) -> Vec<GroupDescription> {
-        self.own_groups().map(|(def, recorded)| self.group(*def, recorded)).collect()
+        self.own_groups()
+            .map(|(def, recorded)| self.group(*def, recorded))
+            .collect()
     }
 
     /// The group with its name at a place.
     #[must_use]
     pub fn group_at(&self, name: Span) -> Option<GroupDescription> {
-        let (def, recorded) = self.own_groups().find(|(def, _)| self.program.def_span(**def) == name)?;
+        let (def, recorded) = self
+            .own_groups()
+            .find(|(def, _)| self.program.def_span(**def) == name)?;
         Some(self.group(*def, recorded))
     }
 
@@ -64,14 +68,17 @@ impl Index {
             DefKind::Group { role, .. } => role.map(|role| program.path_of(role)),
             _ => None,
         };
-        let members = recorded.members.iter().map(|(id, span, ip)| MemberDescription {
-            id: id.to_string(),
-            span: *span,
-            ip: match ip.as_ref().map(|ip| &ip.data) {
-                Some(Data::Ip(ip)) => Some(*ip),
-                _ => None,
-            },
-        });
+        let members = recorded
+            .members
+            .iter()
+            .map(|(id, span, ip)| MemberDescription {
+                id: id.to_string(),
+                span: *span,
+                ip: match ip.as_ref().map(|ip| &ip.data) {
+                    Some(Data::Ip(ip)) => Some(*ip),
+                    _ => None,
+                },
+            });
         GroupDescription {
             name: program.names.text(program.def(def).name).to_owned(),
             span: program.def_span(def),
@@ -86,31 +93,53 @@ impl Index {
         }
     }
 
-    /// The networks of the resources that a machine refers to, the smallest of each first. A network is a field of type `cidr`.
+    /// The networks of the resources that a machine refers to, the smallest of each first. A
+    /// network is a field of type `cidr`.
     fn networks_of(&self, group: DefRef) -> Vec<IpNet> {
-        let Some(machine) = self.machine_value(group) else { return Vec::new() };
-        let Data::Config(machine) = &machine.data else { return Vec::new() };
+        let Some(machine) = self.machine_value(group) else {
+            return Vec::new();
+        };
+        let Data::Config(machine) = &machine.data else {
+            return Vec::new();
+        };
         let mut networks = Vec::new();
         for field in &machine.fields {
-            let Data::Resource(resource) = &field.data else { continue };
+            let Data::Resource(resource) = &field.data else {
+                continue;
+            };
             if resource.kind != ResourceKind::Resource {
                 continue;
             }
-            let Some(resource) = self.values.definitions.get(&resource.def) else { continue };
-            let Data::Config(described) = &resource.data else { continue };
-            networks.extend(described.fields.iter().filter_map(|field| match field.data {
-                Data::Cidr(network) => Some(network),
-                _ => None,
-            }));
+            let Some(resource) = self.values.definitions.get(&resource.def) else {
+                continue;
+            };
+            let Data::Config(described) = &resource.data else {
+                continue;
+            };
+            networks.extend(
+                described
+                    .fields
+                    .iter()
+                    .filter_map(|field| match field.data {
+                        Data::Cidr(network) => Some(network),
+                        _ => None,
+                    }),
+            );
         }
         networks.sort_by_key(|network| std::cmp::Reverse(network.prefix_len()));
         networks
     }
 
     fn machine_value(&self, group: DefRef) -> Option<&crate::value::Value> {
-        let DefKind::Group { items, .. } = &self.program.def(group).kind else { return None };
+        let DefKind::Group { items, .. } = &self.program.def(group).kind else {
+            return None;
+        };
         let machine = items.iter().find_map(|item| match item {
-            crate::hir::Item::Field { name, value, .. } if self.program.names.text(*name) == "machine" => Some(*value),
+            crate::hir::Item::Field { name, value, .. }
+                if self.program.names.text(*name) == "machine" =>
+            {
+                Some(*value)
+            }
             _ => None,
         })?;
         self.values.of(group.module, machine).first()

@@ -26,15 +26,24 @@ impl Index {
     /// The names that are visible at a position: those of the component, the file and the modules.
     #[must_use]
     pub fn names_at(&self, source: SourceId, offset: u32) -> Vec<Completed> {
-        let Some(module) = self.module_at(source, offset) else { return Vec::new() };
+        let Some(module) = self.module_at(source, offset) else {
+            return Vec::new();
+        };
         let mut all = self.names_of(module, true);
         if self.program.module(module).is_component
-            && let Some(file) = self.program.modules.iter().position(|file| file.source == source && !file.is_component)
+            && let Some(file) = self
+                .program
+                .modules
+                .iter()
+                .position(|file| file.source == source && !file.is_component)
         {
             let outside = self.names_of(u16::try_from(file).unwrap_or(u16::MAX), true);
-            let seen = outside
-                .into_iter()
-                .filter(|name| !matches!(name.kind, SymbolKind::Parameter | SymbolKind::Resource | SymbolKind::Group));
+            let seen = outside.into_iter().filter(|name| {
+                !matches!(
+                    name.kind,
+                    SymbolKind::Parameter | SymbolKind::Resource | SymbolKind::Group
+                )
+            });
             all.extend(seen);
         }
         all
@@ -43,9 +52,15 @@ impl Index {
     /// The names of a module with this name in a file.
     #[must_use]
     pub fn names_in_module(&self, source: SourceId, name: &str) -> Vec<Completed> {
-        let file = self.program.modules.iter().find(|file| file.source == source && !file.is_component);
+        let file = self
+            .program
+            .modules
+            .iter()
+            .find(|file| file.source == source && !file.is_component);
         let bound = file.and_then(|file| file.by_name.get(&self.program.names.find(name)?));
-        let Some(Binding::Module(Some(module), _)) = bound else { return Vec::new() };
+        let Some(Binding::Module(Some(module), _)) = bound else {
+            return Vec::new();
+        };
         let mut all = self.names_of(*module, false);
         all.retain(|name| !name.name.starts_with('_'));
         all
@@ -57,7 +72,10 @@ impl Index {
         bound
             .filter_map(|(name, binding)| {
                 let target = match binding {
-                    Binding::Def(index) => Target::Def(DefRef { module, index: *index }),
+                    Binding::Def(index) => Target::Def(DefRef {
+                        module,
+                        index: *index,
+                    }),
                     Binding::Module(Some(used), _) if with_modules => Target::Module(*used),
                     Binding::Module(..) => return None,
                 };
@@ -69,7 +87,13 @@ impl Index {
                     kind: named.kind,
                     ty: named.ty,
                     declared: named.declared,
-                    params: signature.map(|signature| signature.params.into_iter().map(|param| param.name).collect()),
+                    params: signature.map(|signature| {
+                        signature
+                            .params
+                            .into_iter()
+                            .map(|param| param.name)
+                            .collect()
+                    }),
                 })
             })
             .collect()
@@ -79,24 +103,41 @@ impl Index {
     #[must_use]
     pub fn metadata_below(&self, source: SourceId, path: &[&str]) -> Vec<Completed> {
         let program = &self.program;
-        let Some(file) = program.modules.iter().position(|file| file.source == source && !file.is_component) else {
+        let Some(file) = program
+            .modules
+            .iter()
+            .position(|file| file.source == source && !file.is_component)
+        else {
             return Vec::new();
         };
         let mut modules = vec![u16::try_from(file).unwrap_or(u16::MAX)];
-        modules.extend(program.modules[file].by_name.values().filter_map(|binding| match binding {
-            Binding::Module(module, _) => *module,
-            Binding::Def(_) => None,
-        }));
+        modules.extend(program.modules[file].by_name.values().filter_map(
+            |binding| match binding {
+                Binding::Module(module, _) => *module,
+                Binding::Def(_) => None,
+            },
+        ));
         modules
             .into_iter()
-            .filter_map(|module| self.below(&program.module(module).metadata, path).map(|found| (module, found)))
-            .flat_map(|(module, entries)| entries.iter().map(move |entry| self.completed(module, entry)))
+            .filter_map(|module| {
+                self.below(&program.module(module).metadata, path)
+                    .map(|found| (module, found))
+            })
+            .flat_map(|(module, entries)| {
+                entries
+                    .iter()
+                    .map(move |entry| self.completed(module, entry))
+            })
             .collect()
     }
 
     fn below<'e>(&self, entries: &'e [MetaEntry], path: &[&str]) -> Option<&'e [MetaEntry]> {
-        let Some((first, rest)) = path.split_first() else { return Some(entries) };
-        let entry = entries.iter().find(|entry| self.program.names.text(entry.name) == *first)?;
+        let Some((first, rest)) = path.split_first() else {
+            return Some(entries);
+        };
+        let entry = entries
+            .iter()
+            .find(|entry| self.program.names.text(entry.name) == *first)?;
         match &entry.kind {
             MetaKind::Group(inner) => self.below(inner, rest),
             MetaKind::Value { .. } => None,
@@ -109,7 +150,11 @@ impl Index {
             MetaKind::Group(_) => (None, None),
             MetaKind::Value { ty, params, .. } => {
                 let params = params.as_ref();
-                let named = params.map(|all| all.iter().map(|param| names.text(param.name).to_owned()).collect());
+                let named = params.map(|all| {
+                    all.iter()
+                        .map(|param| names.text(param.name).to_owned())
+                        .collect()
+                });
                 (Some(self.program.show(&general(ty))), named)
             }
         };

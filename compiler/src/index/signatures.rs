@@ -36,12 +36,23 @@ impl Index {
         let program = &self.program;
         match &symbol.0 {
             Target::Def(def) => {
-                let DefKind::Fn { params, .. } = &program.def(*def).kind else { return None };
+                let DefKind::Fn { params, .. } = &program.def(*def).kind else {
+                    return None;
+                };
                 let result = self.type_of_def(*def).map(|ty| program.show(&general(&ty)));
-                Some(Signature { name: program.path_of(*def), params: self.params(def.module, params), result })
+                Some(Signature {
+                    name: program.path_of(*def),
+                    params: self.params(def.module, params),
+                    result,
+                })
             }
             Target::Metadata(path) => {
-                let MetaKind::Value { params: Some(params), ty, .. } = &program.meta_entry(path)?.kind else {
+                let MetaKind::Value {
+                    params: Some(params),
+                    ty,
+                    ..
+                } = &program.meta_entry(path)?.kind
+                else {
                     return None;
                 };
                 Some(Signature {
@@ -60,8 +71,11 @@ impl Index {
         let (module, expr) = self.expression_at(receiver)?;
         let ty = base(self.program.strip(self.types.of(module, expr)?));
         let method = method_of(&self.program, &ty, name)?;
-        let params =
-            method.params.iter().map(|ty| Parameter { name: String::new(), ty: self.program.show(ty), default: None });
+        let params = method.params.iter().map(|ty| Parameter {
+            name: String::new(),
+            ty: self.program.show(ty),
+            default: None,
+        });
         Some(Signature {
             name: name.to_owned(),
             params: params.collect(),
@@ -73,7 +87,9 @@ impl Index {
         let of = |param: &FnParam| Parameter {
             name: self.program.names.text(param.name).to_owned(),
             ty: self.program.show(&param.ty),
-            default: param.default.map(|default| self.program.expr_span(module, default)),
+            default: param
+                .default
+                .map(|default| self.program.expr_span(module, default)),
         };
         params.iter().map(of).collect()
     }

@@ -17,7 +17,8 @@ impl Lowering<'_, '_> {
             .chain(groups.iter().map(|group| group.name.clone()))
             .collect();
         let find = |reference: &str| -> Option<String> {
-            // A reference is an address with fields: `net.id`, `nets["a"].id`, `zone.net.id`. The longest prefix that is an address counts.
+            // A reference is an address with fields: `net.id`, `nets["a"].id`, `zone.net.id`. The
+            // longest prefix that is an address counts.
             let mut at = reference;
             loop {
                 if let Some(address) = addresses.get(at) {
@@ -54,11 +55,16 @@ impl Lowering<'_, '_> {
         let Some(order) = topological(&before) else {
             // Cycles are reported before. This check prevents invalid graphs.
             let message = || "resources depend on each other".to_owned();
-            self.evaluator.report.error(codes::CYCLE, Span::default(), message);
+            self.evaluator
+                .report
+                .error(codes::CYCLE, Span::default(), message);
             return None;
         };
-        let position: BTreeMap<&str, usize> =
-            order.iter().enumerate().map(|(index, name)| (name.as_str(), index)).collect();
+        let position: BTreeMap<&str, usize> = order
+            .iter()
+            .enumerate()
+            .map(|(index, name)| (name.as_str(), index))
+            .collect();
         resources.sort_by_key(|resource| position.get(resource.address.as_str()).copied());
         Some(())
     }
@@ -74,7 +80,11 @@ fn topological(before: &BTreeMap<String, BTreeSet<String>>) -> Option<Vec<String
             dependents.entry(need).or_default().push(name);
         }
     }
-    let mut free: BTreeSet<&str> = open.iter().filter(|(_, count)| **count == 0).map(|(name, _)| *name).collect();
+    let mut free: BTreeSet<&str> = open
+        .iter()
+        .filter(|(_, count)| **count == 0)
+        .map(|(name, _)| *name)
+        .collect();
     let mut order = Vec::with_capacity(before.len());
     while let Some(name) = free.pop_first() {
         order.push(name.to_owned());

@@ -14,7 +14,9 @@ const FEW_FIELDS: usize = 16;
 /// Items in braces and brackets.
 impl Resolver<'_> {
     pub(super) fn block(&mut self, block: Option<ast::Block>) -> Vec<Item> {
-        let Some(block) = block else { return vec![Item::Error] };
+        let Some(block) = block else {
+            return vec![Item::Error];
+        };
         let mut items = Vec::new();
         for item in block.items() {
             items.push(match item {
@@ -40,15 +42,25 @@ impl Resolver<'_> {
         };
         if items.len() <= FEW_FIELDS {
             for (index, item) in items.iter().enumerate() {
-                let Some((name, _)) = field(item) else { continue };
-                let first = items[..index].iter().filter_map(field).find(|(known, _)| *known == name);
+                let Some((name, _)) = field(item) else {
+                    continue;
+                };
+                let first = items[..index]
+                    .iter()
+                    .filter_map(field)
+                    .find(|(known, _)| *known == name);
                 duplicates.extend(first.map(|(_, span)| (index, span)));
             }
         } else {
-            let mut seen: IndexMap<Name, TextSpan, std::hash::BuildHasherDefault<rustc_hash::FxHasher>> =
-                IndexMap::default();
+            let mut seen: IndexMap<
+                Name,
+                TextSpan,
+                std::hash::BuildHasherDefault<rustc_hash::FxHasher>,
+            > = IndexMap::default();
             for (index, item) in items.iter().enumerate() {
-                let Some((name, span)) = field(item) else { continue };
+                let Some((name, span)) = field(item) else {
+                    continue;
+                };
                 match seen.get(&name) {
                     Some(first) => duplicates.push((index, *first)),
                     None => drop(seen.insert(name, span)),
@@ -65,14 +77,17 @@ impl Resolver<'_> {
             if let (Some((_, first)), Some((name, span))) = (first, field(item)) {
                 let (span, first) = (self.span(span), self.span(first));
                 let text = self.program.names.text(name);
-                self.report.push(|_| diagnostics::field_twice(span, first, text));
+                self.report
+                    .push(|_| diagnostics::field_twice(span, first, text));
             }
             first.is_none()
         });
     }
 
     pub(super) fn field(&mut self, field: &ast::Field) -> Item {
-        let Some(key) = field.key() else { return Item::Error };
+        let Some(key) = field.key() else {
+            return Item::Error;
+        };
         if self.errors.touches(field) {
             return match key {
                 // Only the value has an error, so the rest of the block can be checked.
@@ -94,11 +109,18 @@ impl Resolver<'_> {
                     self.variable_keys.push(Self::name_span(&written));
                 }
                 let value = self.expr_or_error(field.value(), Self::text_span(field));
-                Item::Field { name, span: Self::name_span(&written), value }
+                Item::Field {
+                    name,
+                    span: Self::name_span(&written),
+                    value,
+                }
             }
             ast::FieldKey::String(key) => {
                 let key = self.expr(&ast::Expr::String(key));
-                Item::Entry { key, value: self.expr_or_error(field.value(), Self::text_span(field)) }
+                Item::Entry {
+                    key,
+                    value: self.expr_or_error(field.value(), Self::text_span(field)),
+                }
             }
         }
     }
@@ -106,32 +128,51 @@ impl Resolver<'_> {
     fn member(&mut self, member: &ast::Member) -> Item {
         let (id, span) = match member.id() {
             None => return Item::Error,
-            Some(ast::FieldKey::Name(written)) => {
-                (MemberId::Name(self.program.names.intern(written.text())), Self::name_span(&written))
-            }
+            Some(ast::FieldKey::Name(written)) => (
+                MemberId::Name(self.program.names.intern(written.text())),
+                Self::name_span(&written),
+            ),
             Some(ast::FieldKey::String(text)) => {
                 let span = Self::text_span(&text);
                 let id = self.expr(&ast::Expr::String(text));
                 match &self.exprs[id.0 as usize] {
-                    Expr::Str(text) => (MemberId::Name(self.program.names.intern(&text.clone())), span),
+                    Expr::Str(text) => (
+                        MemberId::Name(self.program.names.intern(&text.clone())),
+                        span,
+                    ),
                     _ => (MemberId::Computed(id), span),
                 }
             }
         };
-        Item::Member(Box::new(MemberDecl { id, span, items: self.block(member.block()) }))
+        Item::Member(Box::new(MemberDecl {
+            id,
+            span,
+            items: self.block(member.block()),
+        }))
     }
 
     pub(super) fn require(&mut self, require: &ast::Require) -> Item {
         let is_advice = require.is_advice();
         if is_advice && !self.is_std {
             let start = Self::text_span(require).start;
-            let span = self.span(TextSpan { start, end: start + 6 });
-            self.report.push(|_| diagnostics::only_in_std(span, "prefer"));
+            let span = self.span(TextSpan {
+                start,
+                end: start + 6,
+            });
+            self.report
+                .push(|_| diagnostics::only_in_std(span, "prefer"));
             return Item::Error;
         }
         let condition = self.value_of(require.condition(), require);
-        let message = require.message().filter(|_| !self.errors.touches(require)).map(|message| self.expr(&message));
-        Item::Require(Box::new(RequireDecl { is_advice, condition, message }))
+        let message = require
+            .message()
+            .filter(|_| !self.errors.touches(require))
+            .map(|message| self.expr(&message));
+        Item::Require(Box::new(RequireDecl {
+            is_advice,
+            condition,
+            message,
+        }))
     }
 
     pub(super) fn for_block(&mut self, repeated: &ast::For) -> Item {
@@ -147,7 +188,11 @@ impl Resolver<'_> {
         Item::If(Box::new(IfItem { condition, items }))
     }
 
-    fn for_item(&mut self, repeated: &ast::For, resolve: impl FnOnce(&mut Self) -> Vec<Item>) -> Item {
+    fn for_item(
+        &mut self,
+        repeated: &ast::For,
+        resolve: impl FnOnce(&mut Self) -> Vec<Item>,
+    ) -> Item {
         let span = Self::text_span(repeated);
         let iterated = self.value_of(repeated.iterable(), repeated);
         let slot = u32::try_from(self.scope.len()).unwrap_or(u32::MAX);
@@ -164,20 +209,36 @@ impl Resolver<'_> {
         let condition = repeated.condition().map(|condition| self.expr(&condition));
         let items = resolve(self);
         self.scope.truncate(slot as usize);
-        Item::For(Box::new(ForItem { slot, pair, iterated, condition, items }))
+        Item::For(Box::new(ForItem {
+            slot,
+            pair,
+            iterated,
+            condition,
+            items,
+        }))
     }
 
     /// The elements of a list.
-    pub(super) fn elements(&mut self, elements: &mut dyn Iterator<Item = ast::Element>) -> Vec<Item> {
+    pub(super) fn elements(
+        &mut self,
+        elements: &mut dyn Iterator<Item = ast::Element>,
+    ) -> Vec<Item> {
         let element = |element| match element {
             ast::Element::Expr(value) => Item::Element(self.value_of(Some(value.clone()), &value)),
             ast::Element::For(repeated) => self.for_item(&repeated, |resolver| {
-                resolver.elements(&mut repeated.element_block().into_iter().flat_map(|block| block.elements()))
+                resolver.elements(
+                    &mut repeated
+                        .element_block()
+                        .into_iter()
+                        .flat_map(|block| block.elements()),
+                )
             }),
             ast::Element::If(conditional) => {
-                let condition = self.expr_or_error(conditional.condition(), Self::text_span(&conditional));
+                let condition =
+                    self.expr_or_error(conditional.condition(), Self::text_span(&conditional));
                 let block = conditional.element_block();
-                let items = self.elements(&mut block.into_iter().flat_map(|block| block.elements()));
+                let items =
+                    self.elements(&mut block.into_iter().flat_map(|block| block.elements()));
                 Item::If(Box::new(IfItem { condition, items }))
             }
         };

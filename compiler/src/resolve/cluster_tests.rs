@@ -36,10 +36,22 @@ impl Resolver<'_> {
                 ast::TestItem::Field(field) => self.test_field(&field, &mut fails_with),
             }
         }
-        Some(TestDecl { name: name?, name_span, parameters, lets, items, fails_with })
+        Some(TestDecl {
+            name: name?,
+            name_span,
+            parameters,
+            lets,
+            items,
+            fails_with,
+        })
     }
 
-    fn test_name(&mut self, written: &ast::StringExpr, span: TextSpan, others: &[TestDecl]) -> Option<Rc<str>> {
+    fn test_name(
+        &mut self,
+        written: &ast::StringExpr,
+        span: TextSpan,
+        others: &[TestDecl],
+    ) -> Option<Rc<str>> {
         let at = self.span(span);
         let Some(text) = written.plain_text().filter(|text| !text.trim().is_empty()) else {
             self.report.push(|_| diagnostics::invalid_test_name(at));
@@ -47,7 +59,8 @@ impl Resolver<'_> {
         };
         if let Some(first) = others.iter().find(|other| *other.name == *text) {
             let first = self.span(first.name_span);
-            self.report.push(|_| diagnostics::test_twice(at, first, &text));
+            self.report
+                .push(|_| diagnostics::test_twice(at, first, &text));
             return None;
         }
         Some(Rc::from(text))
@@ -58,22 +71,34 @@ impl Resolver<'_> {
         let ty = declared.ty().map(|ty| self.read_type(&ty));
         let value = self.expr_or_error(declared.value(), Self::text_span(declared));
         self.enter(&written);
-        Some(TestLet { name: self.program.names.intern(written.text()), ty, value })
+        Some(TestLet {
+            name: self.program.names.intern(written.text()),
+            ty,
+            value,
+        })
     }
 
     fn test_field(&mut self, field: &ast::Field, fails_with: &mut Option<(Rc<str>, TextSpan)>) {
         let span = Self::text_span(field);
-        let Some(key) = field.key().filter(|_| !self.errors.touches(field)).and_then(|key| key.plain_text()) else {
+        let Some(key) = field
+            .key()
+            .filter(|_| !self.errors.touches(field))
+            .and_then(|key| key.plain_text())
+        else {
             return;
         };
-        let (at, Some(value)) = (self.span(span), field.value()) else { return };
+        let (at, Some(value)) = (self.span(span), field.value()) else {
+            return;
+        };
         if key != FAILS_WITH {
-            self.report.push(|names| diagnostics::unknown_test_field(names, at, &key, FAILS_WITH));
+            self.report
+                .push(|names| diagnostics::unknown_test_field(names, at, &key, FAILS_WITH));
             return;
         }
         if let Some((_, first)) = fails_with {
             let first = self.span(*first);
-            self.report.push(|_| diagnostics::field_twice(at, first, FAILS_WITH));
+            self.report
+                .push(|_| diagnostics::field_twice(at, first, FAILS_WITH));
             return;
         }
         let text = match value {
@@ -82,7 +107,9 @@ impl Resolver<'_> {
         };
         match text {
             Some(text) => *fails_with = Some((Rc::from(text), span)),
-            None => self.report.push(|_| diagnostics::invalid_expected_error(at, FAILS_WITH)),
+            None => self
+                .report
+                .push(|_| diagnostics::invalid_expected_error(at, FAILS_WITH)),
         }
     }
 }

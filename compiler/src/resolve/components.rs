@@ -1,4 +1,5 @@
-//! Components: modules inside a file. They see only those names of the file that are the same in all clusters.
+//! Components: modules inside a file. They see only those names of the file that are the same in
+//! all clusters.
 
 use std::cell::RefCell;
 
@@ -6,7 +7,9 @@ use kit_lang::ast;
 
 use super::{Bindings, Found, Resolver};
 use crate::diagnostics;
-use crate::hir::{Binding, DeclKind, Def, DefKind, DefRef, ExprRef, FieldTy, Module, RecordTy, TextSpan};
+use crate::hir::{
+    Binding, DeclKind, Def, DefKind, DefRef, ExprRef, FieldTy, Module, RecordTy, TextSpan,
+};
 use crate::names::Name;
 
 /// The names of the file of a component.
@@ -24,19 +27,30 @@ impl Outer<'_> {
         let (index, _, binding) = self.by_name.get_full(&name)?;
         Resolver::mark_used(self.used, index);
         Some(match binding {
-            Binding::Def(index) => {
-                Found::Def(DefRef { module: self.module, index: *index }, self.kinds[*index as usize])
-            }
+            Binding::Def(index) => Found::Def(
+                DefRef {
+                    module: self.module,
+                    index: *index,
+                },
+                self.kinds[*index as usize],
+            ),
             Binding::Module(module, _) => Found::Module(*module),
         })
     }
 
-    /// The place of a name that a component can use. Constants are returned, because some depend on a parameter and cannot be used.
+    /// The place of a name that a component can use. Constants are returned, because some depend on
+    /// a parameter and cannot be used.
     pub(super) fn visible(&self, name: Name) -> Option<(TextSpan, Option<DefRef>)> {
         match self.by_name.get(&name)? {
             Binding::Def(index) => {
-                let (kind, (_, span)) = (self.kinds[*index as usize], self.name_spans[*index as usize]);
-                let constant = (kind == DeclKind::Let).then_some(DefRef { module: self.module, index: *index });
+                let (kind, (_, span)) = (
+                    self.kinds[*index as usize],
+                    self.name_spans[*index as usize],
+                );
+                let constant = (kind == DeclKind::Let).then_some(DefRef {
+                    module: self.module,
+                    index: *index,
+                });
                 (!kind.is_of_cluster()).then_some((span, constant))
             }
             Binding::Module(_, span) => Some((*span, None)),
@@ -62,7 +76,10 @@ impl Resolver<'_> {
     pub(super) fn component(&mut self, component: &ast::Component) -> DefKind {
         let module = u16::try_from(self.program.modules.len()).unwrap_or(u16::MAX);
         let name = self.program.modules[self.module as usize].name.clone();
-        let empty = || Module { is_component: true, ..Module::empty(self.source, name.clone(), self.is_std) };
+        let empty = || Module {
+            is_component: true,
+            ..Module::empty(self.source, name.clone(), self.is_std)
+        };
         let built = empty();
         self.program.modules.push(empty());
         let declarations: Vec<ast::Decl> = component.declarations().collect();
@@ -78,13 +95,22 @@ impl Resolver<'_> {
         inner.errors = self.errors.clone();
         let mut built = inner.resolve(&declarations, built);
         built.is_incomplete = self.errors.is_cut_short(component);
-        let schema = RecordTy { fields: built.defs.iter().filter_map(|def| field_of(module, def)).collect() };
+        let schema = RecordTy {
+            fields: built
+                .defs
+                .iter()
+                .filter_map(|def| field_of(module, def))
+                .collect(),
+        };
         for index in &built.outputs {
             let output = &built.defs[*index as usize];
-            let Some(field) = schema.field(output.name) else { continue };
+            let Some(field) = schema.field(output.name) else {
+                continue;
+            };
             let (span, first) = (self.span(output.name_span), self.span(field.span));
             let text = self.program.names.text(output.name);
-            self.report.push(|_| diagnostics::declared_twice(span, first, text));
+            self.report
+                .push(|_| diagnostics::declared_twice(span, first, text));
         }
         self.program.modules[module as usize] = built;
         DefKind::Component { module, schema }
@@ -98,7 +124,8 @@ impl Resolver<'_> {
         if let Some(first) = first {
             let (span, first) = (self.span(span), self.span(first));
             let text = self.program.names.text(name);
-            self.report.push(|_| diagnostics::declared_twice(span, first, text));
+            self.report
+                .push(|_| diagnostics::declared_twice(span, first, text));
             return None;
         }
         self.kinds.push(DeclKind::Output);
@@ -106,37 +133,61 @@ impl Resolver<'_> {
         Some(index)
     }
 
-    /// Reports a name that hides another. If that is a constant, the checker decides later if the component can use it at all.
-    pub(super) fn shadowed(&mut self, name: Name, span: TextSpan, (first, constant): (TextSpan, Option<DefRef>)) {
+    /// Reports a name that hides another. If that is a constant, the checker decides later if the
+    /// component can use it at all.
+    pub(super) fn shadowed(
+        &mut self,
+        name: Name,
+        span: TextSpan,
+        (first, constant): (TextSpan, Option<DefRef>),
+    ) {
         let (span, first) = (self.span(span), self.span(first));
         match constant {
             Some(constant) => self.program.hidden_constants.push((constant, span)),
             None => {
                 let text = self.program.names.text(name);
-                self.report.push(|_| diagnostics::shadowed(span, first, text));
+                self.report
+                    .push(|_| diagnostics::shadowed(span, first, text));
             }
         }
     }
 
     /// Reports a component that uses a parameter, resource or group of its file.
     pub(super) fn check_visible(&mut self, def: DefRef, kind: DeclKind, span: TextSpan) -> bool {
-        if self.outer.as_ref().is_none_or(|outer| outer.module != def.module) || !kind.is_of_cluster() {
+        if self
+            .outer
+            .as_ref()
+            .is_none_or(|outer| outer.module != def.module)
+            || !kind.is_of_cluster()
+        {
             return true;
         }
         let path = self.path_of(def);
         let name = self.program.names.intern(&path);
         if !self.errors.may_declare(&path) && self.undefined.insert(name) {
             let span = self.span(span);
-            self.report.push(|_| diagnostics::not_visible(span, true, (kind, &path), None));
+            self.report
+                .push(|_| diagnostics::not_visible(span, true, (kind, &path), None));
         }
         false
     }
 }
 
-/// A parameter as a field of its component. Its condition is checked when the parameter gets its value.
+/// A parameter as a field of its component. Its condition is checked when the parameter gets its
+/// value.
 fn field_of(module: u16, def: &Def) -> Option<FieldTy> {
-    let DefKind::Param { ty, default, .. } = &def.kind else { return None };
+    let DefKind::Param { ty, default, .. } = &def.kind else {
+        return None;
+    };
     let default = default.map(|expr| ExprRef { module, expr });
     let (name, ty, span) = (def.name, ty.clone(), def.name_span);
-    Some(FieldTy { name, ty, default, refinement: None, is_runtime: false, span, home: module })
+    Some(FieldTy {
+        name,
+        ty,
+        default,
+        refinement: None,
+        is_runtime: false,
+        span,
+        home: module,
+    })
 }

@@ -11,89 +11,152 @@ impl Resolver<'_> {
     /// Declares the data sources of the file. They come first because a file has no order.
     pub(super) fn declare_data_sources(&mut self, declarations: &[ast::Decl]) {
         for declaration in declarations {
-            let ast::Decl::Metadata(metadata) = declaration else { continue };
+            let ast::Decl::Metadata(metadata) = declaration else {
+                continue;
+            };
             // Data sources in a component or a module are reported elsewhere.
             if self.outer.is_some() || (self.module != 0 && !self.is_std) {
                 continue;
             }
-            let Some(written) = metadata.name() else { continue };
+            let Some(written) = metadata.name() else {
+                continue;
+            };
             let span = Self::name_span(&written);
             if !self.is_std && !DECLARED_BY_FILES.contains(&written.text()) {
                 let at = self.span(span);
-                self.report.push(|names| diagnostics::undeclarable_data_source(names, at, written.text()));
+                self.report
+                    .push(|names| diagnostics::undeclarable_data_source(names, at, written.text()));
             }
             let name = self.program.names.intern(written.text());
             let kind = MetaKind::Group(self.data_source_entries(metadata.entries()));
-            let known = self.program.module(self.module).metadata.iter().find(|entry| entry.name == name);
+            let known = self
+                .program
+                .module(self.module)
+                .metadata
+                .iter()
+                .find(|entry| entry.name == name);
             if let Some(first) = known.map(|first| first.span) {
                 let (span, first) = (self.span(span), self.span(first));
-                self.report.push(|_| diagnostics::declared_twice(span, first, written.text()));
+                self.report
+                    .push(|_| diagnostics::declared_twice(span, first, written.text()));
                 continue;
             }
-            let entry = MetaEntry { name, span, doc: metadata.doc(), kind };
-            self.program.modules[self.module as usize].metadata.push(entry);
+            let entry = MetaEntry {
+                name,
+                span,
+                doc: metadata.doc(),
+                kind,
+            };
+            self.program.modules[self.module as usize]
+                .metadata
+                .push(entry);
         }
     }
 
-    fn data_source_entries(&mut self, entries: impl Iterator<Item = ast::MetadataEntry>) -> Vec<MetaEntry> {
+    fn data_source_entries(
+        &mut self,
+        entries: impl Iterator<Item = ast::MetadataEntry>,
+    ) -> Vec<MetaEntry> {
         let mut all: Vec<MetaEntry> = Vec::new();
         for entry in entries {
-            let Some(written) = entry.name() else { continue };
+            let Some(written) = entry.name() else {
+                continue;
+            };
             let name = self.program.names.intern(written.text());
             let span = Self::name_span(&written);
             let kind = match entry.entries() {
                 Some(inner) => MetaKind::Group(self.data_source_entries(inner)),
                 None => {
                     let params = entry.is_lookup().then(|| self.fn_params(entry.params()));
-                    let ty = if self.errors.touches(&entry) { Ty::Error } else { self.ty(entry.ty()) };
-                    MetaKind::Value { ambient: entry.is_ambient(), params, ty }
+                    let ty = if self.errors.touches(&entry) {
+                        Ty::Error
+                    } else {
+                        self.ty(entry.ty())
+                    };
+                    MetaKind::Value {
+                        ambient: entry.is_ambient(),
+                        params,
+                        ty,
+                    }
                 }
             };
             if let Some(first) = all.iter().find(|known| known.name == name) {
                 let (span, first) = (self.span(span), self.span(first.span));
-                self.report.push(|_| diagnostics::declared_twice(span, first, written.text()));
+                self.report
+                    .push(|_| diagnostics::declared_twice(span, first, written.text()));
                 continue;
             }
-            all.push(MetaEntry { name, span, doc: entry.doc(), kind });
+            all.push(MetaEntry {
+                name,
+                span,
+                doc: entry.doc(),
+                kind,
+            });
         }
         all
     }
 
     /// Resolves `meta.aws.region`, `meta.aws.image("…")`, and fields of their values.
-    pub(super) fn data_source(&mut self, expr: &ast::Expr, args: Option<Vec<ExprId>>, span: TextSpan) -> Expr {
+    pub(super) fn data_source(
+        &mut self,
+        expr: &ast::Expr,
+        args: Option<Vec<ExprId>>,
+        span: TextSpan,
+    ) -> Expr {
         let mut path: Vec<ast::Name> = Vec::new();
         let mut at = expr.clone();
         // The depth of the tree is limited.
         while let ast::Expr::Field(field) = &at {
             path.extend(field.field());
-            let Some(base) = field.base() else { return Expr::Error };
+            let Some(base) = field.base() else {
+                return Expr::Error;
+            };
             at = base;
         }
         path.reverse();
-        let bindings = self.by_name.values().chain(self.outer.iter().flat_map(|outer| outer.by_name.values()));
+        let bindings = self
+            .by_name
+            .values()
+            .chain(self.outer.iter().flat_map(|outer| outer.by_name.values()));
         let mut modules: Vec<u16> = bindings
             .filter_map(|binding| match binding {
                 Binding::Module(module, _) => *module,
                 Binding::Def(_) => None,
             })
             .collect();
-        modules.push(self.outer.as_ref().map_or(self.module, |outer| outer.module));
-        let Some(first) = path.first() else { return Expr::Error };
+        modules.push(
+            self.outer
+                .as_ref()
+                .map_or(self.module, |outer| outer.module),
+        );
+        let Some(first) = path.first() else {
+            return Expr::Error;
+        };
         let root = self.program.names.intern(first.text());
         let declared = modules.iter().find_map(|module| {
-            let index = self.program.module(*module).metadata.iter().position(|entry| entry.name == root)?;
+            let index = self
+                .program
+                .module(*module)
+                .metadata
+                .iter()
+                .position(|entry| entry.name == root)?;
             Some((*module, index))
         });
         let Some((module, index)) = declared else {
-            // The module of the same name has an error of its own: it is not found, or its `use` cannot be parsed.
+            // The module of the same name has an error of its own: it is not found, or its `use`
+            // cannot be parsed.
             let is_reported = matches!(self.by_name.get(&root), Some(Binding::Module(None, _)))
                 || self.errors.may_declare(first.text());
             if !is_reported && self.undefined.insert(root) {
                 let program = &*self.program;
-                let known = modules.iter().flat_map(|module| &program.module(*module).metadata);
+                let known = modules
+                    .iter()
+                    .flat_map(|module| &program.module(*module).metadata);
                 let known = known.map(|entry| program.names.text(entry.name));
                 let span = self.span(Self::name_span(first));
-                self.report.push(|names| diagnostics::unknown_data_source(names, span, "", first.text(), known));
+                self.report.push(|names| {
+                    diagnostics::unknown_data_source(names, span, "", first.text(), known)
+                });
             }
             return Expr::Error;
         };
@@ -101,10 +164,15 @@ impl Resolver<'_> {
         if let Some(outer) = &self.outer {
             outer.mark_module_used(module);
         }
-        let mut target = MetaPath { module, indexes: vec![u32::try_from(index).unwrap_or(u32::MAX)] };
+        let mut target = MetaPath {
+            module,
+            indexes: vec![u32::try_from(index).unwrap_or(u32::MAX)],
+        };
         self.record(first, || Target::Metadata(target.clone()));
         for (depth, written) in path.iter().enumerate().skip(1) {
-            let Some(MetaKind::Group(entries)) = self.program.meta_entry(&target).map(|entry| &entry.kind) else {
+            let Some(MetaKind::Group(entries)) =
+                self.program.meta_entry(&target).map(|entry| &entry.kind)
+            else {
                 // The rest are fields of the value.
                 return self.data_source_field(target, &path[depth..], args, span);
             };
@@ -114,17 +182,24 @@ impl Resolver<'_> {
                 let known = entries.iter().map(|entry| names.text(entry.name));
                 let prefix = self.program.meta_name(&target) + ".";
                 let span = self.span(Self::name_span(written));
-                self.report.push(|names| diagnostics::unknown_data_source(names, span, &prefix, written.text(), known));
+                self.report.push(|names| {
+                    diagnostics::unknown_data_source(names, span, &prefix, written.text(), known)
+                });
                 return Expr::Error;
             };
-            target.indexes.push(u32::try_from(found).unwrap_or(u32::MAX));
+            target
+                .indexes
+                .push(u32::try_from(found).unwrap_or(u32::MAX));
             self.record(written, || Target::Metadata(target.clone()));
         }
-        if let Some(MetaKind::Value { .. }) = self.program.meta_entry(&target).map(|entry| &entry.kind) {
+        if let Some(MetaKind::Value { .. }) =
+            self.program.meta_entry(&target).map(|entry| &entry.kind)
+        {
             return Expr::Meta(Box::new(target), args.map(Into::into));
         }
         let (span, name) = (self.span(span), self.program.meta_name(&target));
-        self.report.push(|_| diagnostics::incomplete_data_source(span, &name));
+        self.report
+            .push(|_| diagnostics::incomplete_data_source(span, &name));
         Expr::Error
     }
 
@@ -137,16 +212,34 @@ impl Resolver<'_> {
         span: TextSpan,
     ) -> Expr {
         let mut base = self.push(Expr::Meta(Box::new(path), None), span);
-        let Some((last, fields)) = rest.split_last() else { return Expr::Error };
+        let Some((last, fields)) = rest.split_last() else {
+            return Expr::Error;
+        };
         for written in fields {
             let name = self.program.names.intern(written.text());
-            base = self.push(Expr::Field { base, name, name_start: Self::name_span(written).start }, span);
+            base = self.push(
+                Expr::Field {
+                    base,
+                    name,
+                    name_start: Self::name_span(written).start,
+                },
+                span,
+            );
         }
         let name = self.program.names.intern(last.text());
         let name_start = Self::name_span(last).start;
         match args {
-            Some(args) => Expr::CallMethod { base, name, name_start, args: args.into() },
-            None => Expr::Field { base, name, name_start },
+            Some(args) => Expr::CallMethod {
+                base,
+                name,
+                name_start,
+                args: args.into(),
+            },
+            None => Expr::Field {
+                base,
+                name,
+                name_start,
+            },
         }
     }
 }

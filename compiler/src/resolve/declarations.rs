@@ -5,10 +5,13 @@ use kit_lang::ast::{self, AstNode};
 
 use super::Resolver;
 use crate::diagnostics;
-use crate::hir::{Binding, Cluster, DeclKind, DefKind, FnParam, Item, Module, Refinement, Target, TextSpan, Ty};
+use crate::hir::{
+    Binding, Cluster, DeclKind, DefKind, FnParam, Item, Module, Refinement, Target, TextSpan, Ty,
+};
 use crate::names::BUILT_IN_NAMES;
 
-/// Declarations. Their names are declared before their bodies are resolved, because a file has no order.
+/// Declarations. Their names are declared before their bodies are resolved, because a file has no
+/// order.
 impl Resolver<'_> {
     /// Declares the name of a declaration and returns its index among the definitions.
     pub(super) fn declare(&mut self, declaration: &ast::Decl) -> Option<u32> {
@@ -33,7 +36,8 @@ impl Resolver<'_> {
         let name = self.program.names.intern(written.text());
         if BUILT_IN_NAMES.contains(&written.text()) {
             let at = self.span(span);
-            self.report.push(|_| diagnostics::reserved_name(at, written.text()));
+            self.report
+                .push(|_| diagnostics::reserved_name(at, written.text()));
         }
         let index = u32::try_from(self.kinds.len()).ok()?;
         if kind == DeclKind::Output {
@@ -56,27 +60,50 @@ impl Resolver<'_> {
             ast::Decl::Param(param) => {
                 if self.errors.touches(param) {
                     let default = Some(self.error_expr(Self::text_span(param)));
-                    return DefKind::Param { ty: Ty::Error, default, refinement: None };
+                    return DefKind::Param {
+                        ty: Ty::Error,
+                        default,
+                        refinement: None,
+                    };
                 }
                 let ty = self.ty(param.ty());
                 let default = param.default().map(|value| self.expr(&value));
-                let refinement = param.refinement().map(|refinement| self.refinement(&refinement));
-                DefKind::Param { ty, default, refinement }
+                let refinement = param
+                    .refinement()
+                    .map(|refinement| self.refinement(&refinement));
+                DefKind::Param {
+                    ty,
+                    default,
+                    refinement,
+                }
             }
             ast::Decl::Let(declaration) => {
-                let ty = declaration.ty().filter(|_| !self.errors.touches(declaration)).map(|ty| self.read_type(&ty));
-                DefKind::Let { ty, value: self.value_of(declaration.value(), declaration) }
+                let ty = declaration
+                    .ty()
+                    .filter(|_| !self.errors.touches(declaration))
+                    .map(|ty| self.read_type(&ty));
+                DefKind::Let {
+                    ty,
+                    value: self.value_of(declaration.value(), declaration),
+                }
             }
             ast::Decl::Type(declaration) => {
                 if self.errors.touches(declaration) {
-                    return DefKind::Type { ty: Ty::Error, refinement: None };
+                    return DefKind::Type {
+                        ty: Ty::Error,
+                        refinement: None,
+                    };
                 }
                 let ty = self.ty(declaration.ty());
-                let refinement = declaration.refinement().map(|refinement| self.refinement(&refinement));
+                let refinement = declaration
+                    .refinement()
+                    .map(|refinement| self.refinement(&refinement));
                 DefKind::Type { ty, refinement }
             }
             ast::Decl::Fn(function) => self.function(function),
-            ast::Decl::Resource(resource) => DefKind::Resource { value: self.value_of(resource.value(), resource) },
+            ast::Decl::Resource(resource) => DefKind::Resource {
+                value: self.value_of(resource.value(), resource),
+            },
             ast::Decl::Group(group) => self.group(group),
             ast::Decl::ExternResource(declaration) => {
                 let (schema, requires) = self.extern_body(declaration.items(), false);
@@ -88,8 +115,14 @@ impl Resolver<'_> {
             }
             ast::Decl::Component(component) => self.component(component),
             ast::Decl::Output(output) => {
-                let ty = output.ty().filter(|_| !self.errors.touches(output)).map(|ty| self.read_type(&ty));
-                DefKind::Output { ty, value: self.value_of(output.value(), output) }
+                let ty = output
+                    .ty()
+                    .filter(|_| !self.errors.touches(output))
+                    .map(|ty| self.read_type(&ty));
+                DefKind::Output {
+                    ty,
+                    value: self.value_of(output.value(), output),
+                }
             }
             _ => DefKind::Error,
         }
@@ -106,7 +139,10 @@ impl Resolver<'_> {
                 if self.errors.touches(cluster) {
                     items.push(Item::Error);
                 }
-                module.clusters.push(Cluster { span: Self::text_span(cluster), items });
+                module.clusters.push(Cluster {
+                    span: Self::text_span(cluster),
+                    items,
+                });
             }
             ast::Decl::For(repeated) => module.requires.push(self.for_block(repeated)),
             ast::Decl::If(conditional) => module.requires.push(self.if_block(conditional)),
@@ -115,12 +151,14 @@ impl Resolver<'_> {
                 let test = self.test(test, &module.tests);
                 module.tests.extend(test);
             }
-            // Data sources are declared before, modules are loaded before, and a missing name is a syntax error.
+            // Data sources are declared before, modules are loaded before, and a missing name is a
+            // syntax error.
             _ => {}
         }
     }
 
-    /// Reports a declaration that is not allowed in a component, in a module, or outside of the standard library.
+    /// Reports a declaration that is not allowed in a component, in a module, or outside of the
+    /// standard library.
     pub(super) fn check_allowed_here(&mut self, declaration: &ast::Decl) {
         let (keyword, is_allowed_in_module) = match declaration {
             ast::Decl::ExternResource(_) => ("extern resource", self.is_std),
@@ -137,18 +175,27 @@ impl Resolver<'_> {
             _ => return,
         };
         let start = Self::text_span(declaration).start;
-        let span = self.span(TextSpan { start, end: start + u32::try_from(keyword.len()).unwrap_or(0) });
+        let span = self.span(TextSpan {
+            start,
+            end: start + u32::try_from(keyword.len()).unwrap_or(0),
+        });
         if self.outer.is_some() {
             if !is_allowed_in_component(declaration) {
-                self.report.push(|_| diagnostics::not_in_component(span, keyword));
+                self.report
+                    .push(|_| diagnostics::not_in_component(span, keyword));
             }
         } else if keyword.starts_with("extern") && !self.is_std {
-            self.report.push(|_| diagnostics::only_in_std(span, keyword));
+            self.report
+                .push(|_| diagnostics::only_in_std(span, keyword));
         } else if self.module != 0 && !self.is_std && !is_allowed_in_module {
             // A file with a cluster is reported where it is used.
             let file = declaration.syntax().parent();
-            if !file.is_some_and(|file| file.children().any(|other| other.kind() == SyntaxKind::CLUSTER)) {
-                self.report.push(|_| diagnostics::not_in_used_module(span, keyword));
+            if !file.is_some_and(|file| {
+                file.children()
+                    .any(|other| other.kind() == SyntaxKind::CLUSTER)
+            }) {
+                self.report
+                    .push(|_| diagnostics::not_in_used_module(span, keyword));
             }
         }
     }
@@ -156,9 +203,14 @@ impl Resolver<'_> {
     /// Reports values among the declarations. Their names count as declared.
     pub(super) fn values_in_file(&mut self, file: &ast::File) {
         for field in file.values() {
-            let Some(key) = field.key().and_then(|key| key.plain_text()) else { continue };
+            let Some(key) = field.key().and_then(|key| key.plain_text()) else {
+                continue;
+            };
             let start = Self::text_span(&field).start;
-            let span = self.span(TextSpan { start, end: start + u32::try_from(key.len()).unwrap_or(0) });
+            let span = self.span(TextSpan {
+                start,
+                end: start + u32::try_from(key.len()).unwrap_or(0),
+            });
             let name = self.program.names.intern(&key);
             self.undefined.insert(name);
             self.report.push(|_| diagnostics::value_in_file(span, &key));
@@ -176,8 +228,11 @@ impl Resolver<'_> {
             }
         }
         let ret = function.result().map(|ty| self.read_type(&ty));
-        let body = function.body().filter(|body| !self.errors.is_anywhere_in(body));
-        let body = self.constant(|resolver| resolver.expr_or_error(body, Self::text_span(function)));
+        let body = function
+            .body()
+            .filter(|body| !self.errors.is_anywhere_in(body));
+        let body =
+            self.constant(|resolver| resolver.expr_or_error(body, Self::text_span(function)));
         DefKind::Fn { params, ret, body }
     }
 
@@ -186,8 +241,14 @@ impl Resolver<'_> {
         for param in params {
             let Some(name) = param.name() else { continue };
             let ty = self.ty(param.ty());
-            let default = param.default().map(|value| self.constant(|resolver| resolver.expr(&value)));
-            all.push(FnParam { name: self.program.names.intern(name.text()), ty, default });
+            let default = param
+                .default()
+                .map(|value| self.constant(|resolver| resolver.expr(&value)));
+            all.push(FnParam {
+                name: self.program.names.intern(name.text()),
+                ty,
+                default,
+            });
         }
         all
     }
@@ -209,7 +270,12 @@ impl Resolver<'_> {
         let condition = self.expr_or_error(refinement.condition(), span);
         let message = refinement.message().map(|message| self.expr(&message));
         self.scope = outer;
-        Refinement { module: self.module, condition, message, span }
+        Refinement {
+            module: self.module,
+            condition,
+            message,
+            span,
+        }
     }
 
     fn group(&mut self, group: &ast::Group) -> DefKind {
@@ -217,7 +283,9 @@ impl Resolver<'_> {
         if let Some(path) = group.role() {
             match self.type_path(&path) {
                 Some((def, DeclKind::Role)) => role = Some(def),
-                Some((def, kind)) => self.wrong_kind(Self::text_span(&path), "a role", kind, &self.path_of(def)),
+                Some((def, kind)) => {
+                    self.wrong_kind(Self::text_span(&path), "a role", kind, &self.path_of(def))
+                }
                 None => {}
             }
         }

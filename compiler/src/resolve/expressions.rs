@@ -4,9 +4,12 @@ use kit_lang::ast::{self, AstNode};
 
 use super::{Found, Resolver, types};
 use crate::diagnostics;
-use crate::hir::{Arm, BinaryOp, DeclKind, DefRef, Expr, ExprId, Pattern, Target, TextSpan, UnaryOp};
+use crate::hir::{
+    Arm, BinaryOp, DeclKind, DefRef, Expr, ExprId, Pattern, Target, TextSpan, UnaryOp,
+};
 
-/// The maximum depth of an expression, including chains of operators and fields. Later passes are recursive.
+/// The maximum depth of an expression, including chains of operators and fields. Later passes are
+/// recursive.
 const MAX_EXPRESSION_DEPTH: u32 = 100;
 
 /// Expressions.
@@ -15,7 +18,8 @@ impl Resolver<'_> {
         let span = Self::text_span(expr);
         if self.depth >= MAX_EXPRESSION_DEPTH {
             let at = self.span(span);
-            self.report.push(|_| diagnostics::too_deep(at, MAX_EXPRESSION_DEPTH));
+            self.report
+                .push(|_| diagnostics::too_deep(at, MAX_EXPRESSION_DEPTH));
             return self.error_expr(span);
         }
         self.depth += 1;
@@ -33,7 +37,9 @@ impl Resolver<'_> {
 
     fn read_expr(&mut self, expr: &ast::Expr, span: TextSpan) -> Expr {
         match expr {
-            ast::Expr::Literal(literal) => literal.value().map_or(Expr::Error, |value| self.literal(value, span)),
+            ast::Expr::Literal(literal) => literal
+                .value()
+                .map_or(Expr::Error, |value| self.literal(value, span)),
             ast::Expr::String(text) => self.string(text),
             ast::Expr::Script(script) => self.script(script, span),
             ast::Expr::Name(name) => name.name().map_or(Expr::Error, |name| self.name(&name)),
@@ -45,9 +51,10 @@ impl Resolver<'_> {
                 let found = construct.type_path().and_then(|path| self.type_path(&path));
                 let items = self.block(construct.block());
                 match found {
-                    Some((def, DeclKind::ResourceType | DeclKind::Component)) => {
-                        Expr::Construct { def, items: items.into() }
-                    }
+                    Some((def, DeclKind::ResourceType | DeclKind::Component)) => Expr::Construct {
+                        def,
+                        items: items.into(),
+                    },
                     Some((def, kind)) => {
                         let path = self.path_of(def);
                         self.wrong_kind(span, "a resource type or a component", kind, &path);
@@ -59,15 +66,25 @@ impl Resolver<'_> {
             ast::Expr::Unary(unary) => {
                 let operand = self.expr_or_error(unary.operand(), span);
                 match unary.op() {
-                    Some(ast::UnaryOp::Not) => Expr::Unary { op: UnaryOp::Not, operand },
-                    Some(ast::UnaryOp::Negate) => Expr::Unary { op: UnaryOp::Negate, operand },
+                    Some(ast::UnaryOp::Not) => Expr::Unary {
+                        op: UnaryOp::Not,
+                        operand,
+                    },
+                    Some(ast::UnaryOp::Negate) => Expr::Unary {
+                        op: UnaryOp::Negate,
+                        operand,
+                    },
                     None => Expr::Error,
                 }
             }
             ast::Expr::Binary(binary) => {
                 let left = self.expr_or_error(binary.left(), span);
                 let right = self.expr_or_error(binary.right(), span);
-                binary.op().map_or(Expr::Error, |op| Expr::Binary { op: binary_op(op), left, right })
+                binary.op().map_or(Expr::Error, |op| Expr::Binary {
+                    op: binary_op(op),
+                    left,
+                    right,
+                })
             }
             ast::Expr::Field(field) => self.field_expr(field, span),
             ast::Expr::Call(call) => self.call(call, span),
@@ -75,9 +92,10 @@ impl Resolver<'_> {
                 base: self.expr_or_error(index.base(), span),
                 index: self.expr_or_error(index.index(), span),
             },
-            ast::Expr::With(with) => {
-                Expr::With { base: self.expr_or_error(with.base(), span), items: self.block(with.block()).into() }
-            }
+            ast::Expr::With(with) => Expr::With {
+                base: self.expr_or_error(with.base(), span),
+                items: self.block(with.block()).into(),
+            },
             ast::Expr::If(conditional) => Expr::If {
                 condition: self.expr_or_error(conditional.condition(), span),
                 then: self.expr_or_error(conditional.then_value(), span),
@@ -94,9 +112,15 @@ impl Resolver<'_> {
         let span = Self::text_span(arm);
         let mut patterns = Vec::new();
         let mut is_rest = false;
-        for alternative in arm.pattern().into_iter().flat_map(|pattern| pattern.alternatives()) {
+        for alternative in arm
+            .pattern()
+            .into_iter()
+            .flat_map(|pattern| pattern.alternatives())
+        {
             match alternative {
-                ast::PatternAlternative::Value(value) => patterns.push(Pattern::Value(self.expr(&value))),
+                ast::PatternAlternative::Value(value) => {
+                    patterns.push(Pattern::Value(self.expr(&value)))
+                }
                 ast::PatternAlternative::Rest(name) if name.text() == "_" => is_rest = true,
                 ast::PatternAlternative::Rest(name) => {
                     let span = Self::name_span(&name);
@@ -104,7 +128,8 @@ impl Resolver<'_> {
                         Some(ty) => Pattern::Type(ty, span),
                         None => {
                             let at = self.span(span);
-                            self.report.push(|_| diagnostics::invalid_pattern(at, name.text()));
+                            self.report
+                                .push(|_| diagnostics::invalid_pattern(at, name.text()));
                             Pattern::Value(self.error_expr(span))
                         }
                     });
@@ -117,7 +142,11 @@ impl Resolver<'_> {
             patterns.push(Pattern::Value(self.error_expr(span)));
         }
         let value = self.expr_or_error(arm.value(), span);
-        Arm { patterns, span, value }
+        Arm {
+            patterns,
+            span,
+            value,
+        }
     }
 
     fn literal(&mut self, value: ast::LiteralValue, span: TextSpan) -> Expr {
@@ -146,7 +175,10 @@ impl Resolver<'_> {
             if let Some((_, is_used)) = self.variables.get_mut(&declared) {
                 *is_used = true;
             }
-            self.record(written, || Target::Variable { module: self.module, span: declared });
+            self.record(written, || Target::Variable {
+                module: self.module,
+                span: declared,
+            });
             return Expr::Local(u32::try_from(slot).unwrap_or(u32::MAX));
         }
         match self.find(name) {
@@ -156,7 +188,12 @@ impl Resolver<'_> {
             }
             Some(Found::Module(module)) => {
                 if module.is_some() {
-                    self.wrong_kind(Self::name_span(written), "a value", DeclKind::Module, written.text());
+                    self.wrong_kind(
+                        Self::name_span(written),
+                        "a value",
+                        DeclKind::Module,
+                        written.text(),
+                    );
                 }
                 Expr::Error
             }
@@ -174,10 +211,13 @@ impl Resolver<'_> {
         match kind {
             DeclKind::Param | DeclKind::Resource | DeclKind::Group if self.only_constants => {
                 let (span, path) = (self.span(span), self.path_of(def));
-                self.report.push(|_| diagnostics::not_visible(span, false, (kind, &path), None));
+                self.report
+                    .push(|_| diagnostics::not_visible(span, false, (kind, &path), None));
                 Expr::Error
             }
-            DeclKind::Param | DeclKind::Let | DeclKind::Resource | DeclKind::Group => Expr::Def(def),
+            DeclKind::Param | DeclKind::Let | DeclKind::Resource | DeclKind::Group => {
+                Expr::Def(def)
+            }
             _ => {
                 self.wrong_kind(span, "a value", kind, &self.path_of(def));
                 Expr::Error
@@ -187,18 +227,25 @@ impl Resolver<'_> {
 
     /// `a.b` is a definition of a module, a data source, or a field of a value.
     fn field_expr(&mut self, field: &ast::FieldExpr, span: TextSpan) -> Expr {
-        let (Some(base), Some(written)) = (field.base(), field.field()) else { return Expr::Error };
+        let (Some(base), Some(written)) = (field.base(), field.field()) else {
+            return Expr::Error;
+        };
         if self.is_data_source(&base) {
             return self.data_source(&ast::Expr::Field(field.clone()), None, span);
         }
         if let Some(module) = self.module_of(&base) {
             let found = module.and_then(|module| self.find_in_module(module, &written));
-            return found
-                .map_or(Expr::Error, |(def, kind)| self.definition_as_value(def, kind, Self::name_span(&written)));
+            return found.map_or(Expr::Error, |(def, kind)| {
+                self.definition_as_value(def, kind, Self::name_span(&written))
+            });
         }
         let base = self.expr(&base);
         let name = self.program.names.intern(written.text());
-        Expr::Field { base, name, name_start: Self::name_span(&written).start }
+        Expr::Field {
+            base,
+            name,
+            name_start: Self::name_span(&written).start,
+        }
     }
 
     /// True if a chain of fields begins with `meta`.
@@ -206,16 +253,22 @@ impl Resolver<'_> {
         let mut expr = expr.clone();
         // The depth of the tree is limited.
         while let ast::Expr::Field(field) = expr {
-            let Some(base) = field.base() else { return false };
+            let Some(base) = field.base() else {
+                return false;
+            };
             expr = base;
         }
-        let ast::Expr::Name(name) = expr else { return false };
+        let ast::Expr::Name(name) = expr else {
+            return false;
+        };
         name.name().is_some_and(|name| name.text() == "meta")
     }
 
     /// The module that an expression names. `Some(None)` if the module was not found.
     fn module_of(&self, expr: &ast::Expr) -> Option<Option<u16>> {
-        let ast::Expr::Name(name) = expr else { return None };
+        let ast::Expr::Name(name) = expr else {
+            return None;
+        };
         let written = name.name()?;
         let name = self.program.names.find(written.text())?;
         if self.scope.iter().any(|(variable, _)| *variable == name) {
@@ -236,7 +289,9 @@ impl Resolver<'_> {
         let args: Vec<ExprId> = call.args().map(|arg| self.expr(&arg)).collect();
         match call.callee() {
             Some(ast::Expr::Name(name)) => {
-                let Some(written) = name.name() else { return Expr::Error };
+                let Some(written) = name.name() else {
+                    return Expr::Error;
+                };
                 let at = Self::name_span(&written);
                 let name = self.program.names.intern(written.text());
                 if self.scope.iter().any(|(variable, _)| *variable == name) {
@@ -261,18 +316,26 @@ impl Resolver<'_> {
                 }
             }
             Some(ast::Expr::Field(field)) => {
-                let (Some(base), Some(written)) = (field.base(), field.field()) else { return Expr::Error };
+                let (Some(base), Some(written)) = (field.base(), field.field()) else {
+                    return Expr::Error;
+                };
                 if self.is_data_source(&base) {
                     return self.data_source(&ast::Expr::Field(field), Some(args), span);
                 }
                 if let Some(module) = self.module_of(&base) {
                     let found = module.and_then(|module| self.find_in_module(module, &written));
-                    return found
-                        .map_or(Expr::Error, |(def, kind)| self.call_of(def, kind, args, Self::name_span(&written)));
+                    return found.map_or(Expr::Error, |(def, kind)| {
+                        self.call_of(def, kind, args, Self::name_span(&written))
+                    });
                 }
                 let base = self.expr(&base);
                 let name = self.program.names.intern(written.text());
-                Expr::CallMethod { base, name, name_start: Self::name_span(&written).start, args: args.into() }
+                Expr::CallMethod {
+                    base,
+                    name,
+                    name_start: Self::name_span(&written).start,
+                    args: args.into(),
+                }
             }
             _ => {
                 let span = self.span(span);
@@ -284,7 +347,10 @@ impl Resolver<'_> {
 
     fn call_of(&mut self, def: DefRef, kind: DeclKind, args: Vec<ExprId>, at: TextSpan) -> Expr {
         if kind == DeclKind::Fn {
-            return Expr::CallFn { function: def, args: args.into() };
+            return Expr::CallFn {
+                function: def,
+                args: args.into(),
+            };
         }
         let path = self.path_of(def);
         self.wrong_kind(at, "a function", kind, &path);

@@ -24,7 +24,13 @@ impl Resolver<'_> {
         if let Some(hidden) = hidden {
             self.shadowed(name, span, hidden);
         }
-        self.record_declaration(written, Target::Variable { module: self.module, span });
+        self.record_declaration(
+            written,
+            Target::Variable {
+                module: self.module,
+                span,
+            },
+        );
         self.scope.push((name, span));
         self.variables.insert(span, (name, false));
     }
@@ -42,39 +48,60 @@ impl Resolver<'_> {
     }
 
     pub(super) fn def_ref(&self, index: u32) -> DefRef {
-        DefRef { module: self.module, index }
+        DefRef {
+            module: self.module,
+            index,
+        }
     }
 
     /// A public definition of another module: `aws.Machine`.
-    pub(super) fn find_in_module(&mut self, module: u16, written: &ast::Name) -> Option<(DefRef, DeclKind)> {
+    pub(super) fn find_in_module(
+        &mut self,
+        module: u16,
+        written: &ast::Name,
+    ) -> Option<(DefRef, DeclKind)> {
         let text = written.text();
         let name = self.program.names.intern(text);
         let target = self.program.module(module);
         let is_private = text.starts_with('_');
         if let Some(Binding::Def(index)) = target.by_name.get(&name).filter(|_| !is_private) {
-            let def = DefRef { module, index: *index };
+            let def = DefRef {
+                module,
+                index: *index,
+            };
             self.record_def(written, Some(def));
             return Some((def, self.program.def(def).kind.kind()));
         }
         if !target.may_declare(name, text) {
             let span = self.span(Self::name_span(written));
             let names = &self.program.names;
-            let defs = target.by_name.iter().filter(|(_, binding)| matches!(binding, Binding::Def(_)));
-            let public = defs.map(|(name, _)| names.text(*name)).filter(|name| !name.starts_with('_'));
+            let defs = target
+                .by_name
+                .iter()
+                .filter(|(_, binding)| matches!(binding, Binding::Def(_)));
+            let public = defs
+                .map(|(name, _)| names.text(*name))
+                .filter(|name| !name.starts_with('_'));
             let is_private = is_private && target.by_name.contains_key(&name);
-            self.report.push(|names| diagnostics::not_in_module(names, span, &target.name, text, public, is_private));
+            self.report.push(|names| {
+                diagnostics::not_in_module(names, span, &target.name, text, public, is_private)
+            });
         }
         None
     }
 
-    /// The name of a definition, for messages. Definitions of the current file are not in the program yet.
+    /// The name of a definition, for messages. Definitions of the current file are not in the
+    /// program yet.
     pub(super) fn path_of(&self, def: DefRef) -> String {
         let spans = match &self.outer {
             _ if def.module == self.module => self.name_spans.as_slice(),
             Some(outer) if outer.module == def.module => outer.name_spans,
             _ => return self.program.path_of(def),
         };
-        self.program.names.text(spans[def.index as usize].0).to_owned()
+        self.program
+            .names
+            .text(spans[def.index as usize].0)
+            .to_owned()
     }
 
     /// A type or role by its path: `aws.Machine` or `Port`.
@@ -86,7 +113,11 @@ impl Resolver<'_> {
         }
     }
 
-    pub(super) fn type_in_module(&mut self, module: &ast::Name, name: &ast::Name) -> Option<(DefRef, DeclKind)> {
+    pub(super) fn type_in_module(
+        &mut self,
+        module: &ast::Name,
+        name: &ast::Name,
+    ) -> Option<(DefRef, DeclKind)> {
         let interned = self.program.names.intern(module.text());
         let found = match self.find(interned) {
             Some(Found::Module(found)) => found?,
@@ -119,44 +150,83 @@ impl Resolver<'_> {
         }
     }
 
-    pub(super) fn wrong_kind(&mut self, span: TextSpan, expected: &str, kind: DeclKind, path: &str) {
+    pub(super) fn wrong_kind(
+        &mut self,
+        span: TextSpan,
+        expected: &str,
+        kind: DeclKind,
+        path: &str,
+    ) {
         if kind != DeclKind::Error {
             let span = self.span(span);
-            self.report.push(|_| diagnostics::wrong_kind(span, expected, kind, path));
+            self.report
+                .push(|_| diagnostics::wrong_kind(span, expected, kind, path));
         }
     }
 
     /// Returns the only module of the file that defines a name.
     fn module_with(&self, name: Name) -> Option<Name> {
-        let defines = |module: u16| matches!(self.program.module(module).by_name.get(&name), Some(Binding::Def(_)));
-        let bindings = self.by_name.iter().chain(self.outer.iter().flat_map(|outer| outer.by_name));
-        let mut modules = bindings.filter(|(_, it)| matches!(it, Binding::Module(Some(module), _) if defines(*module)));
-        modules.next().filter(|_| modules.next().is_none()).map(|(name, _)| *name)
+        let defines = |module: u16| {
+            matches!(
+                self.program.module(module).by_name.get(&name),
+                Some(Binding::Def(_))
+            )
+        };
+        let bindings = self
+            .by_name
+            .iter()
+            .chain(self.outer.iter().flat_map(|outer| outer.by_name));
+        let mut modules = bindings
+            .filter(|(_, it)| matches!(it, Binding::Module(Some(module), _) if defines(*module)));
+        modules
+            .next()
+            .filter(|_| modules.next().is_none())
+            .map(|(name, _)| *name)
     }
 
-    /// Reports an undefined name, once in a file, unless a declaration with a syntax error may declare it.
+    /// Reports an undefined name, once in a file, unless a declaration with a syntax error may
+    /// declare it.
     pub(super) fn undefined(&mut self, written: &ast::Name, name: Name) {
         let (text, span) = (written.text(), Self::name_span(written));
-        if span.start < self.bare_string_end || self.errors.may_declare(text) || !self.undefined.insert(name) {
+        if span.start < self.bare_string_end
+            || self.errors.may_declare(text)
+            || !self.undefined.insert(name)
+        {
             return;
         }
-        let field = written.token().parent().and_then(|node| node.parent()).and_then(ast::FieldExpr::cast);
+        let field = written
+            .token()
+            .parent()
+            .and_then(|node| node.parent())
+            .and_then(ast::FieldExpr::cast);
         let field = field.and_then(|field| field.field());
         if let Some((string, end)) = bare_string(written) {
             self.bare_string_end = end;
             let span = self.span(span);
-            self.report.push(|_| diagnostics::unquoted_string(span, text, &string));
+            self.report
+                .push(|_| diagnostics::unquoted_string(span, text, &string));
             return;
         }
-        if let Some(module) = self.module_with(name).filter(|_| text.starts_with(char::is_uppercase)) {
+        if let Some(module) = self
+            .module_with(name)
+            .filter(|_| text.starts_with(char::is_uppercase))
+        {
             let (span, module) = (self.span(span), self.program.names.text(module));
-            self.report.push(|_| diagnostics::name_of_module(span, module, text));
+            self.report
+                .push(|_| diagnostics::name_of_module(span, module, text));
             return;
         }
-        let is_called =
-            written.token().parent_ancestors().nth(1).is_some_and(|node| node.kind() == SyntaxKind::CALL_EXPR);
+        let is_called = written
+            .token()
+            .parent_ancestors()
+            .nth(1)
+            .is_some_and(|node| node.kind() == SyntaxKind::CALL_EXPR);
         let (scope, by_name, names) = (&self.scope, &self.by_name, &self.program.names);
-        let known = scope.iter().map(|(name, _)| *name).chain(by_name.keys().copied()).map(|name| names.text(name));
+        let known = scope
+            .iter()
+            .map(|(name, _)| *name)
+            .chain(by_name.keys().copied())
+            .map(|name| names.text(name));
         let is_known = |name: &str| known.clone().any(|known| known == name);
         let (source, span, errors) = (self.source, self.span(span), &self.errors);
         self.report.push(|names| {
@@ -166,7 +236,10 @@ impl Resolver<'_> {
             {
                 return diagnostics::value_by_name(span, field.span(source), text, field.text());
             }
-            match field.as_ref().filter(|field| is_known(field.text()) && text.contains('_')) {
+            match field
+                .as_ref()
+                .filter(|field| is_known(field.text()) && text.contains('_'))
+            {
                 Some(field) => diagnostics::resource_by_type(span, text, field.text()),
                 None => diagnostics::undefined(names, span, text, known.clone(), is_called),
             }
@@ -174,15 +247,28 @@ impl Resolver<'_> {
     }
 }
 
-/// A string without quotes, such as `eu-west-1`, and its end: the widest expression with `-` that begins with a name and has no whitespace.
+/// A string without quotes, such as `eu-west-1`, and its end: the widest expression with `-` that
+/// begins with a name and has no whitespace.
 fn bare_string(written: &ast::Name) -> Option<(String, u32)> {
     let start = written.token().text_range().start();
     let is_bare = |node: &kit_lang::SyntaxNode| {
         node.text_range().start() == start
-            && matches!(node.kind(), SyntaxKind::BINARY_EXPR | SyntaxKind::FIELD_EXPR | SyntaxKind::NAME_EXPR)
-            && node.text().to_string().bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte))
+            && matches!(
+                node.kind(),
+                SyntaxKind::BINARY_EXPR | SyntaxKind::FIELD_EXPR | SyntaxKind::NAME_EXPR
+            )
+            && node
+                .text()
+                .to_string()
+                .bytes()
+                .all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte))
     };
-    let node = written.token().parent_ancestors().take_while(is_bare).last()?;
+    let node = written
+        .token()
+        .parent_ancestors()
+        .take_while(is_bare)
+        .last()?;
     let text = node.text().to_string();
-    text.contains('-').then(|| (text, node.text_range().end().into()))
+    text.contains('-')
+        .then(|| (text, node.text_range().end().into()))
 }

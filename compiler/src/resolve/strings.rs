@@ -11,9 +11,14 @@ use crate::names::Name;
 impl Resolver<'_> {
     pub(super) fn string(&mut self, text: &ast::StringExpr) -> Expr {
         let plain = text.plain_text();
-        if plain.as_ref().is_none_or(|plain| plain.contains(['$', '{'])) {
+        if plain
+            .as_ref()
+            .is_none_or(|plain| plain.contains(['$', '{']))
+        {
             for element in text.syntax().children_with_tokens() {
-                let token = element.into_token().filter(|token| token.kind() == SyntaxKind::STRING_TEXT);
+                let token = element
+                    .into_token()
+                    .filter(|token| token.kind() == SyntaxKind::STRING_TEXT);
                 let names = token.map(|token| self.names_in(&token, true));
                 self.only_text.extend(names.into_iter().flatten());
             }
@@ -35,20 +40,26 @@ impl Resolver<'_> {
         let text = script.content().text;
         if let Err(reason) = kit_graph::shell_of(&text) {
             let span = self.span(span);
-            self.report.push(|_| diagnostics::script_text(span, &reason));
+            self.report
+                .push(|_| diagnostics::script_text(span, &reason));
             return Expr::Error;
         }
         if let Some(token) = script.text() {
             let mut names = self.names_in(&token, false);
             names.retain(|(name, _)| !is_shell_variable(&text, self.program.names.text(*name)));
             for (name, read) in names {
-                self.in_scripts.push(InScript { name, span: read, script: span.start });
+                self.in_scripts.push(InScript {
+                    name,
+                    span: read,
+                    script: span.start,
+                });
             }
         }
         Expr::Script(text.into())
     }
 
-    /// Names of values after a `$`, and in braces if `in_braces`. In a script, they can be shell variables.
+    /// Names of values after a `$`, and in braces if `in_braces`. In a script, they can be shell
+    /// variables.
     fn names_in(&self, token: &SyntaxToken, in_braces: bool) -> Vec<(Name, TextSpan)> {
         let text = token.text();
         let mut found = Vec::new();
@@ -57,9 +68,15 @@ impl Resolver<'_> {
                 continue;
             }
             let rest = text[at + 1..].trim_start_matches(['{', ' ']);
-            let end = rest.find(|c: char| !c.is_ascii_alphanumeric() && c != '_').unwrap_or(rest.len());
+            let end = rest
+                .find(|c: char| !c.is_ascii_alphanumeric() && c != '_')
+                .unwrap_or(rest.len());
             let is_closed = sign == "$" || rest[end..].trim_start().starts_with(['}', '.']);
-            let Some(name) = self.program.names.find(&rest[..end]).filter(|name| is_closed && self.is_value(*name))
+            let Some(name) = self
+                .program
+                .names
+                .find(&rest[..end])
+                .filter(|name| is_closed && self.is_value(*name))
             else {
                 continue;
             };
@@ -67,12 +84,22 @@ impl Resolver<'_> {
                 // Avoids a second warning.
                 Self::mark_used(&self.used, index);
             }
-            let offset = |at: usize| u32::from(token.text_range().start()) + u32::try_from(at).unwrap_or(0);
+            let offset =
+                |at: usize| u32::from(token.text_range().start()) + u32::try_from(at).unwrap_or(0);
             // With the closing braces of `{name}` and `{{ name }}`.
             let after = rest[end..].trim_start();
-            let after =
-                if sign == "{" && after.starts_with('}') { after.trim_start_matches('}') } else { &rest[end..] };
-            found.push((name, TextSpan { start: offset(at), end: offset(text.len() - after.len()) }));
+            let after = if sign == "{" && after.starts_with('}') {
+                after.trim_start_matches('}')
+            } else {
+                &rest[end..]
+            };
+            found.push((
+                name,
+                TextSpan {
+                    start: offset(at),
+                    end: offset(text.len() - after.len()),
+                },
+            ));
         }
         found
     }

@@ -8,7 +8,8 @@ use kit_lang::ast;
 use super::{Resolver, TextSpan};
 use crate::diagnostics;
 use crate::hir::{
-    DeclKind, DefKind, DefRef, ExprRef, FieldTy, Item, Lit, Program, ROLE_VARIABLES, RecordTy, Target, Ty,
+    DeclKind, DefKind, DefRef, ExprRef, FieldTy, Item, Lit, Program, ROLE_VARIABLES, RecordTy,
+    Target, Ty,
 };
 use crate::names::Name;
 use crate::report::Report;
@@ -20,7 +21,10 @@ impl Resolver<'_> {
             ast::Type::Named(named) => self.named_type(named),
             ast::Type::Optional(optional) => match self.ty(optional.inner()) {
                 Ty::Error => Ty::Error,
-                Ty::Opt(_) => self.invalid_type(Self::text_span(optional), "a type can be optional only once"),
+                Ty::Opt(_) => self.invalid_type(
+                    Self::text_span(optional),
+                    "a type can be optional only once",
+                ),
                 inner => Ty::Opt(Rc::new(inner)),
             },
             ast::Type::Union(union) => {
@@ -34,14 +38,23 @@ impl Resolver<'_> {
                             let message = "`?` applies to the whole union: `(\"a\" | \"b\")?`";
                             return self.invalid_type(Self::text_span(&alternative), message);
                         }
-                        _ => return self.invalid_type(Self::text_span(&alternative), diagnostics::UNION_OF_SCALARS),
+                        _ => {
+                            return self.invalid_type(
+                                Self::text_span(&alternative),
+                                diagnostics::UNION_OF_SCALARS,
+                            );
+                        }
                     }
                 }
                 Ty::Union(alternatives.into())
             }
             ast::Type::Record(record) => {
                 let mut fields = Vec::new();
-                for field in record.fields().into_iter().flat_map(|fields| fields.fields()) {
+                for field in record
+                    .fields()
+                    .into_iter()
+                    .flat_map(|fields| fields.fields())
+                {
                     self.field_decl(&field, &mut fields, Vec::new());
                 }
                 Ty::Record(Rc::new(RecordTy { fields }))
@@ -57,9 +70,10 @@ impl Resolver<'_> {
                 }
                 Some(ast::LiteralTypeValue::Literal(value)) if value.value().is_none() => Ty::Error,
                 None => Ty::Error,
-                Some(_) => {
-                    self.invalid_type(Self::text_span(literal), "only strings and integers can be literal types")
-                }
+                Some(_) => self.invalid_type(
+                    Self::text_span(literal),
+                    "only strings and integers can be literal types",
+                ),
             },
             ast::Type::Paren(paren) => self.ty(paren.inner()),
         }
@@ -67,12 +81,15 @@ impl Resolver<'_> {
 
     fn invalid_type(&mut self, span: TextSpan, message: &str) -> Ty {
         let span = self.span(span);
-        self.report.push(|_| diagnostics::invalid_type(span, message));
+        self.report
+            .push(|_| diagnostics::invalid_type(span, message));
         Ty::Error
     }
 
     fn named_type(&mut self, named: &ast::NamedType) -> Ty {
-        let Some(name) = named.name() else { return Ty::Error };
+        let Some(name) = named.name() else {
+            return Ty::Error;
+        };
         let (text, span) = (name.text(), Self::text_span(named));
         if let Some(module) = named.module() {
             let found = self.type_in_module(&module, &name);
@@ -81,13 +98,18 @@ impl Resolver<'_> {
         let argument = named.argument();
         if matches!(text, "list" | "map" | "ref" | "secret") {
             let Some(argument) = argument else {
-                return self.invalid_type(span, &format!("`{text}` needs a type, such as `{text}<string>`"));
+                return self.invalid_type(
+                    span,
+                    &format!("`{text}` needs a type, such as `{text}<string>`"),
+                );
             };
             return match (text, self.read_type(&argument)) {
                 (_, Ty::Error) => Ty::Error,
                 ("list", inner) => Ty::List(Rc::new(inner)),
                 ("map", inner) => Ty::Map(Rc::new(inner)),
-                ("secret", inner) if inner.is_scalar() || matches!(inner, Ty::Alias(_) | Ty::Union(_)) => {
+                ("secret", inner)
+                    if inner.is_scalar() || matches!(inner, Ty::Alias(_) | Ty::Union(_)) =>
+                {
                     Ty::Secret(Rc::new(inner))
                 }
                 ("secret", _) => {
@@ -96,7 +118,10 @@ impl Resolver<'_> {
                     Ty::Error
                 }
                 (_, Ty::Config(def)) => Ty::Ref(def),
-                _ => self.invalid_type(span, "`ref<…>` needs a resource type, such as `ref<aws.Network>`"),
+                _ => self.invalid_type(
+                    span,
+                    "`ref<…>` needs a resource type, such as `ref<aws.Network>`",
+                ),
             };
         }
         if let Some(built_in) = scalar(text).or_else(|| (text == "script").then_some(Ty::Script)) {
@@ -109,10 +134,20 @@ impl Resolver<'_> {
         if self.find(interned).is_none() {
             if self.undefined.insert(interned) && !self.errors.may_declare(text) {
                 let span = self.span(Self::name_span(&name));
-                let is_type = |kind| matches!(kind, DeclKind::Type | DeclKind::ResourceType | DeclKind::Component);
-                let declared = self.name_spans.iter().zip(&self.kinds).filter(|(_, kind)| is_type(**kind));
+                let is_type = |kind| {
+                    matches!(
+                        kind,
+                        DeclKind::Type | DeclKind::ResourceType | DeclKind::Component
+                    )
+                };
+                let declared = self
+                    .name_spans
+                    .iter()
+                    .zip(&self.kinds)
+                    .filter(|(_, kind)| is_type(**kind));
                 let declared = declared.map(|((name, _), _)| self.program.names.text(*name));
-                self.report.push(|names| diagnostics::undefined_type(names, span, text, declared));
+                self.report
+                    .push(|names| diagnostics::undefined_type(names, span, text, declared));
             }
             return Ty::Error;
         }
@@ -145,7 +180,8 @@ impl Resolver<'_> {
         let span = Self::name_span(&written);
         if let Some(first) = fields.iter().find(|field| field.name == name) {
             let (span, first) = (self.span(span), self.span(first.span));
-            self.report.push(|_| diagnostics::field_twice(span, first, written.text()));
+            self.report
+                .push(|_| diagnostics::field_twice(span, first, written.text()));
             return;
         }
         let ty = self.ty(field.ty());
@@ -153,13 +189,33 @@ impl Resolver<'_> {
         let default = field.default().filter(|_| !self.errors.touches(field));
         let default = default.map(|value| self.constant(|resolver| resolver.expr(&value)));
         self.scope = outer;
-        let refinement = field.refinement().map(|refinement| self.refinement(&refinement));
-        let default = default.map(|expr| ExprRef { module: self.module, expr });
-        fields.push(FieldTy { name, ty, default, refinement, is_runtime: field.is_live(), span, home: self.module });
-        self.record_declaration(&written, Target::Field { module: self.module, span });
+        let refinement = field
+            .refinement()
+            .map(|refinement| self.refinement(&refinement));
+        let default = default.map(|expr| ExprRef {
+            module: self.module,
+            expr,
+        });
+        fields.push(FieldTy {
+            name,
+            ty,
+            default,
+            refinement,
+            is_runtime: field.is_live(),
+            span,
+            home: self.module,
+        });
+        self.record_declaration(
+            &written,
+            Target::Field {
+                module: self.module,
+                span,
+            },
+        );
     }
 
-    /// The fields and `require`s of a resource type or a role. The `require`s can use the fields, and those of a role also [`ROLE_VARIABLES`].
+    /// The fields and `require`s of a resource type or a role. The `require`s can use the fields,
+    /// and those of a role also [`ROLE_VARIABLES`].
     pub(super) fn extern_body(
         &mut self,
         items: impl Iterator<Item = ast::ExternItem>,
@@ -168,11 +224,15 @@ impl Resolver<'_> {
         let mut fields = Vec::new();
         let mut others = Vec::new();
         let variables: &[&str] = if is_role { &ROLE_VARIABLES } else { &[] };
-        let mut scope: Vec<(Name, TextSpan)> =
-            variables.iter().map(|name| (self.program.names.intern(name), TextSpan::default())).collect();
+        let mut scope: Vec<(Name, TextSpan)> = variables
+            .iter()
+            .map(|name| (self.program.names.intern(name), TextSpan::default()))
+            .collect();
         for item in items {
             match item {
-                ast::ExternItem::Field(field) => self.field_decl(&field, &mut fields, scope.clone()),
+                ast::ExternItem::Field(field) => {
+                    self.field_decl(&field, &mut fields, scope.clone())
+                }
                 other => others.push(other),
             }
         }
@@ -207,10 +267,16 @@ pub(super) fn scalar(name: &str) -> Option<Ty> {
 /// The maximum length of a chain of type names.
 const MAX_ALIAS_DEPTH: u32 = 32;
 
-/// Reports named types that contain themselves, are too large, or are not allowed where they are used. Their uses have the error type.
+/// Reports named types that contain themselves, are too large, or are not allowed where they are
+/// used. Their uses have the error type.
 pub(super) fn check_aliases(program: &mut Program, report: &mut Report, module: u16) {
     let count = u32::try_from(program.module(module).defs.len()).unwrap_or(u32::MAX);
-    let mut search = AliasSearch { program, module, sizes: BTreeMap::new(), invalid: Vec::new() };
+    let mut search = AliasSearch {
+        program,
+        module,
+        sizes: BTreeMap::new(),
+        invalid: Vec::new(),
+    };
     // A chain usually leads to later declarations.
     for index in (0..count).rev() {
         search.visit(index, 0);
@@ -223,17 +289,23 @@ pub(super) fn check_aliases(program: &mut Program, report: &mut Report, module: 
             let span = program.def_span(def);
             report.push(|_| diagnostics::invalid_alias(span, &program.path_of(def), message));
         }
-        if let DefKind::Type { ty, .. } = &mut program.modules[module as usize].defs[index as usize].kind {
+        if let DefKind::Type { ty, .. } =
+            &mut program.modules[module as usize].defs[index as usize].kind
+        {
             *ty = Ty::Error;
         }
     }
     for def in (0..count).map(|index| DefRef { module, index }) {
         let found = match &program.def(def).kind {
             DefKind::Param { ty, .. } | DefKind::Type { ty, .. } => hidden_problem(program, ty),
-            DefKind::Let { ty: Some(ty), .. } | DefKind::Output { ty: Some(ty), .. } => hidden_problem(program, ty),
-            DefKind::Fn { params, ret, .. } => {
-                params.iter().map(|param| &param.ty).chain(ret).find_map(|ty| hidden_problem(program, ty))
+            DefKind::Let { ty: Some(ty), .. } | DefKind::Output { ty: Some(ty), .. } => {
+                hidden_problem(program, ty)
             }
+            DefKind::Fn { params, ret, .. } => params
+                .iter()
+                .map(|param| &param.ty)
+                .chain(ret)
+                .find_map(|ty| hidden_problem(program, ty)),
             _ => None,
         };
         if let Some(message) = found {
@@ -246,15 +318,26 @@ pub(super) fn check_aliases(program: &mut Program, report: &mut Report, module: 
 /// A named type that makes a type optional twice, or is in a union without being scalar.
 fn hidden_problem(program: &Program, ty: &Ty) -> Option<&'static str> {
     match ty {
-        Ty::Opt(inner) if matches!((&**inner, program.strip(inner)), (Ty::Alias(_), Ty::Opt(_))) => {
+        Ty::Opt(inner)
+            if matches!((&**inner, program.strip(inner)), (Ty::Alias(_), Ty::Opt(_))) =>
+        {
             Some("a type can be optional only once")
         }
-        Ty::List(inner) | Ty::Map(inner) | Ty::Secret(inner) | Ty::Opt(inner) => hidden_problem(program, inner),
-        Ty::Union(alternatives) => {
-            let is_wrong = |one: &Ty| !program.is_scalar(one) && !matches!(program.strip(one), Ty::Error);
-            alternatives.iter().any(is_wrong).then_some(diagnostics::UNION_OF_SCALARS)
+        Ty::List(inner) | Ty::Map(inner) | Ty::Secret(inner) | Ty::Opt(inner) => {
+            hidden_problem(program, inner)
         }
-        Ty::Record(record) => record.fields.iter().find_map(|field| hidden_problem(program, &field.ty)),
+        Ty::Union(alternatives) => {
+            let is_wrong =
+                |one: &Ty| !program.is_scalar(one) && !matches!(program.strip(one), Ty::Error);
+            alternatives
+                .iter()
+                .any(is_wrong)
+                .then_some(diagnostics::UNION_OF_SCALARS)
+        }
+        Ty::Record(record) => record
+            .fields
+            .iter()
+            .find_map(|field| hidden_problem(program, &field.ty)),
         _ => None,
     }
 }
@@ -278,7 +361,14 @@ struct Size {
 impl AliasSearch<'_> {
     fn visit(&mut self, index: u32, level: u32) -> Size {
         const ONE: Size = Size { parts: 1, depth: 0 };
-        let DefKind::Type { ty, .. } = &self.program.def(DefRef { module: self.module, index }).kind else {
+        let DefKind::Type { ty, .. } = &self
+            .program
+            .def(DefRef {
+                module: self.module,
+                index,
+            })
+            .kind
+        else {
             return ONE;
         };
         match self.sizes.get(&index) {
@@ -306,10 +396,17 @@ impl AliasSearch<'_> {
     fn measure(&mut self, ty: &Ty, level: u32) -> Size {
         match ty {
             Ty::Alias(def) if def.module == self.module => self.visit(def.index, level),
-            Ty::Alias(_) => Size { parts: self.program.parts_of(ty), depth: 0 },
-            Ty::List(inner) | Ty::Map(inner) | Ty::Opt(inner) | Ty::Secret(inner) => self.measure(inner, level),
+            Ty::Alias(_) => Size {
+                parts: self.program.parts_of(ty),
+                depth: 0,
+            },
+            Ty::List(inner) | Ty::Map(inner) | Ty::Opt(inner) | Ty::Secret(inner) => {
+                self.measure(inner, level)
+            }
             Ty::Union(alternatives) => self.measure_all(alternatives.iter(), level),
-            Ty::Record(record) => self.measure_all(record.fields.iter().map(|field| &field.ty), level),
+            Ty::Record(record) => {
+                self.measure_all(record.fields.iter().map(|field| &field.ty), level)
+            }
             _ => Size { parts: 1, depth: 0 },
         }
     }
@@ -317,7 +414,10 @@ impl AliasSearch<'_> {
     fn measure_all<'t>(&mut self, types: impl Iterator<Item = &'t Ty>, level: u32) -> Size {
         types.fold(Size { parts: 1, depth: 0 }, |sum, ty| {
             let size = self.measure(ty, level);
-            Size { parts: sum.parts.saturating_add(size.parts), depth: sum.depth.max(size.depth) }
+            Size {
+                parts: sum.parts.saturating_add(size.parts),
+                depth: sum.depth.max(size.depth),
+            }
         })
     }
 }

@@ -21,7 +21,9 @@ pub(crate) fn write_scalar(data: &Data, out: &mut String) -> bool {
             let _ = write!(out, "{cidr}");
         }
         Data::Bytes(bytes) => out.push_str(&signed(*bytes, kit_graph::format_bytes)),
-        Data::Duration(duration_ms) => out.push_str(&signed(*duration_ms, kit_graph::format_duration)),
+        Data::Duration(duration_ms) => {
+            out.push_str(&signed(*duration_ms, kit_graph::format_duration))
+        }
         Data::Percent(percent) => {
             let _ = write!(out, "{percent}%");
         }
@@ -56,7 +58,11 @@ fn show(program: &Program, data: &Data, out: &mut String, depth: u32) {
     match data {
         Data::Str(text) => {
             out.push('"');
-            let end = text.char_indices().map(|(at, _)| at).find(|at| *at >= MAX_SHOWN_TEXT).unwrap_or(text.len());
+            let end = text
+                .char_indices()
+                .map(|(at, _)| at)
+                .find(|at| *at >= MAX_SHOWN_TEXT)
+                .unwrap_or(text.len());
             out.push_str(&text[..end]);
             out.push_str(if end < text.len() { "…\"" } else { "\"" });
         }
@@ -86,7 +92,11 @@ fn show(program: &Program, data: &Data, out: &mut String, depth: u32) {
                 }
                 show(program, &item.data, out, depth + 1);
             }
-            out.push_str(if items.len() > MAX_SHOWN_ELEMENTS { ", …]" } else { "]" });
+            out.push_str(if items.len() > MAX_SHOWN_ELEMENTS {
+                ", …]"
+            } else {
+                "]"
+            });
         }
         Data::Map(entries) if entries.is_empty() => out.push_str("{}"),
         Data::Record(fields) if fields.is_empty() => out.push_str("{}"),
@@ -101,7 +111,12 @@ fn show(program: &Program, data: &Data, out: &mut String, depth: u32) {
         Data::Record(fields) => {
             out.push_str("{ ");
             for (index, (name, value)) in fields.iter().enumerate().take(MAX_SHOWN_ELEMENTS) {
-                let _ = write!(out, "{}{} = ", if index > 0 { ", " } else { "" }, program.names.text(*name));
+                let _ = write!(
+                    out,
+                    "{}{} = ",
+                    if index > 0 { ", " } else { "" },
+                    program.names.text(*name)
+                );
                 show(program, &value.data, out, depth + 1);
             }
             out.push_str(" }");

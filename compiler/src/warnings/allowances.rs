@@ -1,4 +1,5 @@
-//! Comments that allow a warning in a line, with a reason: `# allow KIT6001: used by the next release`.
+//! Comments that allow a warning in a line, with a reason: `# allow KIT6001: used by the next
+//! release`.
 
 use std::rc::Rc;
 
@@ -17,9 +18,14 @@ pub(crate) fn allowances_in(text: &str, parsed: &Parse) -> Vec<Allowance> {
     if !text.contains(BEGINNING) {
         return Vec::new();
     }
-    let tokens = parsed.syntax().descendants_with_tokens().filter_map(NodeOrToken::into_token);
+    let tokens = parsed
+        .syntax()
+        .descendants_with_tokens()
+        .filter_map(NodeOrToken::into_token);
     let comments = tokens.filter(|token| token.kind() == SyntaxKind::COMMENT);
-    comments.flat_map(|token| in_comment(text, &token)).collect()
+    comments
+        .flat_map(|token| in_comment(text, &token))
+        .collect()
 }
 
 /// The codes in a comment.
@@ -32,27 +38,40 @@ fn in_comment(text: &str, token: &SyntaxToken) -> Vec<Allowance> {
     let (codes, reason) = rest.split_once(':').unwrap_or((rest, ""));
     let line = allowed_text(text, token);
     let mut all = Vec::new();
-    for word in codes.split([' ', ',']).skip(1).filter(|word| !word.is_empty()) {
+    for word in codes
+        .split([' ', ','])
+        .skip(1)
+        .filter(|word| !word.is_empty())
+    {
         if !word.starts_with("KIT") {
             break;
         }
         // The word is a slice of the comment.
         let at = start + offset(word.as_ptr() as usize - comment.as_ptr() as usize);
-        let span = TextSpan { start: at, end: at + offset(word.len()) };
+        let span = TextSpan {
+            start: at,
+            end: at + offset(word.len()),
+        };
         let code = (Rc::from(word.trim_end()), span);
-        all.push(Allowance { code, has_reason: !reason.trim().is_empty(), line });
+        all.push(Allowance {
+            code,
+            has_reason: !reason.trim().is_empty(),
+            line,
+        });
     }
     all
 }
 
-/// The text to which a comment applies: its line and all expressions that end there. If there is nothing else in the line, the next line
-/// with code and all expressions that begin there.
+/// The text to which a comment applies: its line and all expressions that end there. If there is
+/// nothing else in the line, the next line with code and all expressions that begin there.
 fn allowed_text(text: &str, comment: &SyntaxToken) -> TextSpan {
     let at = usize::from(comment.text_range().start());
     let mut start = text[..at].rfind('\n').map_or(0, |newline| newline + 1);
     let is_alone = text[start..at].trim().is_empty();
     loop {
-        let end = text[start..].find('\n').map_or(text.len(), |length| start + length + 1);
+        let end = text[start..]
+            .find('\n')
+            .map_or(text.len(), |length| start + length + 1);
         let line = text[start..end].trim_start();
         if end < text.len() && (line.is_empty() || line.starts_with('#')) {
             start = end;
@@ -60,11 +79,19 @@ fn allowed_text(text: &str, comment: &SyntaxToken) -> TextSpan {
         }
         if is_alone {
             let first = start + (text[start..end].len() - line.len());
-            let end = largest_node(comment, false, first).map_or(end, |node| end.max(node.end().into()));
-            return TextSpan { start: offset(start), end: offset(end) };
+            let end =
+                largest_node(comment, false, first).map_or(end, |node| end.max(node.end().into()));
+            return TextSpan {
+                start: offset(start),
+                end: offset(end),
+            };
         }
-        let start = largest_node(comment, true, at).map_or(start, |node| start.min(node.start().into()));
-        return TextSpan { start: offset(start), end: offset(end) };
+        let start =
+            largest_node(comment, true, at).map_or(start, |node| start.min(node.start().into()));
+        return TextSpan {
+            start: offset(start),
+            end: offset(end),
+        };
     }
 }
 
@@ -83,7 +110,11 @@ fn largest_node(comment: &SyntaxToken, before: bool, first: usize) -> Option<Tex
         true => node.text_range().end() == range.end(),
         false => node.text_range().start() == range.start(),
     };
-    token.parent_ancestors().take_while(is_same).last().map(|node| node.text_range())
+    token
+        .parent_ancestors()
+        .take_while(is_same)
+        .last()
+        .map(|node| node.text_range())
 }
 
 fn offset(at: usize) -> u32 {
@@ -95,8 +126,15 @@ pub(crate) fn allow(program: &Program, report: &mut Report) -> Vec<(Span, Allowa
     let files = program.modules.iter().filter(|module| !module.is_component);
     let all = files.flat_map(|module| {
         let source = module.source;
-        let at = move |span: TextSpan| Span { source, start: span.start, end: span.end };
-        module.allowances.iter().map(move |one| (at(one.code.1), one.clone()))
+        let at = move |span: TextSpan| Span {
+            source,
+            start: span.start,
+            end: span.end,
+        };
+        module
+            .allowances
+            .iter()
+            .map(move |one| (at(one.code.1), one.clone()))
     });
     let mut all: Vec<(Span, Allowance, bool)> = all.map(|(span, one)| (span, one, false)).collect();
     if all.is_empty() {
@@ -106,16 +144,21 @@ pub(crate) fn allow(program: &Program, report: &mut Report) -> Vec<(Span, Allowa
         let mut allowed = false;
         for (span, one, used) in &mut all {
             // A warning about a given value can be allowed where the file uses the value.
-            let mut places = std::iter::once(warning.span).chain(warning.labels.iter().map(|label| label.span));
+            let mut places =
+                std::iter::once(warning.span).chain(warning.labels.iter().map(|label| label.span));
             let line = one.line.start..one.line.end.max(one.line.start + 1);
-            let here = places.any(|place| place.source == span.source && line.contains(&place.start));
+            let here =
+                places.any(|place| place.source == span.source && line.contains(&place.start));
             if here && warning.code.as_str() == &*one.code.0 {
                 (allowed, *used) = (true, true);
             }
         }
         !allowed
     });
-    all.into_iter().filter(|(.., used)| !used).map(|(span, one, _)| (span, one)).collect()
+    all.into_iter()
+        .filter(|(.., used)| !used)
+        .map(|(span, one, _)| (span, one))
+        .collect()
 }
 
 /// Removes the allowed warnings, and reports useless comments.
@@ -123,10 +166,18 @@ pub(super) fn check(program: &Program, report: &mut Report) {
     let idle = allow(program, report);
     for module in program.modules.iter().filter(|module| !module.is_component) {
         for one in module.allowances.iter().filter(|one| !one.has_reason) {
-            let span = Span { source: module.source, start: one.code.1.start, end: one.code.1.end };
+            let span = Span {
+                source: module.source,
+                start: one.code.1.start,
+                end: one.code.1.end,
+            };
             report.warn(|_| {
-                Diagnostic::warning(codes::NO_REASON, span, format!("{} is allowed without a reason", one.code.0))
-                    .with_help(format!("add a reason: `# allow {}: …`", one.code.0))
+                Diagnostic::warning(
+                    codes::NO_REASON,
+                    span,
+                    format!("{} is allowed without a reason", one.code.0),
+                )
+                .with_help(format!("add a reason: `# allow {}: …`", one.code.0))
             });
         }
     }
@@ -143,11 +194,18 @@ pub(super) fn check(program: &Program, report: &mut Report) {
                     span,
                     format!("there is no warning {code} in this line"),
                 )
-                .with_help("remove the comment; it belongs above the line with the warning, or at its end");
+                .with_help(
+                    "remove the comment; it belongs above the line with the warning, or at its end",
+                );
             }
             let message = format!("`{code}` is not a warning");
             let error = Diagnostic::warning(codes::NO_SUCH_WARNING, span, message);
-            names.suggest(error, code, WARNINGS.iter().map(|known| known.as_str()), "warnings")
+            names.suggest(
+                error,
+                code,
+                WARNINGS.iter().map(|known| known.as_str()),
+                "warnings",
+            )
         });
     }
 }

@@ -12,5 +12,8 @@ pub(crate) fn idle_test(program: &Program, module: u16, test: &TestDecl) -> Opti
     }
     let span = program.span(module, test.name_span);
     let error = Diagnostic::warning(codes::IDLE_TEST, span, "the test has no `require`");
-    Some(error.with_help("add `require … else \"…\"`, or `fails_with = \"…\"` for an expected error"))
+    Some(
+        error
+            .with_help("add `require … else \"…\"`, or `fails_with = \"…\"` for an expected error"),
+    )
 }

@@ -21,17 +21,32 @@ pub(super) fn find(program: &Program, index: u16, report: &mut Report) {
     for def in &module.defs {
         match &def.kind {
             DefKind::Group { items, .. } => of_items(items, &mut found),
-            DefKind::Param { refinement: Some(refinement), .. }
-            | DefKind::Type { refinement: Some(refinement), .. } => {
+            DefKind::Param {
+                refinement: Some(refinement),
+                ..
+            }
+            | DefKind::Type {
+                refinement: Some(refinement),
+                ..
+            } => {
                 found.push(refinement.condition);
             }
             _ => {}
         }
     }
-    for condition in found.into_iter().filter(|condition| is_fixed(module, *condition)) {
+    for condition in found
+        .into_iter()
+        .filter(|condition| is_fixed(module, *condition))
+    {
         let span = program.expr_span(index, condition);
         let message = "the condition is always true or always false".to_owned();
-        warn(report, codes::FIXED_CONDITION, span, message, "remove it, or use a value that can change");
+        warn(
+            report,
+            codes::FIXED_CONDITION,
+            span,
+            message,
+            "remove it, or use a value that can change",
+        );
     }
 }
 
@@ -59,16 +74,17 @@ fn is_fixed(module: &Module, expr: ExprId) -> bool {
     let at = |expr: ExprId| &module.exprs[expr.0 as usize];
     match at(expr) {
         Expr::Binary { op, left, right } => {
-            (op.compares() && is_same(module, *left, *right)) || (is_fixed(module, *left) && is_fixed(module, *right))
+            (op.compares() && is_same(module, *left, *right))
+                || (is_fixed(module, *left) && is_fixed(module, *right))
         }
         Expr::Unary { operand, .. } => is_fixed(module, *operand),
         Expr::Interpolation(pieces) => pieces.iter().all(|piece| match piece {
             Piece::Text(_) => true,
             Piece::Value(value) => is_fixed(module, *value),
         }),
-        Expr::List(items) => {
-            items.iter().all(|item| matches!(item, Item::Element(element) if is_fixed(module, *element)))
-        }
+        Expr::List(items) => items
+            .iter()
+            .all(|item| matches!(item, Item::Element(element) if is_fixed(module, *element))),
         Expr::None
         | Expr::Bool(_)
         | Expr::Int(_)
@@ -87,9 +103,14 @@ fn is_same(module: &Module, a: ExprId, b: ExprId) -> bool {
     match (&module.exprs[a.0 as usize], &module.exprs[b.0 as usize]) {
         (Expr::Local(x), Expr::Local(y)) => x == y,
         (Expr::Def(x), Expr::Def(y)) => x == y,
-        (Expr::Field { base: x, name: m, .. }, Expr::Field { base: y, name: n, .. }) => {
-            m == n && is_same(module, *x, *y)
-        }
+        (
+            Expr::Field {
+                base: x, name: m, ..
+            },
+            Expr::Field {
+                base: y, name: n, ..
+            },
+        ) => m == n && is_same(module, *x, *y),
         _ => false,
     }
 }

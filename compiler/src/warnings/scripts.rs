@@ -12,7 +12,8 @@ use crate::report::Report;
 /// The maximum number of constants between a `with` and its script.
 const MAX_STEPS: u32 = 8;
 
-/// The words of a script. They include the variables that it uses: `$NAME`, `${NAME:-x}`, `test -v NAME`.
+/// The words of a script. They include the variables that it uses: `$NAME`, `${NAME:-x}`,
+/// `test -v NAME`.
 type Words<'a> = BTreeSet<&'a str>;
 
 /// Variables of all scripts.
@@ -29,12 +30,16 @@ impl<'p> Variables<'p> {
         let mut variables = Self::default();
         for (index, module) in (0..).zip(&program.modules) {
             for expr in &module.exprs {
-                let Expr::With { base, items } = expr else { continue };
+                let Expr::With { base, items } = expr else {
+                    continue;
+                };
                 let names = items.iter().flat_map(|item| names_in(program, item));
                 match base_of(program, index, *base, MAX_STEPS) {
                     Base::Script(of, script, _) => {
                         let start = program.expr_span(of, script).start;
-                        variables.by_script.extend(names.map(|name| (of, start, name)));
+                        variables
+                            .by_script
+                            .extend(names.map(|name| (of, start, name)));
                     }
                     Base::Unknown => variables.of_any.extend(names),
                     Base::Record => {}
@@ -49,7 +54,11 @@ impl<'p> Variables<'p> {
 fn names_in<'p>(program: &'p Program, item: &'p Item) -> Vec<&'p str> {
     match item {
         Item::Field { name, .. } => vec![program.names.text(*name)],
-        Item::If(conditional) => conditional.items.iter().flat_map(|item| names_in(program, item)).collect(),
+        Item::If(conditional) => conditional
+            .items
+            .iter()
+            .flat_map(|item| names_in(program, item))
+            .collect(),
         _ => Vec::new(),
     }
 }
@@ -58,24 +67,40 @@ pub(super) fn find(program: &Program, index: u16, variables: &Variables<'_>, rep
     let mut known: BTreeMap<(u16, ExprId), Words<'_>> = BTreeMap::new();
     let module = program.module(index);
     for expr in &module.exprs {
-        let Expr::With { base, items } = expr else { continue };
-        let Base::Script(of, script, text) = base_of(program, index, *base, MAX_STEPS) else { continue };
+        let Expr::With { base, items } = expr else {
+            continue;
+        };
+        let Base::Script(of, script, text) = base_of(program, index, *base, MAX_STEPS) else {
+            continue;
+        };
         let words = known.entry((of, script)).or_insert_with(|| words_of(text));
         unused_variables(program, index, items, words, report);
     }
     for read in &module.in_scripts {
         let name = program.names.text(read.name);
-        if variables.by_script.contains(&(index, read.script, name)) || variables.of_any.contains(name) {
+        if variables.by_script.contains(&(index, read.script, name))
+            || variables.of_any.contains(name)
+        {
             continue;
         }
-        let span = Span { source: module.source, start: read.span.start, end: read.span.end };
+        let span = Span {
+            source: module.source,
+            start: read.span.start,
+            end: read.span.end,
+        };
         let message = format!("the script has no variable `{name}`");
         let help = format!("pass the value to the script: `with {{ {name} = … }}`");
         warn(report, codes::ONLY_TEXT, span, message, help);
     }
 }
 
-fn unused_variables(program: &Program, index: u16, items: &[Item], words: &Words<'_>, report: &mut Report) {
+fn unused_variables(
+    program: &Program,
+    index: u16,
+    items: &[Item],
+    words: &Words<'_>,
+    report: &mut Report,
+) {
     for item in items {
         match item {
             Item::Field { name, span, .. } => {
@@ -83,16 +108,26 @@ fn unused_variables(program: &Program, index: u16, items: &[Item], words: &Words
                 if words.contains(name) {
                     continue;
                 }
-                let end = span.start.saturating_add(u32::try_from(name.len()).unwrap_or(u32::MAX));
-                let span = Span { source: program.module(index).source, start: span.start, end };
-                let help = match report.nearest(name, words.iter().copied().filter(|word| is_variable(word))) {
+                let end = span
+                    .start
+                    .saturating_add(u32::try_from(name.len()).unwrap_or(u32::MAX));
+                let span = Span {
+                    source: program.module(index).source,
+                    start: span.start,
+                    end,
+                };
+                let help = match report
+                    .nearest(name, words.iter().copied().filter(|word| is_variable(word)))
+                {
                     Some(near) => format!("did you mean `{near}`?"),
                     None => format!("remove it, or use it as `${name}`"),
                 };
                 let message = format!("the script does not use the variable `{name}`");
                 warn(report, codes::UNUSED_VARIABLE, span, message, help);
             }
-            Item::If(conditional) => unused_variables(program, index, &conditional.items, words, report),
+            Item::If(conditional) => {
+                unused_variables(program, index, &conditional.items, words, report)
+            }
             _ => {}
         }
     }
@@ -107,7 +142,9 @@ enum Base<'p> {
 }
 
 fn base_of(program: &Program, module: u16, expr: ExprId, steps: u32) -> Base<'_> {
-    let Some(steps) = steps.checked_sub(1) else { return Base::Unknown };
+    let Some(steps) = steps.checked_sub(1) else {
+        return Base::Unknown;
+    };
     match program.expr(module, expr) {
         Expr::Script(text) => Base::Script(module, expr, text),
         Expr::Record(_) | Expr::Construct { .. } => Base::Record,
@@ -122,9 +159,12 @@ fn base_of(program: &Program, module: u16, expr: ExprId, steps: u32) -> Base<'_>
 
 /// True for a word in capitals, like most variables of scripts.
 fn is_variable(word: &str) -> bool {
-    word.bytes().all(|byte| byte.is_ascii_uppercase() || byte.is_ascii_digit() || byte == b'_')
+    word.bytes()
+        .all(|byte| byte.is_ascii_uppercase() || byte.is_ascii_digit() || byte == b'_')
 }
 
 fn words_of(text: &str) -> Words<'_> {
-    text.split(|c: char| !c.is_ascii_alphanumeric() && c != '_').filter(|word| !word.is_empty()).collect()
+    text.split(|c: char| !c.is_ascii_alphanumeric() && c != '_')
+        .filter(|word| !word.is_empty())
+        .collect()
 }

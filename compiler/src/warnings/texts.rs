@@ -9,15 +9,30 @@ use crate::report::Report;
 
 pub(super) fn find(program: &Program, module: &Module, text: &str, report: &mut Report) {
     for (name, span) in &module.only_text {
-        let span = Span { source: module.source, start: span.start, end: span.end };
+        let span = Span {
+            source: module.source,
+            start: span.start,
+            end: span.end,
+        };
         let name = program.names.text(*name);
-        let written = text.get(span.start as usize..span.end as usize).unwrap_or_default();
+        let written = text
+            .get(span.start as usize..span.end as usize)
+            .unwrap_or_default();
         let rest = text.get(span.end as usize..).unwrap_or_default();
-        let field =
-            rest.strip_prefix('.').map(|field| &field[..field.find(|c: char| !is_word(c)).unwrap_or(field.len())]);
-        let field = field.filter(|field| !field.is_empty()).map_or_else(String::new, |field| format!(".{field}"));
+        let field = rest
+            .strip_prefix('.')
+            .map(|field| &field[..field.find(|c: char| !is_word(c)).unwrap_or(field.len())]);
+        let field = field
+            .filter(|field| !field.is_empty())
+            .map_or_else(String::new, |field| format!(".{field}"));
         let message = format!("`{written}` is not replaced by a value");
-        warn(report, codes::ONLY_TEXT, span, message, format!("use `${{{name}{field}}}`"));
+        warn(
+            report,
+            codes::ONLY_TEXT,
+            span,
+            message,
+            format!("use `${{{name}{field}}}`"),
+        );
     }
 }
 

@@ -7,11 +7,22 @@ use crate::codes;
 use crate::hir::{Module, Program, UnusedKind};
 use crate::report::Report;
 
-/// Reports unused names. In a module, only names that begin with `_` are reported: other files can use the others.
-pub(super) fn find(program: &Program, module: &Module, text: &str, is_root: bool, report: &mut Report) {
+/// Reports unused names. In a module, only names that begin with `_` are reported: other files can
+/// use the others.
+pub(super) fn find(
+    program: &Program,
+    module: &Module,
+    text: &str,
+    is_root: bool,
+    report: &mut Report,
+) {
     for unused in &module.unused {
         let name = program.names.text(unused.name);
-        let span = Span { source: module.source, start: unused.span.start, end: unused.span.end };
+        let span = Span {
+            source: module.source,
+            start: unused.span.start,
+            end: unused.span.end,
+        };
         match unused.kind {
             UnusedKind::Declared(kind) => {
                 if !is_root && !module.is_component && !name.starts_with('_') {
@@ -21,8 +32,12 @@ pub(super) fn find(program: &Program, module: &Module, text: &str, is_root: bool
                 warn(report, codes::UNUSED, span, message, "remove it, or use it");
             }
             UnusedKind::Module => {
-                let diagnostic = Diagnostic::warning(codes::UNUSED_MODULE, span, format!("unused module `{name}`"))
-                    .with_help("remove the line");
+                let diagnostic = Diagnostic::warning(
+                    codes::UNUSED_MODULE,
+                    span,
+                    format!("unused module `{name}`"),
+                )
+                .with_help("remove the line");
                 report.push(|_| match whole_line(text, span) {
                     Some(line) => diagnostic.with_fix(line, "", true),
                     None => diagnostic,
@@ -31,7 +46,13 @@ pub(super) fn find(program: &Program, module: &Module, text: &str, is_root: bool
             UnusedKind::Variable if name.starts_with('_') => {}
             UnusedKind::Variable => {
                 let help = format!("if this is intended, rename it to `_{name}`");
-                warn(report, codes::UNUSED_VARIABLE, span, format!("unused variable `{name}`"), help);
+                warn(
+                    report,
+                    codes::UNUSED_VARIABLE,
+                    span,
+                    format!("unused variable `{name}`"),
+                    help,
+                );
             }
         }
     }
@@ -39,12 +60,22 @@ pub(super) fn find(program: &Program, module: &Module, text: &str, is_root: bool
 
 /// The whole line of a `use` declaration, unless it has a comment.
 fn whole_line(text: &str, path: Span) -> Option<Span> {
-    let start = text.get(..path.start as usize)?.rfind('\n').map_or(0, |newline| newline + 1);
-    let end = text.get(start..)?.find('\n').map_or(text.len(), |length| start + length + 1);
+    let start = text
+        .get(..path.start as usize)?
+        .rfind('\n')
+        .map_or(0, |newline| newline + 1);
+    let end = text
+        .get(start..)?
+        .find('\n')
+        .map_or(text.len(), |length| start + length + 1);
     let line = text.get(start..end)?.trim();
     if !line.starts_with("use ") || line.contains('#') {
         return None;
     }
     let offset = |at: usize| u32::try_from(at).unwrap_or(u32::MAX);
-    Some(Span { start: offset(start), end: offset(end), ..path })
+    Some(Span {
+        start: offset(start),
+        end: offset(end),
+        ..path
+    })
 }

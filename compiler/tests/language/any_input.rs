@@ -8,7 +8,12 @@ use proptest::prelude::*;
 
 use crate::frame::{How, run};
 
-const EXAMPLES: [&str; 4] = ["swarm-sim.kit", "swarm-docker.kit", "swarm-generated.kit", "swarm-aws.kit"];
+const EXAMPLES: [&str; 4] = [
+    "swarm-sim.kit",
+    "swarm-docker.kit",
+    "swarm-generated.kit",
+    "swarm-aws.kit",
+];
 
 /// Parts of the language, so that many edits can be parsed.
 const PIECES: [&str; 49] = [
@@ -66,18 +71,33 @@ const PIECES: [&str; 49] = [
 fn check_and_compile(text: &str) {
     let checked = run("any.kit", text, &How::default());
     for diagnostic in &checked.findings.diagnostics {
-        let source = checked.sources.get(diagnostic.span.source).expect("a place");
+        let source = checked
+            .sources
+            .get(diagnostic.span.source)
+            .expect("a place");
         assert!(diagnostic.span.end as usize <= source.text.len());
         assert!(!diagnostic.message.is_empty());
     }
-    run("any.kit", text, &How { lookups: true, ..How::read("compile --set size=5") });
+    run(
+        "any.kit",
+        text,
+        &How {
+            lookups: true,
+            ..How::read("compile --set size=5")
+        },
+    );
     let _ = run_file_tests(text);
 }
 
 fn run_file_tests(text: &str) -> TestRun {
     let mut sources = Sources::new();
     let root = sources.add("any.kit", text);
-    let answer = |asked: &[Lookup]| Ok(asked.iter().map(|lookup| (lookup.key.clone(), Value::Int(1))).collect());
+    let answer = |asked: &[Lookup]| {
+        Ok(asked
+            .iter()
+            .map(|lookup| (lookup.key.clone(), Value::Int(1)))
+            .collect())
+    };
     let run = run_tests(&mut sources, root, &Inputs::new(), |_, _| true, answer);
     assert!(run.findings.has_errors() || run.outcomes.len() == run.declared);
     run
@@ -114,7 +134,12 @@ const MAIN_STACK_BYTES: usize = 8 << 20;
 
 #[test]
 fn long_chains_do_not_overflow_the_stack() {
-    std::thread::Builder::new().stack_size(MAIN_STACK_BYTES).spawn(long_chains).unwrap().join().unwrap();
+    std::thread::Builder::new()
+        .stack_size(MAIN_STACK_BYTES)
+        .spawn(long_chains)
+        .unwrap()
+        .join()
+        .unwrap();
 }
 
 fn long_chains() {
@@ -124,14 +149,20 @@ fn long_chains() {
     }
     forwards.push_str("let a20000 = 1\n");
     check_and_compile(&forwards);
-    let types: String = (0..20_000).map(|n| format!("type A{n} = A{}\n", n + 1)).collect();
+    let types: String = (0..20_000)
+        .map(|n| format!("type A{n} = A{}\n", n + 1))
+        .collect();
     check_and_compile(&format!("{types}type A20000 = int\nlet a: A0 = 1\n"));
     let sum = vec!["1"; 20_000].join(" + ");
     check_and_compile(&format!("let a = {sum}\n"));
     let fields = "x".to_owned() + &".x".repeat(20_000);
     check_and_compile(&format!("let a = {fields}\n"));
-    let functions: String = (0..5_000).map(|n| format!("fn f{n}(n: int): int = f{}(n)\n", n + 1)).collect();
-    check_and_compile(&format!("{functions}fn f5000(n: int): int = n\nlet a = f0(1)\n"));
+    let functions: String = (0..5_000)
+        .map(|n| format!("fn f{n}(n: int): int = f{}(n)\n", n + 1))
+        .collect();
+    check_and_compile(&format!(
+        "{functions}fn f5000(n: int): int = n\nlet a = f0(1)\n"
+    ));
 }
 
 #[test]
@@ -143,16 +174,39 @@ fn growing_values_and_types_are_limited() {
     check_and_compile(&doubling);
     let mut lists = String::from("let l0 = [1]\n");
     for n in 0..60 {
-        lists.push_str(&format!("let l{} = [for x in l{n} {{ x }}, for y in l{n} {{ y }}]\n", n + 1));
+        lists.push_str(&format!(
+            "let l{} = [for x in l{n} {{ x }}, for y in l{n} {{ y }}]\n",
+            n + 1
+        ));
     }
     check_and_compile(&lists);
     // Types, values and both that double with each level.
     for (first, next, last) in [
-        ("let v0 = [1]", "let v{n} = [v{m}, v{m}]", "require v60 == v60 else \"no\"\noutput all = v60"),
-        ("let v0 = [1]", "let v{n} = [v{m}, v{m}]", "output same = v60 == [v59, v59]"),
-        ("let v0 = { a = 1 }", "let v{n} = { a = v{m}, b = v{m} }", "output all = v60"),
-        ("let v0 = { \"a\" = 1 }", "let v{n} = { \"a\" = v{m}, \"b\" = v{m} }", "output all = v60"),
-        ("type T0 = { a: int }", "type T{n} = { a: T{m}, b: T{m} }", "param p: T20"),
+        (
+            "let v0 = [1]",
+            "let v{n} = [v{m}, v{m}]",
+            "require v60 == v60 else \"no\"\noutput all = v60",
+        ),
+        (
+            "let v0 = [1]",
+            "let v{n} = [v{m}, v{m}]",
+            "output same = v60 == [v59, v59]",
+        ),
+        (
+            "let v0 = { a = 1 }",
+            "let v{n} = { a = v{m}, b = v{m} }",
+            "output all = v60",
+        ),
+        (
+            "let v0 = { \"a\" = 1 }",
+            "let v{n} = { \"a\" = v{m}, \"b\" = v{m} }",
+            "output all = v60",
+        ),
+        (
+            "type T0 = { a: int }",
+            "type T{n} = { a: T{m}, b: T{m} }",
+            "param p: T20",
+        ),
         (
             "type T0 = list<int>\nlet v0: T0 = [1]",
             "type T{n} = list<T{m}>\nlet v{n}: T{n} = [v{m}, v{m}]",
@@ -161,7 +215,11 @@ fn growing_values_and_types_are_limited() {
     ] {
         let mut text = format!("{first}\n");
         for n in 1..=60 {
-            text.push_str(&next.replace("{n}", &n.to_string()).replace("{m}", &(n - 1).to_string()));
+            text.push_str(
+                &next
+                    .replace("{n}", &n.to_string())
+                    .replace("{m}", &(n - 1).to_string()),
+            );
             text.push('\n');
         }
         text.push_str(last);
@@ -169,10 +227,21 @@ fn growing_values_and_types_are_limited() {
     }
     // Expressions whose time could double with each level.
     let chain = |sign: &str| vec!["size == 0"; 90].join(sign);
-    check_and_compile(&format!("param size: int = 3\noutput any = {}\noutput all = {}", chain(" || "), chain(" && ")));
-    for (opens, closes) in [("twice(", ", 1)"), ("twice([", "], 1)"), ("(size || ", ")"), ("(1 + size * ", ")")] {
+    check_and_compile(&format!(
+        "param size: int = 3\noutput any = {}\noutput all = {}",
+        chain(" || "),
+        chain(" && ")
+    ));
+    for (opens, closes) in [
+        ("twice(", ", 1)"),
+        ("twice([", "], 1)"),
+        ("(size || ", ")"),
+        ("(1 + size * ", ")"),
+    ] {
         let value = format!("{}size{}", opens.repeat(40), closes.repeat(40));
-        check_and_compile(&format!("param size: int = 3\nfn twice(a: int, b: int): int = a * b\noutput all = {value}"));
+        check_and_compile(&format!(
+            "param size: int = 3\nfn twice(a: int, b: int): int = a * b\noutput all = {value}"
+        ));
     }
     // Small values that are copied many times.
     let mut many = String::from("let v0 = [1]\n");
@@ -192,17 +261,35 @@ const MANY_TESTS: usize = 200;
 fn tests_with_cycles_terminate() {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../examples/swarm-sim.kit");
     let example = std::fs::read_to_string(path).unwrap();
-    // Parameters that depend on themselves: through a group, directly, or through another parameter.
-    let circles =
-        ["size = workers.count + 1", "size = size", "size = managers.count + workers.count", "name = \"${name}\""];
+    // Parameters that depend on themselves: through a group, directly, or through another
+    // parameter.
+    let circles = [
+        "size = workers.count + 1",
+        "size = size",
+        "size = managers.count + workers.count",
+        "name = \"${name}\"",
+    ];
     for circle in circles {
-        let run = run_file_tests(&format!("{example}\ntest \"circle\" with {{ {circle} }} {{}}\n"));
-        let codes: Vec<&str> = run.outcomes[0].findings.diagnostics.iter().map(|found| found.code.as_str()).collect();
+        let run = run_file_tests(&format!(
+            "{example}\ntest \"circle\" with {{ {circle} }} {{}}\n"
+        ));
+        let codes: Vec<&str> = run.outcomes[0]
+            .findings
+            .diagnostics
+            .iter()
+            .map(|found| found.code.as_str())
+            .collect();
         assert_eq!(codes, ["KIT2004"], "{circle}");
     }
     let many: String = (0..MANY_TESTS)
         .map(|n| format!("test \"t{n}\" with {{ size = {} }} {{ require workers.count > 0 else \"none\" }}\n", n + 4))
         .collect();
     let run = run_file_tests(&format!("{example}\n{many}"));
-    assert_eq!(run.outcomes.iter().filter(|outcome| TestOutcome::passed(outcome)).count(), MANY_TESTS);
+    assert_eq!(
+        run.outcomes
+            .iter()
+            .filter(|outcome| TestOutcome::passed(outcome))
+            .count(),
+        MANY_TESTS
+    );
 }

@@ -15,24 +15,39 @@ fn chain(length: usize, width: usize) -> String {
             "component C{n} {{\n  resource inner = {{ for n in 1..={width} {{ \"k${{n}}\" = C{before} {{}} }} }}\n  output x = inner[\"k1\"].x\n}}"
         );
     }
-    let _ = writeln!(text, "resource top = C{} {{}}\noutput x = top.x", length - 1);
+    let _ = writeln!(
+        text,
+        "resource top = C{} {{}}\noutput x = top.x",
+        length - 1
+    );
     text
 }
 
 fn codes(text: &str) -> Vec<String> {
     let outcome = run("chain.kit", &framed(text), &How::default());
-    outcome.findings.diagnostics.iter().map(|found| found.code.as_str().to_owned()).collect()
+    outcome
+        .findings
+        .diagnostics
+        .iter()
+        .map(|found| found.code.as_str().to_owned())
+        .collect()
 }
 
 #[test]
 fn nesting_of_instances_is_limited() {
     assert_eq!(codes(&chain(16, 1)), Vec::<String>::new());
     let deeper = codes(&chain(17, 1));
-    assert!(!deeper.is_empty() && deeper.iter().all(|code| code == "KIT3017"), "{deeper:?}");
+    assert!(
+        !deeper.is_empty() && deeper.iter().all(|code| code == "KIT3017"),
+        "{deeper:?}"
+    );
 }
 
 #[test]
 fn number_of_instances_is_limited() {
     let many = codes(&chain(12, 10));
-    assert!(!many.is_empty() && many.iter().all(|code| code == "KIT3017"), "{many:?}");
+    assert!(
+        !many.is_empty() && many.iter().all(|code| code == "KIT3017"),
+        "{many:?}"
+    );
 }

@@ -33,7 +33,10 @@ fn read(name: &str) -> String {
 
 /// The examples that use only the standard library.
 pub fn examples() -> Vec<(&'static str, String)> {
-    EXAMPLES.iter().map(|(name, _)| (*name, read(name))).collect()
+    EXAMPLES
+        .iter()
+        .map(|(name, _)| (*name, read(name)))
+        .collect()
 }
 
 fn compiled(name: &str, how: &str) -> Graph {
@@ -52,7 +55,11 @@ fn golden(name: &str, found: &str) {
 fn examples_have_no_diagnostics() {
     for (name, _) in EXAMPLES {
         let outcome = run(name, &read(name), &How::default());
-        assert!(outcome.findings.diagnostics.is_empty(), "{}", show(&outcome.sources, &outcome.findings));
+        assert!(
+            outcome.findings.diagnostics.is_empty(),
+            "{}",
+            show(&outcome.sources, &outcome.findings)
+        );
     }
 }
 
@@ -64,13 +71,27 @@ fn graphs_match_the_schema() {
         let graph = compiled(name, how);
         let bytes = graph.to_canonical_bytes();
         let json = serde_json::from_slice(&bytes).unwrap();
-        let errors: Vec<String> =
-            validator.iter_errors(&json).map(|error| format!("{}: {error}", error.instance_path)).collect();
+        let errors: Vec<String> = validator
+            .iter_errors(&json)
+            .map(|error| format!("{}: {error}", error.instance_path))
+            .collect();
         assert!(errors.is_empty(), "{name}: {errors:#?}");
-        assert_eq!(Graph::from_bytes(&bytes).unwrap(), graph, "{name} reads back as it was written");
-        assert_eq!(compiled(name, how).to_canonical_bytes(), bytes, "{name} has the same bytes each time");
+        assert_eq!(
+            Graph::from_bytes(&bytes).unwrap(),
+            graph,
+            "{name} reads back as it was written"
+        );
+        assert_eq!(
+            compiled(name, how).to_canonical_bytes(),
+            bytes,
+            "{name} has the same bytes each time"
+        );
         let (sealed, made) = graph.clone().sealed_with_bytes();
-        assert_eq!((sealed, made), (graph, bytes), "{name} is sealed as it is written");
+        assert_eq!(
+            (sealed, made),
+            (graph, bytes),
+            "{name} is sealed as it is written"
+        );
     }
 }
 
@@ -85,7 +106,10 @@ fn schema_rejects_invalid_graphs() {
         ("/hash", "sha256:abc".into()),
         ("/groups/0/role/type", "Manager".into()),
         ("/groups/1/count", (-1).into()),
-        ("/resources/0/properties/cidr", serde_json::json!({"$ref": 5})),
+        (
+            "/resources/0/properties/cidr",
+            serde_json::json!({"$ref": 5}),
+        ),
     ];
     for (pointer, value) in spoiled {
         let mut copy = graph.clone();
@@ -97,11 +121,20 @@ fn schema_rejects_invalid_graphs() {
 #[test]
 fn example_output_of_each_phase() {
     let text = read("swarm-sim.kit");
-    golden("swarm-sim.tree", &format!("{:#?}", kit_lang::parse(&text).syntax()));
+    golden(
+        "swarm-sim.tree",
+        &format!("{:#?}", kit_lang::parse(&text).syntax()),
+    );
     let mut sources = kit_compiler::Sources::new();
     let root = sources.add("examples/swarm-sim.kit", text.as_str());
-    golden("swarm-sim.types", &kit_compiler::describe(&mut sources, root));
-    golden("swarm-sim.graph.json", &compiled("swarm-sim.kit", "compile").to_pretty_string());
+    golden(
+        "swarm-sim.types",
+        &kit_compiler::describe(&mut sources, root),
+    );
+    golden(
+        "swarm-sim.graph.json",
+        &compiled("swarm-sim.kit", "compile").to_pretty_string(),
+    );
 }
 
 #[test]
@@ -115,7 +148,13 @@ fn drawings_show_groups_members_and_edges() {
 fn address_is_explained() {
     let graph = compiled("swarm-sim.kit", "compile --set size=6");
     let mut text = String::new();
-    for address in ["managers.m1", "managers.members[\"m2\"].ip", "workers", "cluster.name", "outputs.entry"] {
+    for address in [
+        "managers.m1",
+        "managers.members[\"m2\"].ip",
+        "workers",
+        "cluster.name",
+        "outputs.entry",
+    ] {
         for one in graph.explain(address) {
             let origin = one.origin.expect("an origin");
             let value = serde_json::to_string(&one.value).unwrap();
@@ -129,14 +168,22 @@ fn address_is_explained() {
     golden("swarm-sim.explained", &text);
     assert!(graph.explain("managers.m9").is_empty());
     let generated = compiled("swarm-generated.kit", "compile").explain("managers.m2.ip");
-    let origin = generated.first().and_then(|one| one.origin.as_ref()).map(|origin| (origin.line, origin.column));
+    let origin = generated
+        .first()
+        .and_then(|one| one.origin.as_ref())
+        .map(|origin| (origin.line, origin.column));
     assert_eq!(origin, Some((37, 16)), "{generated:?}");
 }
 
 #[test]
 fn hash_depends_on_values_not_lines() {
     let text = read("swarm-sim.kit");
-    let hash = |text: &str| run("a.kit", text, &How::read("compile")).graph.unwrap().hash;
+    let hash = |text: &str| {
+        run("a.kit", text, &How::read("compile"))
+            .graph
+            .unwrap()
+            .hash
+    };
     let first = hash(&text);
     assert_eq!(first, hash(&format!("# moved\n\n{text}")));
     assert_ne!(first, hash(&text.replace("20GiB", "21GiB")));
@@ -145,14 +192,24 @@ fn hash_depends_on_values_not_lines() {
 #[test]
 fn tests_do_not_change_the_graph() {
     let text = read("swarm-sim.kit");
-    let bytes = |text: &str| run("a.kit", text, &How::read("compile")).graph.unwrap().to_canonical_bytes();
+    let bytes = |text: &str| {
+        run("a.kit", text, &How::read("compile"))
+            .graph
+            .unwrap()
+            .to_canonical_bytes()
+    };
     let tested = format!(
         "{text}\ntest \"five\" with {{ size = 5 }} {{\n  let spare = workers.count - 1\n  require spare == 9 else \"it is not\"\n}}\n"
     );
     assert_eq!(bytes(&text), bytes(&tested));
     // The test is run and fails.
     let outcome = run("a.kit", &tested, &How::read("test"));
-    let codes: Vec<&str> = outcome.findings.diagnostics.iter().map(|found| found.code.as_str()).collect();
+    let codes: Vec<&str> = outcome
+        .findings
+        .diagnostics
+        .iter()
+        .map(|found| found.code.as_str())
+        .collect();
     assert_eq!(codes, ["KIT5004"]);
 }
 
@@ -160,7 +217,10 @@ fn tests_do_not_change_the_graph() {
 fn graph_contains_data_source_values() {
     let graph = compiled(EXAMPLES[3].0, EXAMPLES[3].1);
     let lookups: BTreeMap<String, Value> = [
-        ("aws.region".to_owned(), Value::String("eu-west-1".to_owned())),
+        (
+            "aws.region".to_owned(),
+            Value::String("eu-west-1".to_owned()),
+        ),
         (
             "aws.image(\"debian-13-amd64-*\", owner = \"136693071363\")".to_owned(),
             Value::String("ami-0a1b2c3d".to_owned()),

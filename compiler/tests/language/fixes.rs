@@ -10,7 +10,9 @@ fn quoted_leader_has_a_fix() {
             "cluster {{ name = \"demo\", provider = sim.Provider {{}}, leader = \"{name}\" }}\n\
              group managers: swarm.Manager {{ machine = node, member m1 {{ ip = 10.0.1.11, volume = {{ size = 20GiB }} }} }}\n"
         ));
-        let found = run("example.kit", &text, &How::default()).findings.diagnostics;
+        let found = run("example.kit", &text, &How::default())
+            .findings
+            .diagnostics;
         assert_eq!(found.len(), 1, "{found:?}");
         assert_eq!(found[0].fix.is_some(), is_mended, "{found:?}");
     }

@@ -6,7 +6,8 @@ use kit_compiler::{Findings, Inputs, Sources, Step, check, check_with, compile, 
 use kit_graph::{Graph, Value};
 use kit_lang::{Diagnostic, Severity, SourceId, Span};
 
-/// Options of an example: `compile --set a=1 --params {…} --metadata {…}`, `test --metadata {…}`, or none for a check.
+/// Options of an example: `compile --set a=1 --params {…} --metadata {…}`, `test --metadata {…}`,
+/// or none for a check.
 #[derive(Debug, Default, Clone)]
 pub struct How {
     pub compile: bool,
@@ -38,8 +39,13 @@ impl How {
         };
         let mut rest = text;
         while let Some(at) = rest.find("--") {
-            let (flag, after) = rest[at + 2..].split_once(' ').unwrap_or((&rest[at + 2..], ""));
-            let end = after.find(" --").or_else(|| after.find('`')).unwrap_or(after.len());
+            let (flag, after) = rest[at + 2..]
+                .split_once(' ')
+                .unwrap_or((&rest[at + 2..], ""));
+            let end = after
+                .find(" --")
+                .or_else(|| after.find('`'))
+                .unwrap_or(after.len());
             let value = after[..end].trim().to_owned();
             match flag {
                 "set" => how.sets.push(value),
@@ -61,9 +67,18 @@ const FRAME: [(&str, &str); 6] = [
     ("use std/sim", "use std/sim\n"),
     ("use std/swarm", "use std/swarm\n"),
     ("use std/plain", "use std/plain\n"),
-    ("cluster {", "cluster { name = \"demo\", provider = sim.Provider {}LEADER }\n"),
-    ("resource net ", "resource net = sim.Network { cidr = 10.0.0.0/16, subnet = 10.0.1.0/24 }\n"),
-    ("let node ", "let node = sim.Machine { image = \"debian-13\", network = net }\n"),
+    (
+        "cluster {",
+        "cluster { name = \"demo\", provider = sim.Provider {}LEADER }\n",
+    ),
+    (
+        "resource net ",
+        "resource net = sim.Network { cidr = 10.0.0.0/16, subnet = 10.0.1.0/24 }\n",
+    ),
+    (
+        "let node ",
+        "let node = sim.Machine { image = \"debian-13\", network = net }\n",
+    ),
 ];
 
 /// The separator between an example and the added declarations.
@@ -87,7 +102,9 @@ pub fn framed(example: &str) -> String {
 
 /// The first group of managers is the leader.
 fn leader_of(example: &str) -> String {
-    let managers = example.lines().find_map(|line| line.strip_prefix("group ")?.split_once(": swarm.Manager"));
+    let managers = example
+        .lines()
+        .find_map(|line| line.strip_prefix("group ")?.split_once(": swarm.Manager"));
     managers.map_or_else(String::new, |(name, _)| format!(", leader = {name}"))
 }
 
@@ -103,16 +120,32 @@ pub fn run(name: &str, text: &str, how: &How) -> Outcome {
     if !how.compile && !how.test {
         let mut findings = check(&mut sources, root);
         // Added declarations may be unused.
-        let own = sources.get(root).and_then(|source| source.text.find(FRAME_BEGINS)).unwrap_or(usize::MAX);
-        let is_own = |span: Span| how.warnings && (span.source != root || (span.start as usize) < own);
-        findings.diagnostics.retain(|found| found.severity == Severity::Error || is_own(found.span));
-        return Outcome { sources, findings, graph: None };
+        let own = sources
+            .get(root)
+            .and_then(|source| source.text.find(FRAME_BEGINS))
+            .unwrap_or(usize::MAX);
+        let is_own =
+            |span: Span| how.warnings && (span.source != root || (span.start as usize) < own);
+        findings
+            .diagnostics
+            .retain(|found| found.severity == Severity::Error || is_own(found.span));
+        return Outcome {
+            sources,
+            findings,
+            graph: None,
+        };
     }
     let mut inputs = Inputs::new();
     let mut refused: Vec<Diagnostic> = Vec::new();
     if let Some(params) = &how.params {
         let source = sources.add("params.json", params.as_str());
-        refused.extend(inputs.params_file(&sources, source, false).err().into_iter().flatten());
+        refused.extend(
+            inputs
+                .params_file(&sources, source, false)
+                .err()
+                .into_iter()
+                .flatten(),
+        );
     }
     if let Some(values) = &how.values {
         let source = sources.add("values.kit", values.replace("; ", "\n"));
@@ -120,24 +153,52 @@ pub fn run(name: &str, text: &str, how: &How) -> Outcome {
     }
     for variable in &how.variables {
         let (name, text) = variable.split_once('=').expect("a name and a text");
-        inputs.variable(&mut sources, name, &name.trim_start_matches("KIT_PARAM_").to_lowercase(), text);
+        inputs.variable(
+            &mut sources,
+            name,
+            &name.trim_start_matches("KIT_PARAM_").to_lowercase(),
+            text,
+        );
     }
     for secret in &how.secrets {
         let (name, text) = secret.split_once('=').expect("a name and a text");
-        inputs.secret(&mut sources, &format!("{name}=@file"), name, text.to_owned());
+        inputs.secret(
+            &mut sources,
+            &format!("{name}=@file"),
+            name,
+            text.to_owned(),
+        );
     }
     if let Some(metadata) = &how.metadata {
         let source = sources.add("metadata.json", metadata.as_str());
-        refused.extend(inputs.snapshot(&sources, source).err().into_iter().flatten());
+        refused.extend(
+            inputs
+                .snapshot(&sources, source)
+                .err()
+                .into_iter()
+                .flatten(),
+        );
     }
     for assignment in &how.sets {
-        refused.extend(inputs.set(&mut sources, assignment).err().map(|error| *error));
+        refused.extend(
+            inputs
+                .set(&mut sources, assignment)
+                .err()
+                .map(|error| *error),
+        );
     }
     if !refused.is_empty() {
         // Valid parts of the inputs are checked in the same run.
         let found = check_with(&mut sources, root, &inputs);
         refused.extend(found.diagnostics);
-        return Outcome { sources, findings: Findings { diagnostics: refused, omitted: found.omitted }, graph: None };
+        return Outcome {
+            sources,
+            findings: Findings {
+                diagnostics: refused,
+                omitted: found.omitted,
+            },
+            graph: None,
+        };
     }
     if how.test {
         return run_all_tests(sources, root, &inputs, how);
@@ -146,10 +207,23 @@ pub fn run(name: &str, text: &str, how: &How) -> Outcome {
     for round in 0..20 {
         match compile(&mut sources, root, &inputs) {
             Step::Done(compiled) => {
-                let findings = Findings { diagnostics: compiled.warnings, omitted: 0 };
-                return Outcome { sources, findings, graph: Some(compiled.graph) };
+                let findings = Findings {
+                    diagnostics: compiled.warnings,
+                    omitted: 0,
+                };
+                return Outcome {
+                    sources,
+                    findings,
+                    graph: Some(compiled.graph),
+                };
             }
-            Step::Failed(findings) => return Outcome { sources, findings, graph: None },
+            Step::Failed(findings) => {
+                return Outcome {
+                    sources,
+                    findings,
+                    graph: None,
+                };
+            }
             Step::Need(lookups) => {
                 assert!(how.lookups, "{name} asks for {lookups:?}");
                 let answers: BTreeMap<String, Value> = lookups
@@ -172,7 +246,10 @@ fn run_all_tests(mut sources: Sources, root: SourceId, inputs: &Inputs, how: &Ho
         |_, _| true,
         |lookups| {
             assert!(how.lookups, "a test asks for {lookups:?}");
-            Ok(lookups.iter().map(|lookup| (lookup.key.clone(), Value::String("answer".to_owned()))).collect())
+            Ok(lookups
+                .iter()
+                .map(|lookup| (lookup.key.clone(), Value::String("answer".to_owned())))
+                .collect())
         },
     );
     let mut findings = run.findings;
@@ -184,14 +261,22 @@ fn run_all_tests(mut sources: Sources, root: SourceId, inputs: &Inputs, how: &Ho
         findings.diagnostics.extend(outcome.findings.diagnostics);
         findings.omitted += outcome.findings.omitted;
     }
-    Outcome { sources, findings, graph: None }
+    Outcome {
+        sources,
+        findings,
+        graph: None,
+    }
 }
 
 /// Formats a place as `name:line:column-end`.
 pub fn place(sources: &Sources, span: Span) -> (SourceId, u32, u32, u32) {
     let source = sources.get(span.source).expect("a source");
     let (start, end) = (source.position(span.start), source.position(span.end));
-    let end = if end.line == start.line { end.column } else { u32::MAX };
+    let end = if end.line == start.line {
+        end.column
+    } else {
+        u32::MAX
+    };
     (span.source, start.line, start.column, end)
 }
 
@@ -200,10 +285,18 @@ pub fn show(sources: &Sources, findings: &Findings) -> String {
     let at = |span: Span| {
         let source = sources.get(span.source).expect("a source");
         let (start, end) = (source.position(span.start), source.position(span.end));
-        format!("{}:{}:{}-{}:{}", source.name, start.line, start.column, end.line, end.column)
+        format!(
+            "{}:{}:{}-{}:{}",
+            source.name, start.line, start.column, end.line, end.column
+        )
     };
     for diagnostic in &findings.diagnostics {
-        text.push_str(&format!("{} {}: {}\n", at(diagnostic.span), diagnostic.code, diagnostic.message));
+        text.push_str(&format!(
+            "{} {}: {}\n",
+            at(diagnostic.span),
+            diagnostic.code,
+            diagnostic.message
+        ));
         for label in &diagnostic.labels {
             text.push_str(&format!("  {} {}\n", at(label.span), label.message));
         }
@@ -217,10 +310,12 @@ pub fn show(sources: &Sources, findings: &Findings) -> String {
     text
 }
 
-/// Adds an example with several files. Each begins with a line `# -- net.kit` and can use the others as `./net.kit`. The last one is checked
-/// and keeps its line numbers.
+/// Adds an example with several files. Each begins with a line `# -- net.kit` and can use the
+/// others as `./net.kit`. The last one is checked and keeps its line numbers.
 fn add_files(sources: &mut Sources, name: &str, text: &str) -> SourceId {
-    let Some(last) = text.rfind("# -- ") else { return sources.add(name, text) };
+    let Some(last) = text.rfind("# -- ") else {
+        return sources.add(name, text);
+    };
     let blank: String = text[..last].chars().filter(|c| *c == '\n').collect();
     let mut files = vec![(sources.add(name, blank + &text[last..]), name)];
     for section in text[..last].split("# -- ").skip(1) {

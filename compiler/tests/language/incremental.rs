@@ -118,14 +118,20 @@ fn messages(incremental: &mut IncrementalCheck, text: &str) -> Vec<String> {
     again.add("edited.kit", text);
     let found = incremental.check(&mut sources, root).diagnostics;
     assert_eq!(found, check(&mut again, root).diagnostics, "in\n{text}");
-    found.into_iter().map(|diagnostic| diagnostic.message).collect()
+    found
+        .into_iter()
+        .map(|diagnostic| diagnostic.message)
+        .collect()
 }
 
 /// Returns the messages after one edit of [`FILE`], and the number of skipped declarations.
 fn after(old: &str, new: &str) -> (Vec<String>, usize) {
     let mut incremental = IncrementalCheck::default();
     assert_eq!(messages(&mut incremental, FILE), [""; 0]);
-    (messages(&mut incremental, &FILE.replace(old, new)), incremental.skipped())
+    (
+        messages(&mut incremental, &FILE.replace(old, new)),
+        incremental.skipped(),
+    )
 }
 
 #[test]
@@ -142,7 +148,10 @@ fn removing_the_last_use_is_a_warning() {
 
 #[test]
 fn new_name_is_seen_by_unchanged_declarations() {
-    assert_eq!(after("let three = 3", "let three = 3\nlet rack = 1").0, ["`rack` hides another `rack`"]);
+    assert_eq!(
+        after("let three = 3", "let three = 3\nlet rack = 1").0,
+        ["`rack` hides another `rack`"]
+    );
 }
 
 #[test]
@@ -163,9 +172,15 @@ fn edit_of_a_module_checks_the_whole_file() {
     let mut incremental = IncrementalCheck::default();
     for (module, has_errors) in [("let tools = 1", false), ("let tools = -1", true)] {
         let mut sources = Sources::new();
-        let (root, module) = (sources.add("edited.kit", file.as_str()), sources.add("sizes.kit", module));
+        let (root, module) = (
+            sources.add("edited.kit", file.as_str()),
+            sources.add("sizes.kit", module),
+        );
         sources.link(root, "./sizes.kit", Some(module));
-        assert_eq!(incremental.check(&mut sources, root).has_errors(), has_errors);
+        assert_eq!(
+            incremental.check(&mut sources, root).has_errors(),
+            has_errors
+        );
     }
 }
 

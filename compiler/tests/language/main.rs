@@ -1,5 +1,12 @@
-//! Tests of the language: examples with their diagnostics, pages of error codes, expected output, and random input.
-#![allow(missing_docs, unreachable_pub, clippy::disallowed_methods, clippy::unwrap_used, clippy::expect_used)]
+//! Tests of the language: examples with their diagnostics, pages of error codes, expected output,
+//! and random input.
+#![allow(
+    missing_docs,
+    unreachable_pub,
+    clippy::disallowed_methods,
+    clippy::unwrap_used,
+    clippy::expect_used
+)]
 
 mod any_input;
 mod brackets;

@@ -6,9 +6,14 @@ use std::path::{Path, PathBuf};
 /// All files of a top-level module.
 fn files(path: &Path) -> Vec<PathBuf> {
     let directory = path.with_extension("");
-    let inside = std::fs::read_dir(directory).into_iter().flatten().map(|entry| entry.unwrap().path());
+    let inside = std::fs::read_dir(directory)
+        .into_iter()
+        .flatten()
+        .map(|entry| entry.unwrap().path());
     let inside = inside.filter(|path| path.extension().is_some());
-    std::iter::once(path.to_owned()).chain(inside.flat_map(|path| files(&path))).collect()
+    std::iter::once(path.to_owned())
+        .chain(inside.flat_map(|path| files(&path)))
+        .collect()
 }
 
 #[test]
@@ -24,18 +29,37 @@ fn modules_have_no_cycles() {
         let used = uses.entry(name.clone()).or_default();
         for file in files(&path) {
             let text = std::fs::read_to_string(file).unwrap();
-            let code = text.split("#[cfg(test)]").next().unwrap().lines().filter(|line| !line.trim().starts_with("//"));
+            let code = text
+                .split("#[cfg(test)]")
+                .next()
+                .unwrap()
+                .lines()
+                .filter(|line| !line.trim().starts_with("//"));
             for part in code.flat_map(|line| line.split("crate::").skip(1)) {
-                let names = part.strip_prefix('{').map_or(part, |list| list.split('}').next().unwrap());
-                let names = names.split(',').map(|name| name.trim().split(|c: char| !c.is_alphanumeric() && c != '_'));
-                used.extend(names.map(|mut words| words.next().unwrap().to_owned()).filter(|word| *word != name));
+                let names = part
+                    .strip_prefix('{')
+                    .map_or(part, |list| list.split('}').next().unwrap());
+                let names = names.split(',').map(|name| {
+                    name.trim()
+                        .split(|c: char| !c.is_alphanumeric() && c != '_')
+                });
+                used.extend(
+                    names
+                        .map(|mut words| words.next().unwrap().to_owned())
+                        .filter(|word| *word != name),
+                );
             }
         }
     }
     // Removes modules that use no other one, until none are left.
     let known: BTreeSet<String> = uses.keys().cloned().collect();
-    uses.values_mut().for_each(|used| used.retain(|name| known.contains(name)));
-    while let Some(name) = uses.iter().find(|(_, used)| used.is_empty()).map(|(name, _)| name.clone()) {
+    uses.values_mut()
+        .for_each(|used| used.retain(|name| known.contains(name)));
+    while let Some(name) = uses
+        .iter()
+        .find(|(_, used)| used.is_empty())
+        .map(|(name, _)| name.clone())
+    {
         uses.remove(&name);
         for used in uses.values_mut() {
             used.remove(&name);

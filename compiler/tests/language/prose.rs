@@ -1,8 +1,9 @@
 //! Prose tests: Markdown files whose examples show the diagnostics they produce.
 //!
-//! A diagnostic is a comment below its line: `#  ^^^^ KIT3001: message (help)`, and `#  ^^^^ label: text` for its other places.
-//! One outside of the example follows at the end: `# at --set:1:6: KIT4002: message (help)`.
-//! `KIT_UPDATE=1 cargo test -p kit-compiler` writes these comments.
+//! A diagnostic is a comment below its line: `#  ^^^^ KIT3001: message (help)`, and
+//! `#  ^^^^ label: text` for its other places. One outside of the example follows at the end:
+//! `# at --set:1:6: KIT4002: message (help)`. `KIT_UPDATE=1 cargo test -p kit-compiler` writes
+//! these comments.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -18,15 +19,34 @@ fn is_annotation(line: &str) -> bool {
 
 /// The example with the diagnostics that it produces.
 fn annotated(example: &str, how: &How, with_details: bool) -> String {
-    let plain: String = example.split_inclusive('\n').filter(|line| !is_annotation(line)).collect();
-    let text = if how.alone { plain.clone() } else { framed(&plain) };
+    let plain: String = example
+        .split_inclusive('\n')
+        .filter(|line| !is_annotation(line))
+        .collect();
+    let text = if how.alone {
+        plain.clone()
+    } else {
+        framed(&plain)
+    };
     let outcome = run("example.kit", &text, how);
     let lines = u32::try_from(plain.lines().count()).unwrap();
     let mut below: BTreeMap<u32, String> = BTreeMap::new();
     for diagnostic in &outcome.findings.diagnostics {
-        add(&mut below, &outcome, lines, diagnostic.span, &message(diagnostic, with_details));
+        add(
+            &mut below,
+            &outcome,
+            lines,
+            diagnostic.span,
+            &message(diagnostic, with_details),
+        );
         for label in diagnostic.labels.iter().filter(|_| with_details) {
-            add(&mut below, &outcome, lines, label.span, &format!("label: {}", label.message));
+            add(
+                &mut below,
+                &outcome,
+                lines,
+                label.span,
+                &format!("label: {}", label.message),
+            );
         }
     }
     let mut result = String::new();
@@ -38,8 +58,17 @@ fn annotated(example: &str, how: &How, with_details: bool) -> String {
 }
 
 fn message(diagnostic: &Diagnostic, with_details: bool) -> String {
-    let help = diagnostic.help.iter().filter(|_| with_details).map(|help| format!(" ({help})"));
-    format!("{}: {}{}", diagnostic.code, diagnostic.message, help.collect::<String>())
+    let help = diagnostic
+        .help
+        .iter()
+        .filter(|_| with_details)
+        .map(|help| format!(" ({help})"));
+    format!(
+        "{}: {}{}",
+        diagnostic.code,
+        diagnostic.message,
+        help.collect::<String>()
+    )
 }
 
 /// Adds a comment below the line of a place. Places outside of the example come last.
@@ -48,27 +77,49 @@ fn add(below: &mut BTreeMap<u32, String>, outcome: &Outcome, lines: u32, span: S
     if source.0 == 0 && line <= lines {
         // The `#` is in the first column.
         let start = column.max(2);
-        let line_end = outcome.sources.get(source).unwrap().text.lines().nth(line as usize - 1).unwrap_or_default();
-        let end = end.min(u32::try_from(line_end.chars().count()).unwrap() + 1).max(start + 1);
-        let (space, carets) = (" ".repeat(start as usize - 2), "^".repeat((end - start) as usize));
+        let line_end = outcome
+            .sources
+            .get(source)
+            .unwrap()
+            .text
+            .lines()
+            .nth(line as usize - 1)
+            .unwrap_or_default();
+        let end = end
+            .min(u32::try_from(line_end.chars().count()).unwrap() + 1)
+            .max(start + 1);
+        let (space, carets) = (
+            " ".repeat(start as usize - 2),
+            "^".repeat((end - start) as usize),
+        );
         *below.entry(line).or_default() += &format!("#{space}{carets} {text}\n");
         return;
     }
     let name = &outcome.sources.get(source).unwrap().name;
-    let at = if source.0 == 0 { "the added lines".to_owned() } else { format!("{name}:{line}:{column}") };
+    let at = if source.0 == 0 {
+        "the added lines".to_owned()
+    } else {
+        format!("{name}:{line}:{column}")
+    };
     *below.entry(u32::MAX).or_default() += &format!("# at {at}: {text}\n");
 }
 
 /// The Markdown files of a directory.
 fn files(directory: &str) -> Vec<PathBuf> {
-    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(directory);
-    let mut paths: Vec<_> = std::fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path()).collect();
+    let directory = Path::new(env!("CARGO_MANIFEST_DIR"))
+        .join("..")
+        .join(directory);
+    let mut paths: Vec<_> = std::fs::read_dir(directory)
+        .unwrap()
+        .map(|entry| entry.unwrap().path())
+        .collect();
     paths.retain(|path| path.extension().is_some_and(|extension| extension == "md"));
     paths.sort();
     paths
 }
 
-/// Calls `change` with each example of a text and the words after its ```` ```kit ````. Returns the changed text.
+/// Calls `change` with each example of a text and the words after its ```` ```kit ````. Returns the
+/// changed text.
 fn map_examples(text: &str, mut change: impl FnMut(&str, &str) -> String) -> String {
     let mut result = String::new();
     let mut rest = text;
@@ -98,10 +149,17 @@ fn check_directory(directory: &str, with_details: bool) {
             std::fs::write(&path, found).unwrap();
         } else {
             let difference = similar::TextDiff::from_lines(&text, &found);
-            problems += &format!("{}\n{}\n", path.display(), difference.unified_diff().context_radius(3));
+            problems += &format!(
+                "{}\n{}\n",
+                path.display(),
+                difference.unified_diff().context_radius(3)
+            );
         }
     }
-    assert!(problems.is_empty(), "\n{problems}\nKIT_UPDATE=1 updates the expected diagnostics");
+    assert!(
+        problems.is_empty(),
+        "\n{problems}\nKIT_UPDATE=1 updates the expected diagnostics"
+    );
     assert!(count > 40, "only {count} examples");
 }
 
@@ -118,7 +176,10 @@ fn reference_examples_show_their_diagnostics() {
 /// Line ends, comments, empty lines and the formatter do not change the result.
 #[test]
 fn valid_examples_are_valid_in_any_layout() {
-    let text = std::fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/lang/valid.md")).unwrap();
+    let text = std::fs::read_to_string(
+        Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/lang/valid.md"),
+    )
+    .unwrap();
     let mut wrong = String::new();
     let mut count = 0;
     map_examples(&text, |example, info| {
@@ -135,10 +196,17 @@ fn valid_examples_are_valid_in_any_layout() {
         }
         for (layout, example) in layouts {
             count += 1;
-            let text = if how.alone { example.clone() } else { framed(&example) };
+            let text = if how.alone {
+                example.clone()
+            } else {
+                framed(&example)
+            };
             let outcome = run("example.kit", &text, &how);
             if !outcome.findings.diagnostics.is_empty() {
-                wrong += &format!("{layout}:\n{example}\n{}\n", show(&outcome.sources, &outcome.findings));
+                wrong += &format!(
+                    "{layout}:\n{example}\n{}\n",
+                    show(&outcome.sources, &outcome.findings)
+                );
             }
         }
         String::new()

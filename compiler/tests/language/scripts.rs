@@ -20,7 +20,9 @@ group stores: plain.Node {
 
 fn compiled(text: &str, how: &str) -> Graph {
     let outcome = run("scripts.kit", &framed(text), &How::read(how));
-    outcome.graph.unwrap_or_else(|| panic!("{}", show(&outcome.sources, &outcome.findings)))
+    outcome
+        .graph
+        .unwrap_or_else(|| panic!("{}", show(&outcome.sources, &outcome.findings)))
 }
 
 fn setup(graph: &Graph) -> Script {
@@ -37,9 +39,18 @@ fn graph_contains_scripts() {
         "text": "#!/bin/bash -eu\necho \"${NAME}\" \"$ID\"\n",
         "variables": { "ID": { "$ref": "net.id" }, "LEVEL": 3, "NAME": "x" },
     } });
-    assert_eq!(serde_json::to_value(graph.groups[0].machine.properties.get("setup").unwrap()).unwrap(), wanted);
+    assert_eq!(
+        serde_json::to_value(graph.groups[0].machine.properties.get("setup").unwrap()).unwrap(),
+        wanted
+    );
     let own = graph.groups[0].members()[1].machine.get("setup").unwrap();
-    assert_eq!(serde_json::to_value(own).unwrap().pointer("/$script/variables/NAME").unwrap(), "two");
+    assert_eq!(
+        serde_json::to_value(own)
+            .unwrap()
+            .pointer("/$script/variables/NAME")
+            .unwrap(),
+        "two"
+    );
     assert!(graph.groups[0].members()[0].machine.is_empty());
     let bytes = graph.to_canonical_bytes();
     assert_eq!(Graph::from_bytes(&bytes).unwrap(), graph);
@@ -47,7 +58,14 @@ fn graph_contains_scripts() {
     let schema = serde_json::from_str(kit_graph::SCHEMA).unwrap();
     let validator = jsonschema::validator_for(&schema).unwrap();
     let json: serde_json::Value = serde_json::from_slice(&bytes).unwrap();
-    assert!(validator.is_valid(&json), "{:?}", validator.iter_errors(&json).map(|e| e.to_string()).collect::<Vec<_>>());
+    assert!(
+        validator.is_valid(&json),
+        "{:?}",
+        validator
+            .iter_errors(&json)
+            .map(|e| e.to_string())
+            .collect::<Vec<_>>()
+    );
     let at = "/groups/0/machine/properties/setup/$script";
     for wrong in [
         serde_json::json!({}),
@@ -67,7 +85,10 @@ fn script_dependencies_are_edges() {
     let graph = compiled(TEXT, "compile");
     assert_eq!(graph.groups[0].depends_on, ["net"]);
     let other = "resource other = sim.Network { cidr = 10.1.0.0/16, subnet = 10.1.1.0/24 }\n";
-    let graph = compiled(&format!("{}{other}", TEXT.replace("ID = net.id", "ID = other.id")), "compile");
+    let graph = compiled(
+        &format!("{}{other}", TEXT.replace("ID = net.id", "ID = other.id")),
+        "compile",
+    );
     assert_eq!(graph.groups[0].depends_on, ["net", "other"]);
     assert!(kit_graph::draw::dot(&graph).contains(r#"-> "other""#));
 }
@@ -81,7 +102,10 @@ fn script_variables_are_explained() {
         .map(|one| {
             let origin = one.origin.as_ref().expect("an origin");
             let value = serde_json::to_string(&one.value).unwrap();
-            format!("{} = {value}  {}:{}:{}", one.address, origin.file, origin.line, origin.column)
+            format!(
+                "{} = {value}  {}:{}:{}",
+                one.address, origin.file, origin.line, origin.column
+            )
         })
         .collect();
     assert_eq!(
@@ -95,15 +119,30 @@ fn script_variables_are_explained() {
     );
 }
 
-/// The place of the script and the order of its variables do not change the hash of a machine. The text and the values do.
+/// The place of the script and the order of its variables do not change the hash of a machine. The
+/// text and the values do.
 #[test]
 fn script_place_does_not_change_the_hash() {
     let hash = |text: &str| compiled(text, "compile").hash;
     let first = hash(TEXT);
-    assert_eq!(first, hash(&TEXT.replace("\n  #!/bin/bash -eu\n  echo", "\n\t#!/bin/bash -eu\n\techo")));
-    assert_eq!(first, hash(&TEXT.replace("NAME = name, ID = net.id", "ID = net.id, NAME = name")));
-    assert_eq!(setup(&compiled(TEXT, "compile")), setup(&compiled(&TEXT.replace('\n', "\r\n"), "compile")));
-    for (from, to) in [("echo", "printf"), ("LEVEL = 3", "LEVEL = \"3\""), ("LEVEL", "DEPTH"), ("-eu", "-e")] {
+    assert_eq!(
+        first,
+        hash(&TEXT.replace("\n  #!/bin/bash -eu\n  echo", "\n\t#!/bin/bash -eu\n\techo"))
+    );
+    assert_eq!(
+        first,
+        hash(&TEXT.replace("NAME = name, ID = net.id", "ID = net.id, NAME = name"))
+    );
+    assert_eq!(
+        setup(&compiled(TEXT, "compile")),
+        setup(&compiled(&TEXT.replace('\n', "\r\n"), "compile"))
+    );
+    for (from, to) in [
+        ("echo", "printf"),
+        ("LEVEL = 3", "LEVEL = \"3\""),
+        ("LEVEL", "DEPTH"),
+        ("-eu", "-e"),
+    ] {
         assert_ne!(first, hash(&TEXT.replace(from, to)), "{from} -> {to}");
     }
 }
@@ -112,18 +151,33 @@ fn script_place_does_not_change_the_hash() {
 fn formatter_does_not_change_scripts() {
     let text = "let a=sh\"\"\"\n   if x ;then\n\t y  \n fi\n\"\"\"  with{A=1,B   = 2}\n";
     let formatted = kit_lang::format(text).expect("it has no errors");
-    assert_eq!(formatted, "let a = sh\"\"\"\n   if x ;then\n\t y  \n fi\n\"\"\" with { A = 1, B = 2 }\n");
+    assert_eq!(
+        formatted,
+        "let a = sh\"\"\"\n   if x ;then\n\t y  \n fi\n\"\"\" with { A = 1, B = 2 }\n"
+    );
     assert_eq!(kit_lang::format(&formatted).expect("nor now"), formatted);
 }
 
-/// An update replaces machines that differ from their group, so an equal script must not be a difference.
+/// An update replaces machines that differ from their group, so an equal script must not be a
+/// difference.
 #[test]
 fn equal_scripts_are_not_differences() {
     let group = "group others: plain.Node { machine = node, for n in 1..=3 { member \"m${n}\" { setup = none } } }";
     let graph = compiled(
-        &format!("use std/plain\nlet node = sim.Machine {{ image = \"a\", network = net }}\n{group}"),
+        &format!(
+            "use std/plain\nlet node = sim.Machine {{ image = \"a\", network = net }}\n{group}"
+        ),
         "compile",
     );
-    let Population::Members(members) = &graph.groups[0].population else { panic!("members") };
-    assert_eq!(members.iter().filter(|member| member.machine.is_empty()).count(), 3, "{members:?}");
+    let Population::Members(members) = &graph.groups[0].population else {
+        panic!("members")
+    };
+    assert_eq!(
+        members
+            .iter()
+            .filter(|member| member.machine.is_empty())
+            .count(),
+        3,
+        "{members:?}"
+    );
 }

@@ -15,7 +15,8 @@ type Give<'a> = &'a dyn Fn(&mut Inputs, &mut Sources);
 
 const TYPES: &str = "type Long = string where it.length > 40 else \"${it} is too short\"\ntype Known = string where { \"a\" = 1 }[it] == 1 else \"no\"\n";
 
-/// Compiles with each way to set a parameter. Returns true for a graph, and the graph or all diagnostics and source texts.
+/// Compiles with each way to set a parameter. Returns true for a graph, and the graph or all
+/// diagnostics and source texts.
 fn compile_all_ways(declarations: &str, name: &str, text: &str, json: &str) -> Vec<(bool, String)> {
     let ways: [Give<'_>; 5] = [
         &|inputs, sources| inputs.set(sources, &format!("{name}={text}")).unwrap(),
@@ -25,9 +26,9 @@ fn compile_all_ways(declarations: &str, name: &str, text: &str, json: &str) -> V
             inputs.params_file(sources, source, true).unwrap();
         },
         &|inputs, sources| {
-            let text = ["a", "b", "k"]
-                .iter()
-                .fold(json.to_owned(), |text, key| text.replace(&format!("\"{key}\": "), &format!("{key} = ")));
+            let text = ["a", "b", "k"].iter().fold(json.to_owned(), |text, key| {
+                text.replace(&format!("\"{key}\": "), &format!("{key} = "))
+            });
             let source = sources.add("params.kit", format!("{name} = {text}\n"));
             inputs.params_in_kit(sources, source, true);
         },
@@ -86,7 +87,13 @@ fn graph_has_only_names_of_secrets() {
         assert_hidden(true, &format!("{declarations}\n{SETUP}"), "x", &text, &json);
     }
     let optional = SETUP.replace("{ T = t }", "{ if x != none { T = x } }");
-    assert_hidden(true, &format!("param x: secret<string>?\n{optional}"), "x", &text, &json);
+    assert_hidden(
+        true,
+        &format!("param x: secret<string>?\n{optional}"),
+        "x",
+        &text,
+        &json,
+    );
     assert_hidden(
         true,
         &format!("param x: list<secret<string>>\nlet t = x[0]\n{SETUP}"),
@@ -102,7 +109,13 @@ fn graph_has_only_names_of_secrets() {
         &pair,
         &pair,
     );
-    assert_hidden(true, &format!("param x: map<secret<string>>\nlet t = x[\"k\"]\n{SETUP}"), "x", &pair, &pair);
+    assert_hidden(
+        true,
+        &format!("param x: map<secret<string>>\nlet t = x[\"k\"]\n{SETUP}"),
+        "x",
+        &pair,
+        &pair,
+    );
 }
 
 #[test]
@@ -128,21 +141,51 @@ fn errors_do_not_show_secrets() {
     for (ty, given) in [
         ("list<secret<int>>", format!("[1, {json}]")),
         ("map<secret<Known>>", format!("{{\"k\": {json}}}")),
-        ("{ a: string, k: secret<Long> }", format!("{{\"a\": \"b\", \"k\": {json}}}")),
-        ("{ a: int, k: secret<string> }", format!("{{\"a\": 1, \"b\": 2, \"k\": {json}}}")),
-        ("{ a: int, k: secret<string> }", format!("{{\"k\": {json}}}")),
+        (
+            "{ a: string, k: secret<Long> }",
+            format!("{{\"a\": \"b\", \"k\": {json}}}"),
+        ),
+        (
+            "{ a: int, k: secret<string> }",
+            format!("{{\"a\": 1, \"b\": 2, \"k\": {json}}}"),
+        ),
+        (
+            "{ a: int, k: secret<string> }",
+            format!("{{\"k\": {json}}}"),
+        ),
         ("{ a: { k: secret<string> } }", format!("{{\"a\": {json}}}")),
     ] {
         assert_hidden(false, &format!("param x: {ty}"), "x", &given, &given);
     }
     // Misspelt names, and other errors.
     assert_hidden(false, "param xx: secret<string>", "x", &text, &json);
-    assert_hidden(false, "param x: secret<string>\nparam other: int", "x", &text, &json);
-    assert_hidden(false, "param x: secret<string>\nlet a: int = \"b\"", "x", &text, &json);
+    assert_hidden(
+        false,
+        "param x: secret<string>\nparam other: int",
+        "x",
+        &text,
+        &json,
+    );
+    assert_hidden(
+        false,
+        "param x: secret<string>\nlet a: int = \"b\"",
+        "x",
+        &text,
+        &json,
+    );
     // Invalid JSON.
-    for broken in [format!("[{text}"), format!("{{\"k\": {json}, \"k\": {json}}}"), format!("{{\"k\": 1.5, {json}}}")] {
+    for broken in [
+        format!("[{text}"),
+        format!("{{\"k\": {json}, \"k\": {json}}}"),
+        format!("{{\"k\": 1.5, {json}}}"),
+    ] {
         let found = compile_all_ways("param x: map<secret<string>>", "x", &broken, "1");
-        assert!(found.iter().all(|(done, printed)| !done && !printed.contains(CANARY)), "{broken}\n{found:?}");
+        assert!(
+            found
+                .iter()
+                .all(|(done, printed)| !done && !printed.contains(CANARY)),
+            "{broken}\n{found:?}"
+        );
     }
 }
 
@@ -153,16 +196,32 @@ fn secret_names_identify_values() {
     let text = "param login: { user: string, password: secret<string> }\nparam keys: list<secret<string>>\nlet t = \"${login.password} ${keys[1]}\"\n";
     let root = sources.add("secret.kit", framed(&format!("{text}{SETUP}")));
     let mut inputs = Inputs::new();
-    inputs.set(&mut sources, "login={\"user\": \"ada\", \"password\": \"a\"}").unwrap();
+    inputs
+        .set(
+            &mut sources,
+            "login={\"user\": \"ada\", \"password\": \"a\"}",
+        )
+        .unwrap();
     inputs.set(&mut sources, "keys=[\"b\", \"c\"]").unwrap();
-    let Step::Done(compiled) = compile(&mut sources, root, &inputs) else { panic!("it compiles") };
-    let Value::Script(setup) = compiled.graph.groups[0].machine.properties.get("setup").unwrap() else {
+    let Step::Done(compiled) = compile(&mut sources, root, &inputs) else {
+        panic!("it compiles")
+    };
+    let Value::Script(setup) = compiled.graph.groups[0]
+        .machine
+        .properties
+        .get("setup")
+        .unwrap()
+    else {
         panic!("a script")
     };
     let secret = |name: &str| Value::Secret(name.to_owned());
     assert_eq!(
         setup.variables.get("T"),
-        Some(&Value::Concat(vec![secret("login.password"), " ".into(), secret("keys[1]")]))
+        Some(&Value::Concat(vec![
+            secret("login.password"),
+            " ".into(),
+            secret("keys[1]")
+        ]))
     );
 }
 
@@ -170,10 +229,23 @@ fn secret_names_identify_values() {
 #[test]
 fn public_values_are_found() {
     let text = format!("{CANARY}-1");
-    let found = compile_all_ways("param x: string\noutput o = x", "x", &text, &format!("\"{text}\""));
-    assert!(found[..4].iter().all(|(done, printed)| *done && printed.contains(CANARY)));
+    let found = compile_all_ways(
+        "param x: string\noutput o = x",
+        "x",
+        &text,
+        &format!("\"{text}\""),
+    );
+    assert!(
+        found[..4]
+            .iter()
+            .all(|(done, printed)| *done && printed.contains(CANARY))
+    );
     let found = compile_all_ways("param x: int", "x", &text, &format!("\"{text}\""));
-    assert!(found[..4].iter().all(|(done, printed)| !done && printed.contains(CANARY)));
+    assert!(
+        found[..4]
+            .iter()
+            .all(|(done, printed)| !done && printed.contains(CANARY))
+    );
 }
 
 /// An error in one of several secrets is at the place of that secret.
@@ -187,14 +259,26 @@ fn nested_secret_errors_have_own_places() {
         let source = sources.add("params.json", format!("{{\"x\": {json}}}"));
         inputs.params_file(&sources, source, true).unwrap();
         match compile(&mut sources, root, &inputs) {
-            Step::Failed(findings) => show(&sources, &findings).lines().next().unwrap_or_default().to_owned(),
+            Step::Failed(findings) => show(&sources, &findings)
+                .lines()
+                .next()
+                .unwrap_or_default()
+                .to_owned(),
             other => panic!("{other:?}"),
         }
     };
-    let of_wrong_type = place_of(r#"[{"name": "a", "keys": {"k": "long-enough"}}, {"name": "b", "keys": {"k": 5}}]"#);
-    assert!(of_wrong_type.starts_with("params.json:1:81-1:82 KIT4002"), "{of_wrong_type}");
+    let of_wrong_type = place_of(
+        r#"[{"name": "a", "keys": {"k": "long-enough"}}, {"name": "b", "keys": {"k": 5}}]"#,
+    );
+    assert!(
+        of_wrong_type.starts_with("params.json:1:81-1:82 KIT4002"),
+        "{of_wrong_type}"
+    );
     let refused = place_of(r#"[{"name": "a", "keys": {"k": "long-enough", "l": "short"}}]"#);
-    assert!(refused.starts_with("params.json:1:56-1:63 KIT4003"), "{refused}");
+    assert!(
+        refused.starts_with("params.json:1:56-1:63 KIT4003"),
+        "{refused}"
+    );
 }
 
 /// An unclosed string contains the lines after it. They are hidden, too.
@@ -221,7 +305,9 @@ fn text_in_unclosed_strings_is_hidden() {
         let mut inputs = Inputs::new();
         let source = sources.add("params.kit", given.clone());
         inputs.params_in_kit(&mut sources, source, true);
-        let Step::Failed(findings) = compile(&mut sources, root, &inputs) else { panic!("{given}") };
+        let Step::Failed(findings) = compile(&mut sources, root, &inputs) else {
+            panic!("{given}")
+        };
         let mut printed = show(&sources, &findings);
         printed.push_str(&sources.get(source).unwrap().text);
         assert!(!printed.contains(CANARY), "{given}\n{printed}");
@@ -232,11 +318,19 @@ fn text_in_unclosed_strings_is_hidden() {
 #[test]
 fn lines_without_secrets_are_shown() {
     let mut sources = Sources::new();
-    let root = sources.add("secret.kit", framed("param size: int\nparam token: secret<string>\nparam zone: string\n"));
+    let root = sources.add(
+        "secret.kit",
+        framed("param size: int\nparam token: secret<string>\nparam zone: string\n"),
+    );
     let mut inputs = Inputs::new();
     let given = format!("size = 5 5\ntoken = \"{CANARY}\"\nzone = \"a\"\n");
     let source = sources.add("params.kit", given);
     inputs.params_in_kit(&mut sources, source, true);
-    let Step::Failed(_) = compile(&mut sources, root, &inputs) else { panic!("it has a mistake") };
-    assert_eq!(sources.get(source).unwrap().text, "size = 5 5\ntoken = ********\nzone = \"a\"\n");
+    let Step::Failed(_) = compile(&mut sources, root, &inputs) else {
+        panic!("it has a mistake")
+    };
+    assert_eq!(
+        sources.get(source).unwrap().text,
+        "size = 5 5\ntoken = ********\nzone = \"a\"\n"
+    );
 }

@@ -1,8 +1,10 @@
-//! Latency and memory benchmarks of the language server: `cargo bench -p kit-lsp --bench keystrokes`.
+//! Latency and memory benchmarks of the language server: `cargo bench -p kit-lsp --bench
+//! keystrokes`.
 //!
-//! Measures the time from a keystroke to the diagnostics for several file sizes, the memory growth after many edits,
-//! and the start of `kitc lsp` if a release build of `kitc` is in the same target directory. Exits with 1 if a limit is
-//! exceeded. Limits are scaled by the speed of this machine relative to the reference machine.
+//! Measures the time from a keystroke to the diagnostics for several file sizes, the memory growth
+//! after many edits, and the start of `kitc lsp` if a release build of `kitc` is in the same target
+//! directory. Exits with 1 if a limit is exceeded. Limits are scaled by the speed of this machine
+//! relative to the reference machine.
 
 #![allow(clippy::print_stdout, reason = "a benchmark prints its table")]
 
@@ -36,8 +38,8 @@ const EDITS: usize = 10_000;
 /// Maximum memory growth in bytes after the first tenth of the edits.
 const GROWTH: u64 = 8 << 20;
 
-/// Size of a large group, and limits for the 95th percentile of inlay hint and code action requests in it. A code
-/// action checks the file with the offered change.
+/// Size of a large group, and limits for the 95th percentile of inlay hint and code action requests
+/// in it. A code action checks the file with the offered change.
 const MEMBERS: usize = 10_000;
 const HINTS: Duration = Duration::from_millis(20);
 const ACTIONS: Duration = Duration::from_millis(400);
@@ -63,25 +65,46 @@ fn main() -> ExitCode {
     }
     let grown = memory();
     let is_over = grown > GROWTH;
-    println!("{} memory after {EDITS} edits: +{} KiB", if is_over { "OVER" } else { "fine" }, grown >> 10);
+    println!(
+        "{} memory after {EDITS} edits: +{} KiB",
+        if is_over { "OVER" } else { "fine" },
+        grown >> 10
+    );
     failed |= is_over;
     let before = slowed();
     let (hints, actions) = members();
     let times = f64::midpoint(before, slowed());
-    failed |= report(&format!("hints of 50 lines among {MEMBERS} members, p95"), hints, HINTS.mul_f64(times));
-    failed |= report(&format!("actions for one of {MEMBERS} members, p95"), actions, ACTIONS.mul_f64(times));
+    failed |= report(
+        &format!("hints of 50 lines among {MEMBERS} members, p95"),
+        hints,
+        HINTS.mul_f64(times),
+    );
+    failed |= report(
+        &format!("actions for one of {MEMBERS} members, p95"),
+        actions,
+        ACTIONS.mul_f64(times),
+    );
     match beside() {
         Some(kitc) => {
             let mut times: Vec<Duration> = (0..20).map(|_| start(&kitc)).collect();
             times.sort();
-            failed |= report("start to first answer, median of 20", times[10], START.mul_f64(slowed()));
+            failed |= report(
+                "start to first answer, median of 20",
+                times[10],
+                START.mul_f64(slowed()),
+            );
         }
         None => println!("skipped: start of kitc lsp (no release build of kitc found)"),
     }
-    if failed { ExitCode::FAILURE } else { ExitCode::SUCCESS }
+    if failed {
+        ExitCode::FAILURE
+    } else {
+        ExitCode::SUCCESS
+    }
 }
 
-/// Wall time factor of this machine relative to the reference machine: the median of several measurements.
+/// Wall time factor of this machine relative to the reference machine: the median of several
+/// measurements.
 fn slowed() -> f64 {
     let mut seen: Vec<f64> = (0..9).map(|_| slowdown().wall).collect();
     seen.sort_by(f64::total_cmp);
@@ -90,11 +113,15 @@ fn slowed() -> f64 {
 
 fn report(what: &str, took: Duration, limit: Duration) -> bool {
     let is_over = took > limit;
-    println!("{} {what}: {took:.1?} (at most {limit:.0?})", if is_over { "OVER" } else { "fine" });
+    println!(
+        "{} {what}: {took:.1?} (at most {limit:.0?})",
+        if is_over { "OVER" } else { "fine" }
+    );
     is_over
 }
 
-/// Generates a file with `lines` lines. Also returns the line number and column of the end of a name in the middle.
+/// Generates a file with `lines` lines. Also returns the line number and column of the end of a
+/// name in the middle.
 fn file(lines: usize) -> (String, (usize, usize)) {
     let mut text = String::from(
         "use std/sim\nuse std/swarm\n\nparam size: int = 5\n\ncluster {\n  name     = \"demo\"\n  provider = sim.Provider {}\n  \
@@ -102,7 +129,10 @@ fn file(lines: usize) -> (String, (usize, usize)) {
          let node = sim.Machine { image = \"a\", network = net }\n\ngroup managers: swarm.Manager {\n  machine = node\n",
     );
     for member in 1..=3 {
-        let _ = writeln!(text, "  member m{member} {{ ip = 10.0.0.1{member}, volume = {{ size = 20GiB }} }}");
+        let _ = writeln!(
+            text,
+            "  member m{member} {{ ip = 10.0.0.1{member}, volume = {{ size = 20GiB }} }}"
+        );
     }
     text.push_str("}\n\n");
     let mut number = 0;
@@ -125,12 +155,21 @@ fn file(lines: usize) -> (String, (usize, usize)) {
     (text, broken_at.unwrap_or((0, 0)))
 }
 
-/// Times from an edit to the new diagnostics, sorted: as measured, and scaled to the reference machine. The machine's
-/// speed is measured between the edits, because it changes within a second if other processes are running.
-fn keystrokes(text: &str, (line, column): (usize, usize), edits: usize) -> (Vec<Duration>, Vec<Duration>) {
+/// Times from an edit to the new diagnostics, sorted: as measured, and scaled to the reference
+/// machine. The machine's speed is measured between the edits, because it changes within a second
+/// if other processes are running.
+fn keystrokes(
+    text: &str,
+    (line, column): (usize, usize),
+    edits: usize,
+) -> (Vec<Duration>, Vec<Duration>) {
     let directory = tempfile::tempdir().expect("a directory");
     let path = directory.path().join("one.kit");
-    let mut client = Client::start(&[directory.path()], &directory.path().join("pages"), &["utf-8"]);
+    let mut client = Client::start(
+        &[directory.path()],
+        &directory.path().join("pages"),
+        &["utf-8"],
+    );
     client.open(&path, text);
     client.settle();
     let (mut taken, mut there) = (Vec::with_capacity(edits), Vec::with_capacity(edits));
@@ -158,9 +197,17 @@ fn keystrokes(text: &str, (line, column): (usize, usize), edits: usize) -> (Vec<
 /// Appends a letter to a name, or removes it again, so that each edit changes the diagnostics.
 fn edit(client: &mut Client, path: &Path, version: usize, line: usize, column: usize) {
     let place = |character: usize| json!({ "line": line, "character": character });
-    let (end, text) = if version.is_multiple_of(2) { (column, "x") } else { (column + 1, "") };
+    let (end, text) = if version.is_multiple_of(2) {
+        (column, "x")
+    } else {
+        (column + 1, "")
+    };
     let version = i32::try_from(version).expect("few edits") + 2;
-    client.change(path, version, json!([{ "range": { "start": place(column), "end": place(end) }, "text": text }]));
+    client.change(
+        path,
+        version,
+        json!([{ "range": { "start": place(column), "end": place(end) }, "text": text }]),
+    );
 }
 
 /// The 95th percentile of inlay hint and code action requests in a large group.
@@ -168,12 +215,21 @@ fn members() -> (Duration, Duration) {
     let (mut text, _) = file(1);
     text.push_str("group many: swarm.Worker {\n  machine = node\n");
     for member in 0..MEMBERS {
-        let _ = writeln!(text, "  member w{member} {{ ip = 10.0.{}.{} }}", 1 + member / 250, 1 + member % 250);
+        let _ = writeln!(
+            text,
+            "  member w{member} {{ ip = 10.0.{}.{} }}",
+            1 + member / 250,
+            1 + member % 250
+        );
     }
     text.push_str("}\n");
     let directory = tempfile::tempdir().expect("a directory");
     let path = directory.path().join("one.kit");
-    let mut client = Client::start(&[directory.path()], &directory.path().join("pages"), &["utf-8"]);
+    let mut client = Client::start(
+        &[directory.path()],
+        &directory.path().join("pages"),
+        &["utf-8"],
+    );
     client.open(&path, &text);
     client.settle();
     let mut asked = |method: &str, lines: usize| {
@@ -193,7 +249,10 @@ fn members() -> (Duration, Duration) {
         times.sort();
         times[times.len() * 95 / 100]
     };
-    let found = (asked("textDocument/inlayHint", 50), asked("textDocument/codeAction", 0));
+    let found = (
+        asked("textDocument/inlayHint", 50),
+        asked("textDocument/codeAction", 0),
+    );
     client.end();
     found
 }
@@ -203,7 +262,11 @@ fn memory() -> u64 {
     let directory = tempfile::tempdir().expect("a directory");
     let path = directory.path().join("one.kit");
     let (text, (line, column)) = file(500);
-    let mut client = Client::start(&[directory.path()], &directory.path().join("pages"), &["utf-8"]);
+    let mut client = Client::start(
+        &[directory.path()],
+        &directory.path().join("pages"),
+        &["utf-8"],
+    );
     client.open(&path, &text);
     client.settle();
     let mut early = 0;
@@ -222,7 +285,9 @@ fn memory() -> u64 {
 fn resident() -> u64 {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
-    let kilobytes = line.and_then(|line| line.split_whitespace().next()).and_then(|number| number.parse::<u64>().ok());
+    let kilobytes = line
+        .and_then(|line| line.split_whitespace().next())
+        .and_then(|number| number.parse::<u64>().ok());
     kilobytes.unwrap_or(0) << 10
 }
 

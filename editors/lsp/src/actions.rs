@@ -1,4 +1,5 @@
-//! Code actions: fixes suggested by diagnostics, and edits that a user is likely to want at a position.
+//! Code actions: fixes suggested by diagnostics, and edits that a user is likely to want at a
+//! position.
 
 mod extract;
 mod groups;
@@ -8,7 +9,8 @@ use std::collections::BTreeMap;
 use kit_lang::ast::{self, AstNode as _};
 use kit_lang::{Diagnostic, Edit, Severity, SyntaxKind};
 use lsp_types::{
-    CodeAction, CodeActionKind, CodeActionOptions, CodeActionOrCommand, CodeActionParams, TextEdit, Url, WorkspaceEdit,
+    CodeAction, CodeActionKind, CodeActionOptions, CodeActionOrCommand, CodeActionParams, TextEdit,
+    Url, WorkspaceEdit,
 };
 
 use crate::diagnostics::to_lsp;
@@ -42,15 +44,18 @@ pub(crate) struct Action {
 }
 
 impl Action {
-    /// Creates an action that edits only the viewed document. Each edit is (start byte, end byte, new text).
+    /// Creates an action that edits only the viewed document. Each edit is (start byte, end byte,
+    /// new text).
     pub(crate) fn in_document(
         view: &View,
         title: impl Into<String>,
         kind: CodeActionKind,
         edits: Vec<(u32, u32, String)>,
     ) -> Self {
-        let edits =
-            edits.into_iter().map(|(start, end, text)| TextEdit { range: view.range(start, end), new_text: text });
+        let edits = edits.into_iter().map(|(start, end, text)| TextEdit {
+            range: view.range(start, end),
+            new_text: text,
+        });
         Self {
             title: title.into(),
             kind,
@@ -73,7 +78,9 @@ pub(crate) fn actions(
         .found
         .diagnostics
         .iter()
-        .filter(|found| found.span.source == view.source() && found.span.start <= end && start <= found.span.end)
+        .filter(|found| {
+            found.span.source == view.source() && found.span.start <= end && start <= found.span.end
+        })
         .cloned()
         .collect();
     for found in &here {
@@ -86,21 +93,31 @@ pub(crate) fn actions(
     all.extend(groups::actions(state, &view, start));
     all.extend(extract::constant(&view, start, end));
     let wanted = |kind: &CodeActionKind| {
-        let Some(only) = &params.context.only else { return *kind != FIX_ALL };
+        let Some(only) = &params.context.only else {
+            return *kind != FIX_ALL;
+        };
         // `refactor` asks for `refactor.extract` too.
-        only.iter()
-            .any(|only| kind.as_str() == only.as_str() || kind.as_str().starts_with(&format!("{}.", only.as_str())))
-    };
-    let offered = all.into_iter().filter(|action| wanted(&action.kind)).map(|action| {
-        CodeActionOrCommand::CodeAction(CodeAction {
-            title: action.title,
-            kind: Some(action.kind),
-            diagnostics: (!action.solves.is_empty()).then_some(action.solves),
-            edit: Some(WorkspaceEdit { changes: Some(action.edits.into_iter().collect()), ..WorkspaceEdit::default() }),
-            is_preferred: action.is_preferred.then_some(true),
-            ..CodeAction::default()
+        only.iter().any(|only| {
+            kind.as_str() == only.as_str()
+                || kind.as_str().starts_with(&format!("{}.", only.as_str()))
         })
-    });
+    };
+    let offered = all
+        .into_iter()
+        .filter(|action| wanted(&action.kind))
+        .map(|action| {
+            CodeActionOrCommand::CodeAction(CodeAction {
+                title: action.title,
+                kind: Some(action.kind),
+                diagnostics: (!action.solves.is_empty()).then_some(action.solves),
+                edit: Some(WorkspaceEdit {
+                    changes: Some(action.edits.into_iter().collect()),
+                    ..WorkspaceEdit::default()
+                }),
+                is_preferred: action.is_preferred.then_some(true),
+                ..CodeAction::default()
+            })
+        });
     Ok(Some(offered.collect()))
 }
 
@@ -116,14 +133,19 @@ fn suggested(view: &View, found: &Diagnostic, solved: &lsp_types::Diagnostic) ->
     })
 }
 
-fn edits<'e>(view: &View, edits: impl Iterator<Item = &'e Edit>) -> Option<BTreeMap<Url, Vec<TextEdit>>> {
+fn edits<'e>(
+    view: &View,
+    edits: impl Iterator<Item = &'e Edit>,
+) -> Option<BTreeMap<Url, Vec<TextEdit>>> {
     let mut all: BTreeMap<Url, Vec<TextEdit>> = BTreeMap::new();
     for edit in edits {
-        // Skip the whole fix if one of its files cannot be opened: a partial edit would leave the code broken.
+        // Skip the whole fix if one of its files cannot be opened: a partial edit would leave the
+        // code broken.
         let location = view.location(edit.span)?;
-        all.entry(location.uri)
-            .or_default()
-            .push(TextEdit { range: location.range, new_text: edit.replacement.clone() });
+        all.entry(location.uri).or_default().push(TextEdit {
+            range: location.range,
+            new_text: edit.replacement.clone(),
+        });
     }
     Some(all)
 }
@@ -132,10 +154,14 @@ fn edits<'e>(view: &View, edits: impl Iterator<Item = &'e Edit>) -> Option<BTree
 fn fix_all(view: &View) -> Option<Action> {
     let mut taken: Vec<&Edit> = Vec::new();
     for found in &view.program.found.diagnostics {
-        let Some(fix) = found.fix.as_deref().filter(|fix| fix.safe) else { continue };
+        let Some(fix) = found.fix.as_deref().filter(|fix| fix.safe) else {
+            continue;
+        };
         let is_free = |edit: &Edit| {
             edit.span.source == view.source()
-                && taken.iter().all(|other| edit.span.end < other.span.start || other.span.end < edit.span.start)
+                && taken.iter().all(|other| {
+                    edit.span.end < other.span.start || other.span.end < edit.span.start
+                })
         };
         if fix.edits.iter().all(is_free) {
             taken.extend(&fix.edits);
@@ -164,24 +190,36 @@ fn allow(view: &View, found: &Diagnostic, solved: &lsp_types::Diagnostic) -> Opt
     let (start, end) = view.document.lines.bounds(view.text(), line)?;
     let comment = format!("# allow {code}: intended");
     let edit = if is_in_text(view, start) {
-        // A line above would become part of the script, so append the comment to this line. If the line ends in a
-        // string or already has a comment, offer nothing.
-        let is_free =
-            !is_in_text(view, end) && view.root().token_at_offset(end.into()).all(|token| !token.kind().is_comment());
+        // A line above would become part of the script, so append the comment to this line. If the
+        // line ends in a string or already has a comment, offer nothing.
+        let is_free = !is_in_text(view, end)
+            && view
+                .root()
+                .token_at_offset(end.into())
+                .all(|token| !token.kind().is_comment());
         is_free.then(|| (end, end, format!(" {comment}")))?
     } else {
         let written = view.slice(start, end);
         let indent = &written[..written.len() - written.trim_start().len()];
         (start, start, format!("{indent}{comment}\n"))
     };
-    let mut action = Action::in_document(view, format!("allow {code} here"), CodeActionKind::QUICKFIX, vec![edit]);
+    let mut action = Action::in_document(
+        view,
+        format!("allow {code} here"),
+        CodeActionKind::QUICKFIX,
+        vec![edit],
+    );
     action.solves = vec![solved.clone()];
     Some(action)
 }
 
 /// Returns true if a position is inside a script or string, where `#` does not start a comment.
 fn is_in_text(view: &View, at: u32) -> bool {
-    let node = view.root().token_at_offset(at.into()).left_biased().and_then(|token| token.parent());
+    let node = view
+        .root()
+        .token_at_offset(at.into())
+        .left_biased()
+        .and_then(|token| token.parent());
     let mut around = node.into_iter().flat_map(|node| node.ancestors());
     around.any(|node| {
         let range = node.text_range();
@@ -196,15 +234,24 @@ fn missing_fields(view: &View, at: u32, here: &[Diagnostic]) -> Option<Action> {
     let index = view.index()?;
     let token = view.token_at(at)?;
     let mut owners = token.parent_ancestors().filter(|node| {
-        matches!(node.kind(), SyntaxKind::RECORD_EXPR | SyntaxKind::CONSTRUCT_EXPR | SyntaxKind::WITH_EXPR)
+        matches!(
+            node.kind(),
+            SyntaxKind::RECORD_EXPR | SyntaxKind::CONSTRUCT_EXPR | SyntaxKind::WITH_EXPR
+        )
     });
     let (owner, missing) = owners.find_map(|owner| {
         let fields = index.fields_wanted(view.span_of(&owner))?;
-        let missing: Vec<_> = fields.into_iter().filter(|field| field.is_required && !field.is_given).collect();
+        let missing: Vec<_> = fields
+            .into_iter()
+            .filter(|field| field.is_required && !field.is_given)
+            .collect();
         (!missing.is_empty()).then_some((owner, missing))
     })?;
     let block = owner.children().find_map(ast::Block::cast)?;
-    let texts: Vec<String> = missing.iter().map(|field| format!("{} = {}", field.name, field.example)).collect();
+    let texts: Vec<String> = missing
+        .iter()
+        .map(|field| format!("{} = {}", field.name, field.example))
+        .collect();
     let edit = insertion(view, &block, &texts)?;
     let names: Vec<&str> = missing.iter().map(|field| field.name.as_str()).collect();
     let title = format!("add {}", names.join(", "));
@@ -215,10 +262,17 @@ fn missing_fields(view: &View, at: u32, here: &[Diagnostic]) -> Option<Action> {
     Some(action)
 }
 
-/// Returns an edit that inserts fields at the end of a block, on separate lines if the block spans several.
-pub(crate) fn insertion(view: &View, block: &ast::Block, fields: &[String]) -> Option<(u32, u32, String)> {
+/// Returns an edit that inserts fields at the end of a block, on separate lines if the block spans
+/// several.
+pub(crate) fn insertion(
+    view: &View,
+    block: &ast::Block,
+    fields: &[String],
+) -> Option<(u32, u32, String)> {
     let node = block.syntax();
-    let close = node.last_token().filter(|last| last.kind() == SyntaxKind::R_BRACE)?;
+    let close = node
+        .last_token()
+        .filter(|last| last.kind() == SyntaxKind::R_BRACE)?;
     let end = u32::from(close.text_range().start());
     let start = u32::from(node.text_range().start()) + 1;
     let inside = view.slice(start, end);
@@ -228,12 +282,19 @@ pub(crate) fn insertion(view: &View, block: &ast::Block, fields: &[String]) -> O
         let (line_start, line_end) = view.document.lines.bounds(view.text(), line)?;
         let written = view.slice(line_start, line_end);
         let indent = &written[..written.len() - written.trim_start().len()];
-        let lines: String = fields.iter().map(|field| format!("\n{indent}  {field}")).collect();
+        let lines: String = fields
+            .iter()
+            .map(|field| format!("\n{indent}  {field}"))
+            .collect();
         return Some((content_end, content_end, lines));
     }
     let has_items = !inside.trim().is_empty();
     let text = fields.join(", ");
-    let separator = if has_items && !inside.trim_end().ends_with(',') { "," } else { "" };
+    let separator = if has_items && !inside.trim_end().ends_with(',') {
+        ","
+    } else {
+        ""
+    };
     let text = format!("{separator} {text} ");
     Some((content_end, end, text))
 }

@@ -5,8 +5,8 @@ mod keywords;
 
 use kit_compiler::{Completed, Field, SymbolKind};
 use lsp_types::{
-    CompletionItem, CompletionItemKind, CompletionParams, CompletionResponse, CompletionTextEdit, Documentation,
-    InsertTextFormat, MarkupContent, MarkupKind, TextEdit,
+    CompletionItem, CompletionItemKind, CompletionParams, CompletionResponse, CompletionTextEdit,
+    Documentation, InsertTextFormat, MarkupContent, MarkupKind, TextEdit,
 };
 
 use crate::labels;
@@ -45,17 +45,30 @@ pub(crate) fn complete(
                 label: text.clone(),
                 kind: Some(CompletionItemKind::ENUM_MEMBER),
                 filter_text: Some(text.clone()),
-                text_edit: Some(CompletionTextEdit::Edit(TextEdit { range, new_text: text })),
+                text_edit: Some(CompletionTextEdit::Edit(TextEdit {
+                    range,
+                    new_text: text,
+                })),
                 ..CompletionItem::default()
             });
             CompletionResponse::Array(items.collect())
         }));
     }
-    let Some((patched, here)) = patched(state, &view, offset) else { return Ok(None) };
-    let Some(context) = context::at(&patched, here) else { return Ok(None) };
+    let Some((patched, here)) = patched(state, &view, offset) else {
+        return Ok(None);
+    };
+    let Some(context) = context::at(&patched, here) else {
+        return Ok(None);
+    };
     let (start, end) = word(view.text(), offset);
     let range = view.range(start, end);
-    let mut list = List { view: &patched, range, snippets: state.snippets, wants_type: false, items: Vec::new() };
+    let mut list = List {
+        view: &patched,
+        range,
+        snippets: state.snippets,
+        wants_type: false,
+        items: Vec::new(),
+    };
     list.wants_type = context.is_type || context.wanted == Wanted::Type;
     list.fill(&context, here);
     Ok(Some(CompletionResponse::Array(list.items)))
@@ -78,7 +91,8 @@ impl List<'_> {
         match context.wanted {
             Wanted::Module => {
                 for module in kit_compiler::stdlib::MODULES {
-                    let mut item = self.item(module.path, CompletionItemKind::MODULE, Rank::Fitting, None);
+                    let mut item =
+                        self.item(module.path, CompletionItemKind::MODULE, Rank::Fitting, None);
                     item.documentation = first_paragraph(module.text).map(markdown);
                     self.items.push(item);
                 }
@@ -102,7 +116,12 @@ impl List<'_> {
                 }
             }
             Wanted::Field | Wanted::Item => {
-                for field in context.fields.iter().flatten().filter(|field| !field.is_given) {
+                for field in context
+                    .fields
+                    .iter()
+                    .flatten()
+                    .filter(|field| !field.is_given)
+                {
                     self.give(field);
                 }
                 self.keywords(context.wanted);
@@ -110,7 +129,8 @@ impl List<'_> {
             Wanted::Value => {
                 if let Some(place) = context.base {
                     for text in index.values_wanted(place) {
-                        let item = self.item(&text, CompletionItemKind::ENUM_MEMBER, Rank::Required, None);
+                        let item =
+                            self.item(&text, CompletionItemKind::ENUM_MEMBER, Rank::Required, None);
                         self.items.push(item);
                     }
                 }
@@ -120,7 +140,9 @@ impl List<'_> {
                 }
                 let values = index.names_at(source, here).into_iter().filter(|name| {
                     !matches!(name.kind, SymbolKind::Type | SymbolKind::Role)
-                        && (context.variables.is_empty() || !context.in_function || !is_of_cluster(name.kind))
+                        && (context.variables.is_empty()
+                            || !context.in_function
+                            || !is_of_cluster(name.kind))
                 });
                 self.names(values.collect(), Rank::Possible);
                 let item = self.item("meta", CompletionItemKind::KEYWORD, Rank::Keyword, None);
@@ -160,20 +182,28 @@ impl List<'_> {
     fn names(&mut self, names: Vec<Completed>, rank: Rank) {
         let is_documented = names.len() <= MAX_DOCUMENTED;
         for name in names {
-            let mut item = self.item(&name.name, labels::completion(name.kind), rank, name.ty.clone());
+            let mut item = self.item(
+                &name.name,
+                labels::completion(name.kind),
+                rank,
+                name.ty.clone(),
+            );
             item.documentation = name
                 .declared
                 .filter(|_| is_documented)
                 .and_then(|place| crate::hover::documentation_at(self.view, place))
                 .map(markdown);
-            let is_described = matches!(name.kind, SymbolKind::ResourceType | SymbolKind::Component);
+            let is_described =
+                matches!(name.kind, SymbolKind::ResourceType | SymbolKind::Component);
             if is_described && !self.wants_type && self.snippets {
                 item.insert_text_format = Some(InsertTextFormat::SNIPPET);
                 item.text_edit = Some(self.edit(&format!("{} {{ $0 }}", name.name)));
             }
             if let Some(params) = name.params.filter(|_| self.snippets) {
-                let places: Vec<String> =
-                    (1..).zip(&params).map(|(number, param)| format!("${{{number}:{param}}}")).collect();
+                let places: Vec<String> = (1..)
+                    .zip(&params)
+                    .map(|(number, param)| format!("${{{number}:{param}}}"))
+                    .collect();
                 item.insert_text_format = Some(InsertTextFormat::SNIPPET);
                 item.text_edit = Some(self.edit(&format!("{}({})", name.name, places.join(", "))));
             }
@@ -183,9 +213,16 @@ impl List<'_> {
 
     /// Adds a field that can be read after a dot.
     fn read(&mut self, field: &Field) {
-        let mut item = self.item(&field.name, labels::completion(field.kind), Rank::Fitting, Some(field.ty.clone()));
-        item.documentation =
-            field.declared.and_then(|place| crate::hover::documentation_at(self.view, place)).map(markdown);
+        let mut item = self.item(
+            &field.name,
+            labels::completion(field.kind),
+            Rank::Fitting,
+            Some(field.ty.clone()),
+        );
+        item.documentation = field
+            .declared
+            .and_then(|place| crate::hover::documentation_at(self.view, place))
+            .map(markdown);
         if field.kind == SymbolKind::Method && self.snippets {
             item.insert_text_format = Some(InsertTextFormat::SNIPPET);
             item.text_edit = Some(self.edit(&format!("{}($0)", field.name)));
@@ -195,10 +232,21 @@ impl List<'_> {
 
     /// Adds a field that can be set in a record.
     fn give(&mut self, field: &Field) {
-        let rank = if field.is_required { Rank::Required } else { Rank::Fitting };
-        let mut item = self.item(&field.name, labels::completion(field.kind), rank, Some(field.ty.clone()));
-        item.documentation =
-            field.declared.and_then(|place| crate::hover::documentation_at(self.view, place)).map(markdown);
+        let rank = if field.is_required {
+            Rank::Required
+        } else {
+            Rank::Fitting
+        };
+        let mut item = self.item(
+            &field.name,
+            labels::completion(field.kind),
+            rank,
+            Some(field.ty.clone()),
+        );
+        item.documentation = field
+            .declared
+            .and_then(|place| crate::hover::documentation_at(self.view, place))
+            .map(markdown);
         if self.snippets {
             item.insert_text_format = Some(InsertTextFormat::SNIPPET);
             item.text_edit = Some(self.edit(&format!("{} = $0", field.name)));
@@ -208,7 +256,13 @@ impl List<'_> {
         self.items.push(item);
     }
 
-    fn item(&self, label: &str, kind: CompletionItemKind, rank: Rank, detail: Option<String>) -> CompletionItem {
+    fn item(
+        &self,
+        label: &str,
+        kind: CompletionItemKind,
+        rank: Rank,
+        detail: Option<String>,
+    ) -> CompletionItem {
         CompletionItem {
             label: label.to_owned(),
             kind: Some(kind),
@@ -220,22 +274,34 @@ impl List<'_> {
     }
 
     fn edit(&self, text: &str) -> CompletionTextEdit {
-        CompletionTextEdit::Edit(TextEdit { range: self.range, new_text: text.to_owned() })
+        CompletionTextEdit::Edit(TextEdit {
+            range: self.range,
+            new_text: text.to_owned(),
+        })
     }
 }
 
 /// Returns true for declarations that are not visible inside a function.
 fn is_of_cluster(kind: SymbolKind) -> bool {
-    matches!(kind, SymbolKind::Parameter | SymbolKind::Resource | SymbolKind::Group)
+    matches!(
+        kind,
+        SymbolKind::Parameter | SymbolKind::Resource | SymbolKind::Group
+    )
 }
 
 fn markdown(text: String) -> Documentation {
-    Documentation::MarkupContent(MarkupContent { kind: MarkupKind::Markdown, value: text })
+    Documentation::MarkupContent(MarkupContent {
+        kind: MarkupKind::Markdown,
+        value: text,
+    })
 }
 
 /// The module documentation at the start of a file.
 fn first_paragraph(text: &str) -> Option<String> {
-    let lines = text.lines().map_while(|line| line.strip_prefix("##")).map(str::trim);
+    let lines = text
+        .lines()
+        .map_while(|line| line.strip_prefix("##"))
+        .map(str::trim);
     let joined = lines.collect::<Vec<_>>().join("\n");
     (!joined.is_empty()).then_some(joined)
 }

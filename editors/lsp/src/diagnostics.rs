@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use kit_lang::{Diagnostic, Severity};
 use lsp_types::{
-    CodeDescription, Diagnostic as LspDiagnostic, DiagnosticRelatedInformation, DiagnosticSeverity, DiagnosticTag,
-    NumberOrString, Url,
+    CodeDescription, Diagnostic as LspDiagnostic, DiagnosticRelatedInformation, DiagnosticSeverity,
+    DiagnosticTag, NumberOrString, Url,
 };
 
 use crate::pages::Pages;
@@ -19,22 +19,37 @@ const SOURCE: &str = "kitc";
 const UNNECESSARY: [&str; 3] = ["KIT6001", "KIT6002", "KIT6003"];
 
 /// Diagnostics of a document and its modules, grouped by file.
-pub(crate) fn by_file(program: &Program, encoding: Encoding, pages: &mut Pages) -> BTreeMap<Url, Vec<LspDiagnostic>> {
+pub(crate) fn by_file(
+    program: &Program,
+    encoding: Encoding,
+    pages: &mut Pages,
+) -> BTreeMap<Url, Vec<LspDiagnostic>> {
     let mut all: BTreeMap<Url, Vec<LspDiagnostic>> = BTreeMap::new();
     if let Some(subject) = program.urls.get(&program.subject) {
         all.entry(subject.clone()).or_default();
     }
     for found in &program.found.diagnostics {
-        // Show diagnostics without an openable file at the start of the document, so that they are not lost.
-        let place = program.urls.get(&found.span.source).or_else(|| program.urls.get(&program.subject));
+        // Show diagnostics without an openable file at the start of the document, so that they are
+        // not lost.
+        let place = program
+            .urls
+            .get(&found.span.source)
+            .or_else(|| program.urls.get(&program.subject));
         let Some(url) = place else { continue };
-        all.entry(url.clone()).or_default().push(to_lsp(found, program, encoding, pages));
+        all.entry(url.clone())
+            .or_default()
+            .push(to_lsp(found, program, encoding, pages));
     }
     all
 }
 
 /// Converts one diagnostic.
-pub(crate) fn to_lsp(found: &Diagnostic, program: &Program, encoding: Encoding, pages: &mut Pages) -> LspDiagnostic {
+pub(crate) fn to_lsp(
+    found: &Diagnostic,
+    program: &Program,
+    encoding: Encoding,
+    pages: &mut Pages,
+) -> LspDiagnostic {
     let range = match program.urls.contains_key(&found.span.source) {
         true => program.range(found.span, encoding),
         false => lsp_types::Range::default(),
@@ -44,7 +59,10 @@ pub(crate) fn to_lsp(found: &Diagnostic, program: &Program, encoding: Encoding, 
         .iter()
         .filter_map(|label| {
             let location = program.location(label.span, encoding)?;
-            Some(DiagnosticRelatedInformation { location, message: label.message.clone() })
+            Some(DiagnosticRelatedInformation {
+                location,
+                message: label.message.clone(),
+            })
         })
         .collect();
     let message = match &found.help {
@@ -63,7 +81,9 @@ pub(crate) fn to_lsp(found: &Diagnostic, program: &Program, encoding: Encoding, 
         source: Some(SOURCE.to_owned()),
         message,
         related_information: (!related.is_empty()).then_some(related),
-        tags: UNNECESSARY.contains(&code).then(|| vec![DiagnosticTag::UNNECESSARY]),
+        tags: UNNECESSARY
+            .contains(&code)
+            .then(|| vec![DiagnosticTag::UNNECESSARY]),
         data: None,
     }
 }

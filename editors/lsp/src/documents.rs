@@ -25,12 +25,27 @@ pub(crate) struct Document {
 }
 
 impl Document {
-    pub(crate) fn new(url: Url, path: Option<PathBuf>, version: i32, stamp: u64, text: &str) -> Self {
+    pub(crate) fn new(
+        url: Url,
+        path: Option<PathBuf>,
+        version: i32,
+        stamp: u64,
+        text: &str,
+    ) -> Self {
         let parsed = kit_lang::parse(text);
-        Self { url, path, version, stamp, text: Rc::from(text), lines: Rc::new(Lines::new(text)), parsed }
+        Self {
+            url,
+            path,
+            version,
+            stamp,
+            text: Rc::from(text),
+            lines: Rc::new(Lines::new(text)),
+            parsed,
+        }
     }
 
-    /// Applies changes in order. The positions of each change refer to the text after the previous one.
+    /// Applies changes in order. The positions of each change refer to the text after the previous
+    /// one.
     pub(crate) fn change(
         &mut self,
         version: i32,
@@ -46,12 +61,17 @@ impl Document {
                 }
                 Some(range) => {
                     let start = self.lines.offset(&self.text, range.start, encoding) as usize;
-                    let old_end = (self.lines.offset(&self.text, range.end, encoding) as usize).max(start);
+                    let old_end =
+                        (self.lines.offset(&self.text, range.end, encoding) as usize).max(start);
                     let mut text = String::with_capacity(self.text.len() + change.text.len());
                     text.push_str(&self.text[..start]);
                     text.push_str(&change.text);
                     text.push_str(&self.text[old_end..]);
-                    let change = Change { start, old_end, new_end: start + change.text.len() };
+                    let change = Change {
+                        start,
+                        old_end,
+                        new_end: start + change.text.len(),
+                    };
                     let parsed = kit_lang::reparse(&self.parsed, &self.text, &text, change);
                     (text, parsed)
                 }

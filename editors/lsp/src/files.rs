@@ -32,7 +32,8 @@ pub(crate) fn stamp(open: &Open, path: &Path) -> Stamp {
     }
 }
 
-/// File access that records every requested path, so that results can be invalidated when one of the files changes.
+/// File access that records every requested path, so that results can be invalidated when one of
+/// the files changes.
 pub(crate) struct TrackedFiles<'a> {
     open: &'a Open,
     versions: RefCell<BTreeMap<PathBuf, Stamp>>,
@@ -40,7 +41,10 @@ pub(crate) struct TrackedFiles<'a> {
 
 impl<'a> TrackedFiles<'a> {
     pub(crate) fn new(open: &'a Open) -> Self {
-        Self { open, versions: RefCell::default() }
+        Self {
+            open,
+            versions: RefCell::default(),
+        }
     }
 
     /// The recorded paths and versions.
@@ -62,9 +66,15 @@ impl Files for TrackedFiles<'_> {
         self.note(path);
         Disk.identity(path).or_else(|error| {
             // An unsaved document has no file yet, but its directory exists.
-            let (Some(directory), Some(name)) = (path.parent(), path.file_name()) else { return Err(error) };
+            let (Some(directory), Some(name)) = (path.parent(), path.file_name()) else {
+                return Err(error);
+            };
             let unsaved = Disk.identity(directory)?.join(name);
-            if self.open.by_path(&unsaved).is_some() { Ok(unsaved) } else { Err(error) }
+            if self.open.by_path(&unsaved).is_some() {
+                Ok(unsaved)
+            } else {
+                Err(error)
+            }
         })
     }
 
@@ -78,7 +88,10 @@ impl Files for TrackedFiles<'_> {
 
     fn names_in(&self, directory: &Path) -> Vec<String> {
         let mut names = Disk.names_in(directory);
-        let open = self.open.iter().filter_map(|document| document.path.as_deref());
+        let open = self
+            .open
+            .iter()
+            .filter_map(|document| document.path.as_deref());
         let here = open.filter(|path| path.parent() == Some(directory));
         names.extend(here.filter_map(|path| Some(path.file_name()?.to_str()?.to_owned())));
         names

@@ -1,7 +1,9 @@
 //! Folding ranges and selection ranges.
 
 use kit_lang::{SyntaxKind, SyntaxNode, SyntaxToken};
-use lsp_types::{FoldingRange, FoldingRangeKind, FoldingRangeParams, SelectionRange, SelectionRangeParams};
+use lsp_types::{
+    FoldingRange, FoldingRangeKind, FoldingRangeParams, SelectionRange, SelectionRangeParams,
+};
 
 use crate::server::RequestError;
 use crate::state::State;
@@ -12,7 +14,12 @@ pub(crate) fn folding(
     params: FoldingRangeParams,
 ) -> Result<Option<Vec<FoldingRange>>, RequestError> {
     let view = View::new(state, &params.text_document.uri)?;
-    let lines = |start: u32, end: u32| (view.document.lines.line_of(start), view.document.lines.line_of(end));
+    let lines = |start: u32, end: u32| {
+        (
+            view.document.lines.line_of(start),
+            view.document.lines.line_of(end),
+        )
+    };
     let mut all = Vec::new();
     let mut add = |start: u32, end: u32, kind: Option<FoldingRangeKind>| {
         let (start_line, end_line) = lines(start, end);
@@ -33,13 +40,25 @@ pub(crate) fn folding(
             // Keep the line with the closing bracket visible.
             let end = u32::from(place.end()).saturating_sub(1);
             let line = view.document.lines.line_of(end);
-            let before = view.document.lines.bounds(view.text(), line.saturating_sub(1)).map_or(end, |(_, last)| last);
+            let before = view
+                .document
+                .lines
+                .bounds(view.text(), line.saturating_sub(1))
+                .map_or(end, |(_, last)| last);
             add(place.start().into(), before.min(end), None);
         }
     }
-    let uses: Vec<SyntaxNode> = view.root().children().filter(|node| node.kind() == SyntaxKind::USE).collect();
+    let uses: Vec<SyntaxNode> = view
+        .root()
+        .children()
+        .filter(|node| node.kind() == SyntaxKind::USE)
+        .collect();
     if let (Some(first), Some(last)) = (uses.first(), uses.last()) {
-        add(first.text_range().start().into(), last.text_range().end().into(), Some(FoldingRangeKind::Imports));
+        add(
+            first.text_range().start().into(),
+            last.text_range().end().into(),
+            Some(FoldingRangeKind::Imports),
+        );
     }
     for (start, end) in comments(&view.root()) {
         add(start, end, Some(FoldingRangeKind::Comment));
@@ -103,19 +122,31 @@ pub(crate) fn selection(
         if let Some(token) = view.token_at(offset) {
             let mut inner: Vec<(u32, u32)> = Vec::new();
             if !token.kind().is_trivia() {
-                inner.push((token.text_range().start().into(), token.text_range().end().into()));
+                inner.push((
+                    token.text_range().start().into(),
+                    token.text_range().end().into(),
+                ));
             }
             for node in token.parent_ancestors() {
-                inner.push((node.text_range().start().into(), node.text_range().end().into()));
+                inner.push((
+                    node.text_range().start().into(),
+                    node.text_range().end().into(),
+                ));
             }
             places.extend(inner.into_iter().rev());
         }
         places.dedup();
         let mut around: Option<SelectionRange> = None;
         for (start, end) in places {
-            around = Some(SelectionRange { range: view.range(start, end), parent: around.map(Box::new) });
+            around = Some(SelectionRange {
+                range: view.range(start, end),
+                parent: around.map(Box::new),
+            });
         }
-        around.unwrap_or(SelectionRange { range: view.range(offset, offset), parent: None })
+        around.unwrap_or(SelectionRange {
+            range: view.range(offset, offset),
+            parent: None,
+        })
     };
     Ok(Some(params.positions.into_iter().map(at).collect()))
 }

@@ -2,7 +2,10 @@
 
 use std::ops::Range;
 
-use lsp_types::{DocumentFormattingParams, DocumentOnTypeFormattingParams, DocumentRangeFormattingParams, TextEdit};
+use lsp_types::{
+    DocumentFormattingParams, DocumentOnTypeFormattingParams, DocumentRangeFormattingParams,
+    TextEdit,
+};
 
 use crate::server::RequestError;
 use crate::state::State;
@@ -24,7 +27,11 @@ pub(crate) fn range(
     let view = View::new(state, &params.text_document.uri)?;
     let (first, end) = (params.range.start.line, params.range.end);
     // A selection that ends at the start of a line does not include that line.
-    let last = if end.character == 0 && end.line > first { end.line - 1 } else { end.line };
+    let last = if end.character == 0 && end.line > first {
+        end.line - 1
+    } else {
+        end.line
+    };
     Ok(formatted(&view).map(|text| within(&view, &text, first, last)))
 }
 
@@ -35,13 +42,16 @@ pub(crate) fn on_type(
 ) -> Result<Option<Vec<TextEdit>>, RequestError> {
     let at = params.text_document_position;
     let view = View::new(state, &at.text_document.uri)?;
-    let Some(text) = formatted(&view) else { return Ok(None) };
+    let Some(text) = formatted(&view) else {
+        return Ok(None);
+    };
     let line = at.position.line;
     let (first, last) = if params.ch == "}" {
         let offset = view.offset(at.position).saturating_sub(1);
         let bracket = view.root().token_at_offset(offset.into()).right_biased();
-        let start =
-            bracket.and_then(|bracket| bracket.parent()).map_or(offset, |node| node.text_range().start().into());
+        let start = bracket
+            .and_then(|bracket| bracket.parent())
+            .map_or(offset, |node| node.text_range().start().into());
         (view.position(start).line, line)
     } else {
         (line.saturating_sub(1), line.saturating_sub(1))
@@ -69,14 +79,18 @@ impl Change {
     }
 }
 
-/// The edits within a range of lines. Returns none if they depend on edits outside the range: formatting their result
-/// must give the same text as formatting the whole document.
+/// The edits within a range of lines. Returns none if they depend on edits outside the range:
+/// formatting their result must give the same text as formatting the whole document.
 fn within(view: &View, new: &str, first: u32, last: u32) -> Vec<TextEdit> {
     let old: Vec<&str> = view.text().split_inclusive('\n').collect();
     let mut changes = changes(&old, new);
     changes.retain(|change| change.is_within(first, last));
     let is_whole = || kit_lang::format(&applied(&old, &changes)).is_ok_and(|text| text == new);
-    if changes.iter().all(|change| change.is_space) || is_whole() { edits(view, &old, changes) } else { Vec::new() }
+    if changes.iter().all(|change| change.is_space) || is_whole() {
+        edits(view, &old, changes)
+    } else {
+        Vec::new()
+    }
 }
 
 /// The original text with some of the changes applied.
@@ -97,16 +111,23 @@ fn edits(view: &View, old: &[&str], changes: Vec<Change>) -> Vec<TextEdit> {
         if line >= old.len() {
             return view.position(u32::try_from(view.text().len()).unwrap_or(u32::MAX));
         }
-        lsp_types::Position { line: u32::try_from(line).unwrap_or(u32::MAX), character: 0 }
+        lsp_types::Position {
+            line: u32::try_from(line).unwrap_or(u32::MAX),
+            character: 0,
+        }
     };
     let edit = |change: Change| TextEdit {
-        range: lsp_types::Range { start: position(change.lines.start), end: position(change.lines.end) },
+        range: lsp_types::Range {
+            start: position(change.lines.start),
+            end: position(change.lines.end),
+        },
         new_text: change.new,
     };
     changes.into_iter().map(edit).collect()
 }
 
-/// Differences between the original and the formatted text, by line, so that the cursor and bookmarks stay in place.
+/// Differences between the original and the formatted text, by line, so that the cursor and
+/// bookmarks stay in place.
 fn changes(old: &[&str], new: &str) -> Vec<Change> {
     let new: Vec<&str> = new.split_inclusive('\n').collect();
     let difference = similar::TextDiff::configure()
@@ -116,17 +137,31 @@ fn changes(old: &[&str], new: &str) -> Vec<Change> {
         .diff_slices(old, &new);
     let change = |from: Range<usize>, to: Range<usize>| {
         let (before, after) = (old[from.clone()].concat(), new[to].concat());
-        Change { lines: from, is_space: differs_only_in_whitespace(&before, &after), new: after }
+        Change {
+            lines: from,
+            is_space: differs_only_in_whitespace(&before, &after),
+            new: after,
+        }
     };
-    let changed = difference.ops().iter().filter(|op| op.tag() != similar::DiffTag::Equal);
+    let changed = difference
+        .ops()
+        .iter()
+        .filter(|op| op.tag() != similar::DiffTag::Equal);
     changed
         .flat_map(|op| {
             let (from, to) = (op.old_range(), op.new_range());
-            // If only whitespace differs, split the change into lines so that each can be applied separately.
+            // If only whitespace differs, split the change into lines so that each can be applied
+            // separately.
             let mut pairs = from.clone().zip(to.clone());
-            if from.len() == to.len() && pairs.clone().all(|(at, to)| differs_only_in_whitespace(old[at], new[to])) {
+            if from.len() == to.len()
+                && pairs
+                    .clone()
+                    .all(|(at, to)| differs_only_in_whitespace(old[at], new[to]))
+            {
                 let changed = pairs.by_ref().filter(|(at, to)| old[*at] != new[*to]);
-                return changed.map(|(at, to)| change(at..at + 1, to..to + 1)).collect::<Vec<_>>();
+                return changed
+                    .map(|(at, to)| change(at..at + 1, to..to + 1))
+                    .collect::<Vec<_>>();
             }
             vec![change(from, to)]
         })
@@ -134,6 +169,10 @@ fn changes(old: &[&str], new: &str) -> Vec<Change> {
 }
 
 fn differs_only_in_whitespace(one: &str, other: &str) -> bool {
-    let written = |text: &'_ str| text.chars().filter(|one| !one.is_whitespace()).collect::<String>();
+    let written = |text: &'_ str| {
+        text.chars()
+            .filter(|one| !one.is_whitespace())
+            .collect::<String>()
+    };
     written(one) == written(other)
 }

@@ -13,7 +13,10 @@ use crate::view::View;
 /// Maximum length of a hint in characters. Longer hints are omitted.
 const MAX_LENGTH: usize = 40;
 
-pub(crate) fn hints(state: &mut State, params: InlayHintParams) -> Result<Option<Vec<InlayHint>>, RequestError> {
+pub(crate) fn hints(
+    state: &mut State,
+    params: InlayHintParams,
+) -> Result<Option<Vec<InlayHint>>, RequestError> {
     let view = View::new(state, &params.text_document.uri)?;
     let (start, end) = view.bytes(params.range);
     let mut all = Vec::new();
@@ -66,11 +69,18 @@ fn declaration(view: &View, decl: &Decl, visible: TextRange, all: &mut Vec<Inlay
 fn block_values(view: &View, block: Option<ast::Block>, visible: TextRange) -> Vec<InlayHint> {
     let mut all = Vec::new();
     let Some(block) = block else { return all };
-    for item in block.items().filter(|item| is_shown(item.syntax(), visible)) {
+    for item in block
+        .items()
+        .filter(|item| is_shown(item.syntax(), visible))
+    {
         match item {
             Item::Field(field) => match field.value() {
-                Some(ast::Expr::Record(value)) => all.extend(block_values(view, value.block(), visible)),
-                Some(ast::Expr::Construct(value)) => all.extend(block_values(view, value.block(), visible)),
+                Some(ast::Expr::Record(value)) => {
+                    all.extend(block_values(view, value.block(), visible))
+                }
+                Some(ast::Expr::Construct(value)) => {
+                    all.extend(block_values(view, value.block(), visible))
+                }
                 Some(value) => all.extend(computed_value(view, &value)),
                 None => {}
             },
@@ -93,10 +103,20 @@ fn type_of(view: &View, decl: &Decl) -> Option<InlayHint> {
     if named.kind != SymbolKind::Constant {
         return None;
     }
-    let ty = named.ty.filter(|ty| ty != "?" && ty.chars().count() <= MAX_LENGTH)?;
+    let ty = named
+        .ty
+        .filter(|ty| ty != "?" && ty.chars().count() <= MAX_LENGTH)?;
     // The type is obvious: `let node = aws.Machine { … }`.
-    let is_said = matches!(decl, Decl::Let(one) if matches!(one.value(), Some(ast::Expr::Construct(_))));
-    (!is_said).then(|| hint(view.position(place.end().into()), format!(": {ty}"), InlayHintKind::TYPE, false))
+    let is_said =
+        matches!(decl, Decl::Let(one) if matches!(one.value(), Some(ast::Expr::Construct(_))));
+    (!is_said).then(|| {
+        hint(
+            view.position(place.end().into()),
+            format!(": {ty}"),
+            InlayHintKind::TYPE,
+            false,
+        )
+    })
 }
 
 /// The inferred result type of a function without one.
@@ -104,8 +124,14 @@ fn result(view: &View, function: &ast::Fn) -> Option<InlayHint> {
     let index = view.index()?;
     let name = function.name()?;
     let found = index.use_at(view.source(), name.token().text_range().start().into())?;
-    let ty = index.signature(&found.symbol)?.result.filter(|ty| ty != "?" && ty.chars().count() <= MAX_LENGTH)?;
-    let params = function.syntax().children().find(|node| node.kind() == kit_lang::SyntaxKind::FN_PARAMS)?;
+    let ty = index
+        .signature(&found.symbol)?
+        .result
+        .filter(|ty| ty != "?" && ty.chars().count() <= MAX_LENGTH)?;
+    let params = function
+        .syntax()
+        .children()
+        .find(|node| node.kind() == kit_lang::SyntaxKind::FN_PARAMS)?;
     let end = view.position(params.text_range().end().into());
     Some(hint(end, format!(": {ty}"), InlayHintKind::TYPE, false))
 }
@@ -116,7 +142,9 @@ fn computed_value(view: &View, value: &ast::Expr) -> Option<InlayHint> {
     if seen.is_literal || matches!(value, ast::Expr::String(_) | ast::Expr::Literal(_)) {
         return None;
     }
-    let Known::Values(values) = seen.known else { return None };
+    let Known::Values(values) = seen.known else {
+        return None;
+    };
     if values.iter().any(|value| !value.is_single) {
         return None;
     }
@@ -135,10 +163,19 @@ fn machines(view: &View, group: &ast::Group) -> Option<InlayHint> {
     let name = group.name()?.token().text_range();
     let span = view.span(name.start().into(), name.end().into());
     // A group with a `count` field shows the number there.
-    let count = view.index()?.group_at(span).filter(|group| group.has_members)?.count?;
+    let count = view
+        .index()?
+        .group_at(span)
+        .filter(|group| group.has_members)?
+        .count?;
     let role = group.role()?;
     let end = view.position(role.syntax().text_range().end().into());
-    Some(hint(end, labels::count(count, "machine"), InlayHintKind::PARAMETER, true))
+    Some(hint(
+        end,
+        labels::count(count, "machine"),
+        InlayHintKind::PARAMETER,
+        true,
+    ))
 }
 
 fn hint(position: Position, label: String, kind: InlayHintKind, padded: bool) -> InlayHint {

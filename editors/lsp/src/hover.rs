@@ -20,18 +20,28 @@ fn of_name(view: &View, offset: u32) -> Option<Hover> {
     let name = view.use_at(offset)?;
     let named = index.named(&name.symbol);
     let written = view.slice(name.span.start, name.span.end).trim_matches('"');
-    let path = if named.path.is_empty() { written } else { named.path.as_str() };
+    let path = if named.path.is_empty() {
+        written
+    } else {
+        named.path.as_str()
+    };
     let mut parts = Vec::new();
     let head = match index.signature(&name.symbol) {
         Some(signature) => {
             let label = labels::signature(&signature, |span| view.text_at(span).to_owned()).label;
-            if named.kind == SymbolKind::Function { format!("fn {label}") } else { label }
+            if named.kind == SymbolKind::Function {
+                format!("fn {label}")
+            } else {
+                label
+            }
         }
         None => {
             let seen = index.seen(name).map(|seen| seen.ty);
             let ty = match named.kind {
                 // Variables and fields: use the type at this position.
-                SymbolKind::Variable | SymbolKind::BuiltInField | SymbolKind::Method => seen.or(named.ty.clone()),
+                SymbolKind::Variable | SymbolKind::BuiltInField | SymbolKind::Method => {
+                    seen.or(named.ty.clone())
+                }
                 _ => named.ty.clone().or(seen),
             };
             let word = labels::kind(named.kind);
@@ -69,9 +79,16 @@ fn of_name(view: &View, offset: u32) -> Option<Hover> {
 
 /// The role of a group and its machine count.
 fn role(view: &View, name: &Use) -> String {
-    let group = view.index().and_then(|index| index.group_at(index.declared(&name.symbol)?));
-    let Some(group) = group else { return String::new() };
-    let role = group.role.map(|role| format!(": {role}")).unwrap_or_default();
+    let group = view
+        .index()
+        .and_then(|index| index.group_at(index.declared(&name.symbol)?));
+    let Some(group) = group else {
+        return String::new();
+    };
+    let role = group
+        .role
+        .map(|role| format!(": {role}"))
+        .unwrap_or_default();
     match group.count {
         Some(count) => format!("{role} # {}", labels::count(count, "machine")),
         None => role,
@@ -128,7 +145,10 @@ pub(crate) fn documentation_at(view: &View, declared: kit_lang::Span) -> Option<
 
 fn shown(view: &View, start: u32, end: u32, parts: &[String]) -> Hover {
     Hover {
-        contents: HoverContents::Markup(MarkupContent { kind: MarkupKind::Markdown, value: parts.join("\n\n") }),
+        contents: HoverContents::Markup(MarkupContent {
+            kind: MarkupKind::Markdown,
+            value: parts.join("\n\n"),
+        }),
         range: Some(view.range(start, end)),
     }
 }

@@ -58,7 +58,9 @@ pub(crate) fn completion(kind: SymbolKind) -> CompletionItemKind {
         SymbolKind::Component | SymbolKind::ResourceType => CompletionItemKind::CLASS,
         SymbolKind::Role => CompletionItemKind::INTERFACE,
         SymbolKind::Module => CompletionItemKind::MODULE,
-        SymbolKind::Field | SymbolKind::RuntimeField | SymbolKind::BuiltInField => CompletionItemKind::FIELD,
+        SymbolKind::Field | SymbolKind::RuntimeField | SymbolKind::BuiltInField => {
+            CompletionItemKind::FIELD
+        }
         SymbolKind::Metadata => CompletionItemKind::PROPERTY,
         SymbolKind::Method => CompletionItemKind::METHOD,
     }
@@ -75,10 +77,15 @@ pub(crate) fn known(known: &Known, place: impl Fn(Span) -> String) -> String {
         Known::Nothing => String::new(),
         Known::Values(values) if values.len() == 1 => format!("**known**: `{}`", values[0].text),
         Known::Values(values) => {
-            let all: Vec<String> = values.iter().map(|value| format!("`{}`", value.text)).collect();
+            let all: Vec<String> = values
+                .iter()
+                .map(|value| format!("`{}`", value.text))
+                .collect();
             format!("**known**, per iteration: {}", all.join(", "))
         }
-        Known::Unknown(what, Some(since)) => format!("**not yet known**: depends on {what} ({})", place(*since)),
+        Known::Unknown(what, Some(since)) => {
+            format!("**not yet known**: depends on {what} ({})", place(*since))
+        }
         Known::Unknown(what, None) => format!("**not yet known**: depends on {what}"),
         Known::RuntimeValue(what) => format!("**known only at run time**: {what}"),
     }
@@ -90,7 +97,8 @@ pub(crate) struct Label {
     pub(crate) params: Vec<(usize, usize)>,
 }
 
-/// Formats a signature: `fn(a: int, b: int = 1): int`. `text` returns the source of a default value.
+/// Formats a signature: `fn(a: int, b: int = 1): int`. `text` returns the source of a default
+/// value.
 pub(crate) fn signature(signature: &Signature, text: impl Fn(Span) -> String) -> Label {
     let mut label = format!("{}(", signature.name);
     let mut params = Vec::new();

@@ -1,7 +1,8 @@
 //! Language server for Kit (`kitc lsp`).
 //!
-//! Diagnostics come from the same compiler entry points as in `kitc check`, so the editor and CI always agree.
-//! [`serve`] speaks the protocol over any connection; `kitc lsp` uses standard input and output.
+//! Diagnostics come from the same compiler entry points as in `kitc check`, so the editor and CI
+//! always agree. [`serve`] speaks the protocol over any connection; `kitc lsp` uses standard input
+//! and output.
 
 mod actions;
 mod calls;

@@ -40,7 +40,11 @@ pub fn serve(connection: &Connection, pages: Pages) -> Ended {
     };
     // Fall back to the default capabilities if the parameters are invalid.
     let params: InitializeParams = serde_json::from_value(params).unwrap_or_default();
-    let offered = params.capabilities.general.as_ref().and_then(|general| general.position_encodings.as_deref());
+    let offered = params
+        .capabilities
+        .general
+        .as_ref()
+        .and_then(|general| general.position_encodings.as_deref());
     let encoding = Encoding::negotiate(offered);
     let answer = serde_json::json!({
         "capabilities": capabilities(encoding),
@@ -63,7 +67,9 @@ pub fn serve(connection: &Connection, pages: Pages) -> Ended {
             server.answer(response);
         }
         match message {
-            None if queue.is_closed() => return Ended::Abruptly("the client disconnected without `exit`".to_owned()),
+            None if queue.is_closed() => {
+                return Ended::Abruptly("the client disconnected without `exit`".to_owned());
+            }
             None => continue,
             Some(Message::Notification(last)) if last.method == "exit" => {
                 return if shut_down {
@@ -74,7 +80,11 @@ pub fn serve(connection: &Connection, pages: Pages) -> Ended {
             }
             Some(Message::Request(request)) if shut_down => {
                 let refused = "the server is shut down".to_owned();
-                server.answer(Response::new_err(request.id, ErrorCode::InvalidRequest as i32, refused));
+                server.answer(Response::new_err(
+                    request.id,
+                    ErrorCode::InvalidRequest as i32,
+                    refused,
+                ));
             }
             Some(Message::Request(request)) if request.method == "shutdown" => {
                 shut_down = true;
@@ -83,8 +93,9 @@ pub fn serve(connection: &Connection, pages: Pages) -> Ended {
             Some(Message::Request(request)) => server.request(request),
             Some(Message::Notification(notification)) if !shut_down => {
                 server.notification(notification);
-                // Check only after the last of several pending changes. Publish diagnostics before answering the next
-                // request, so that a client with constant requests still receives them.
+                // Check only after the last of several pending changes. Publish diagnostics before
+                // answering the next request, so that a client with constant requests still
+                // receives them.
                 let mut cancelled = Vec::new();
                 if !queue.next_is_text_change(&mut cancelled) {
                     server.publish(queue.has_requests());
@@ -100,13 +111,21 @@ pub fn serve(connection: &Connection, pages: Pages) -> Ended {
 
 /// Returns true if the client highlights by its own grammar and adds semantic tokens to it.
 fn has_grammar(editor: &ClientCapabilities) -> bool {
-    let tokens = editor.text_document.as_ref().and_then(|text| text.semantic_tokens.as_ref());
-    tokens.and_then(|tokens| tokens.augments_syntax_tokens).unwrap_or(false)
+    let tokens = editor
+        .text_document
+        .as_ref()
+        .and_then(|text| text.semantic_tokens.as_ref());
+    tokens
+        .and_then(|tokens| tokens.augments_syntax_tokens)
+        .unwrap_or(false)
 }
 
 /// Returns true if the client supports snippets in completions.
 fn takes_snippets(editor: &ClientCapabilities) -> bool {
-    let completion = editor.text_document.as_ref().and_then(|document| document.completion.as_ref());
+    let completion = editor
+        .text_document
+        .as_ref()
+        .and_then(|document| document.completion.as_ref());
     let item = completion.and_then(|completion| completion.completion_item.as_ref());
     item.and_then(|item| item.snippet_support).unwrap_or(false)
 }
@@ -114,10 +133,19 @@ fn takes_snippets(editor: &ClientCapabilities) -> bool {
 /// The workspace folders at startup.
 #[allow(deprecated, reason = "older clients send only `root_uri`")]
 fn folders(params: &InitializeParams) -> Vec<PathBuf> {
-    let named = params.workspace_folders.iter().flatten().map(|folder| &folder.uri);
+    let named = params
+        .workspace_folders
+        .iter()
+        .flatten()
+        .map(|folder| &folder.uri);
     let mut all: Vec<PathBuf> = named.filter_map(|uri| uri.to_file_path().ok()).collect();
     if all.is_empty() {
-        all.extend(params.root_uri.as_ref().and_then(|uri| uri.to_file_path().ok()));
+        all.extend(
+            params
+                .root_uri
+                .as_ref()
+                .and_then(|uri| uri.to_file_path().ok()),
+        );
     }
     all
 }

@@ -1,8 +1,8 @@
 //! Go to definition, find references, highlight.
 
 use lsp_types::{
-    DocumentHighlight, DocumentHighlightKind, DocumentHighlightParams, GotoDefinitionParams, GotoDefinitionResponse,
-    Location, ReferenceParams,
+    DocumentHighlight, DocumentHighlightKind, DocumentHighlightParams, GotoDefinitionParams,
+    GotoDefinitionResponse, Location, ReferenceParams,
 };
 
 use crate::server::RequestError;
@@ -17,8 +17,12 @@ pub(crate) fn definition(
     let at = params.text_document_position_params;
     let view = View::new(state, &at.text_document.uri)?;
     let offset = view.offset(at.position);
-    let declared = view.use_at(offset).and_then(|name| view.program.declared(&name.symbol));
-    Ok(declared.and_then(|span| view.location(span)).map(GotoDefinitionResponse::Scalar))
+    let declared = view
+        .use_at(offset)
+        .and_then(|name| view.program.declared(&name.symbol));
+    Ok(declared
+        .and_then(|span| view.location(span))
+        .map(GotoDefinitionResponse::Scalar))
 }
 
 pub(crate) fn type_definition(
@@ -28,17 +32,28 @@ pub(crate) fn type_definition(
     let at = params.text_document_position_params;
     let view = View::new(state, &at.text_document.uri)?;
     let offset = view.offset(at.position);
-    let declared = view.use_at(offset).and_then(|name| view.index()?.type_declared(name));
-    Ok(declared.and_then(|span| view.location(span)).map(GotoDefinitionResponse::Scalar))
+    let declared = view
+        .use_at(offset)
+        .and_then(|name| view.index()?.type_declared(name));
+    Ok(declared
+        .and_then(|span| view.location(span))
+        .map(GotoDefinitionResponse::Scalar))
 }
 
-pub(crate) fn references(state: &mut State, params: ReferenceParams) -> Result<Option<Vec<Location>>, RequestError> {
+pub(crate) fn references(
+    state: &mut State,
+    params: ReferenceParams,
+) -> Result<Option<Vec<Location>>, RequestError> {
     let at = params.text_document_position;
     let view = View::new(state, &at.text_document.uri)?;
     let offset = view.offset(at.position);
-    let Some(place) = DeclarationSite::at(&view, offset) else { return Ok(None) };
+    let Some(place) = DeclarationSite::at(&view, offset) else {
+        return Ok(None);
+    };
     let found = references_to(state, &view, &place);
-    let wanted = found.into_iter().filter(|found| params.context.include_declaration || !found.declares);
+    let wanted = found
+        .into_iter()
+        .filter(|found| params.context.include_declaration || !found.declares);
     Ok(Some(wanted.map(|found| found.location).collect()))
 }
 
@@ -49,14 +64,24 @@ pub(crate) fn highlight(
     let at = params.text_document_position_params;
     let view = View::new(state, &at.text_document.uri)?;
     let offset = view.offset(at.position);
-    let Some(name) = view.use_at(offset) else { return Ok(None) };
+    let Some(name) = view.use_at(offset) else {
+        return Ok(None);
+    };
     if view.program.declared(&name.symbol).is_none() {
         return Ok(None);
     }
-    let same = view.program.uses().iter().filter(|other| other.symbol == name.symbol);
+    let same = view
+        .program
+        .uses()
+        .iter()
+        .filter(|other| other.symbol == name.symbol);
     let highlights = same.map(|other| DocumentHighlight {
         range: view.range(other.span.start, other.span.end),
-        kind: Some(if other.declares { DocumentHighlightKind::WRITE } else { DocumentHighlightKind::READ }),
+        kind: Some(if other.declares {
+            DocumentHighlightKind::WRITE
+        } else {
+            DocumentHighlightKind::READ
+        }),
     });
     Ok(Some(highlights.collect()))
 }

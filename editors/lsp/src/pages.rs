@@ -1,7 +1,8 @@
-//! Read-only files for content that is not in the workspace: standard library modules and error code pages.
+//! Read-only files for content that is not in the workspace: standard library modules and error
+//! code pages.
 //!
-//! Virtual documents would need an extension for each editor. Every editor can open a file, and its search,
-//! highlighting and history work there.
+//! Virtual documents would need an extension for each editor. Every editor can open a file, and its
+//! search, highlighting and history work there.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -18,10 +19,14 @@ pub struct Pages {
 }
 
 impl Pages {
-    /// Uses the given directory and creates it when needed. Without a directory, no files are written.
+    /// Uses the given directory and creates it when needed. Without a directory, no files are
+    /// written.
     #[must_use]
     pub fn new(directory: Option<PathBuf>) -> Self {
-        Self { directory, written: BTreeMap::new() }
+        Self {
+            directory,
+            written: BTreeMap::new(),
+        }
     }
 
     /// The file of a standard library module such as `std/aws`.
@@ -36,7 +41,8 @@ impl Pages {
         self.file(&format!("explain/{code}.md"), info.page)
     }
 
-    /// The module path, such as `std/aws`, if the file is a standard library module written by [`Pages`].
+    /// The module path, such as `std/aws`, if the file is a standard library module written by
+    /// [`Pages`].
     pub(crate) fn module_at(&self, path: &Path) -> Option<&'static str> {
         let directory = self.directory.as_deref()?;
         let inside = path.strip_prefix(directory).ok().or_else(|| {
@@ -52,13 +58,16 @@ impl Pages {
         if let Some(known) = self.written.get(&path) {
             return known.clone();
         }
-        let url = written(&path, text).then(|| Url::from_file_path(&path).ok()).flatten();
+        let url = written(&path, text)
+            .then(|| Url::from_file_path(&path).ok())
+            .flatten();
         self.written.insert(path, url.clone());
         url
     }
 }
 
-/// Writes a read-only file atomically, unless it already has this content. Returns false on failure.
+/// Writes a read-only file atomically, unless it already has this content. Returns false on
+/// failure.
 fn written(path: &Path, text: &str) -> bool {
     if fs::read(path).is_ok_and(|found| found == text.as_bytes()) {
         return true;
@@ -66,7 +75,8 @@ fn written(path: &Path, text: &str) -> bool {
     let write = || -> std::io::Result<()> {
         let directory = path.parent().unwrap_or(Path::new("/"));
         fs::create_dir_all(directory)?;
-        // Other servers may write the same file at the same time, so use a temporary name per process.
+        // Other servers may write the same file at the same time, so use a temporary name per
+        // process.
         let unfinished = path.with_extension(format!("{}.unfinished", std::process::id()));
         fs::write(&unfinished, text)?;
         let mut permissions = fs::metadata(&unfinished)?.permissions();
@@ -79,5 +89,8 @@ fn written(path: &Path, text: &str) -> bool {
 
 /// All codes that `kitc check` can report.
 fn all_codes() -> impl Iterator<Item = &'static CodeInfo> {
-    kit_lang::CODES.iter().chain(kit_compiler::CODES).chain(kit_loader::CODES)
+    kit_lang::CODES
+        .iter()
+        .chain(kit_compiler::CODES)
+        .chain(kit_loader::CODES)
 }

@@ -1,5 +1,5 @@
-//! Completion in unfinished code: analyses the document with a placeholder name at the cursor, so that the syntax tree
-//! is complete there.
+//! Completion in unfinished code: analyses the document with a placeholder name at the cursor, so
+//! that the syntax tree is complete there.
 
 use std::rc::Rc;
 
@@ -15,8 +15,8 @@ pub(crate) const HERE: &str = "kit__here";
 /// Placeholder for a type name.
 pub(crate) const HERE_TYPE: &str = "Kit__here";
 
-/// Replaces the word at `offset` by a placeholder and returns the new view and the end of the placeholder. Of several
-/// ways to complete the code, takes the one with the fewest syntax errors.
+/// Replaces the word at `offset` by a placeholder and returns the new view and the end of the
+/// placeholder. Of several ways to complete the code, takes the one with the fewest syntax errors.
 pub(crate) fn patched(state: &mut State, view: &View, offset: u32) -> Option<(View, u32)> {
     let (start, end) = word(view.text(), offset);
     let ways = [
@@ -40,16 +40,31 @@ pub(crate) fn patched(state: &mut State, view: &View, offset: u32) -> Option<(Vi
     let document = Document::new(url, path, document.version, state.next_stamp(), &text);
     let program = Rc::new(state.analyse(&document));
     let offset = start + u32::try_from(name.len()).unwrap_or(0);
-    Some((View { document, program, encoding: view.encoding }, offset))
+    Some((
+        View {
+            document,
+            program,
+            encoding: view.encoding,
+        },
+        offset,
+    ))
 }
 
 /// Analyses the document with one edit applied.
-pub(crate) fn with_edit(state: &mut State, view: &View, (start, end, new): &(u32, u32, String)) -> View {
+pub(crate) fn with_edit(
+    state: &mut State,
+    view: &View,
+    (start, end, new): &(u32, u32, String),
+) -> View {
     let old = &view.document;
     let (start, old_end) = (*start as usize, *end as usize);
     let mut text = old.text.to_string();
     text.replace_range(start..old_end, new);
-    let change = Change { start, old_end, new_end: start + new.len() };
+    let change = Change {
+        start,
+        old_end,
+        new_end: start + new.len(),
+    };
     let document = Document {
         stamp: state.next_stamp(),
         parsed: kit_lang::reparse(&old.parsed, &old.text, &text, change),
@@ -58,7 +73,11 @@ pub(crate) fn with_edit(state: &mut State, view: &View, (start, end, new): &(u32
         ..old.clone()
     };
     let program = Rc::new(state.analyse(&document));
-    View { document, program, encoding: view.encoding }
+    View {
+        document,
+        program,
+        encoding: view.encoding,
+    }
 }
 
 /// The range of the word at an offset; may be empty.
@@ -69,5 +88,8 @@ pub(crate) fn word(text: &str, offset: u32) -> (u32, u32) {
     let after = text.get(at..).unwrap_or_default();
     let start = before.len() - before.chars().rev().take_while(|one| is_word(*one)).count();
     let end = at + after.chars().take_while(|one| is_word(*one)).count();
-    (u32::try_from(start).unwrap_or(offset), u32::try_from(end).unwrap_or(offset))
+    (
+        u32::try_from(start).unwrap_or(offset),
+        u32::try_from(end).unwrap_or(offset),
+    )
 }

@@ -32,7 +32,8 @@ pub(crate) struct Program {
     /// Names, types and values. `None` if they were not requested or the document is not a program.
     pub(crate) index: Option<Index>,
     pub(crate) detail: Detail,
-    /// The document in `sources`. For a test file, this is the test text followed by the tested file.
+    /// The document in `sources`. For a test file, this is the test text followed by the tested
+    /// file.
     pub(crate) subject: SourceId,
     /// For a test file: how its text was joined with the tested file.
     pub(crate) joined: Option<Joined>,
@@ -48,7 +49,8 @@ pub(crate) struct Program {
 impl Program {
     /// Maps a span from the index to the file that contains it.
     pub(crate) fn original_span(&self, span: Span) -> Span {
-        self.joined.map_or(span, |joined| joined.original_span(span))
+        self.joined
+            .map_or(span, |joined| joined.original_span(span))
     }
 
     /// The span of a declaration; `None` for built-in names.
@@ -58,38 +60,68 @@ impl Program {
 
     /// The text of a source, without the appended tested file.
     pub(crate) fn text(&self, source: SourceId) -> &str {
-        let text = self.sources.get(source).map_or("", |source| source.text.as_str());
-        self.joined.filter(|joined| joined.root == source).map_or(text, |joined| joined.tests(text))
+        let text = self
+            .sources
+            .get(source)
+            .map_or("", |source| source.text.as_str());
+        self.joined
+            .filter(|joined| joined.root == source)
+            .map_or(text, |joined| joined.tests(text))
     }
 
     /// All names in the document, sorted by position.
     pub(crate) fn uses(&self) -> &[Use] {
-        let uses = self.index.as_ref().map_or(&[][..], |index| index.uses(self.subject));
-        let Some(joined) = self.joined else { return uses };
+        let uses = self
+            .index
+            .as_ref()
+            .map_or(&[][..], |index| index.uses(self.subject));
+        let Some(joined) = self.joined else {
+            return uses;
+        };
         &uses[..uses.partition_point(|name| joined.is_of_tests(name.span))]
     }
 
     pub(crate) fn lines(&self, source: SourceId) -> Rc<Lines> {
-        let text = self.sources.get(source).map_or("", |source| source.text.as_str());
-        self.lines.borrow_mut().entry(source).or_insert_with(|| Rc::new(Lines::new(text))).clone()
+        let text = self
+            .sources
+            .get(source)
+            .map_or("", |source| source.text.as_str());
+        self.lines
+            .borrow_mut()
+            .entry(source)
+            .or_insert_with(|| Rc::new(Lines::new(text)))
+            .clone()
     }
 
     pub(crate) fn tree(&self, source: SourceId) -> Option<SyntaxNode> {
         let text = &self.sources.get(source)?.text;
-        Some(self.trees.borrow_mut().entry(source).or_insert_with(|| kit_lang::parse(text)).syntax())
+        Some(
+            self.trees
+                .borrow_mut()
+                .entry(source)
+                .or_insert_with(|| kit_lang::parse(text))
+                .syntax(),
+        )
     }
 
     /// Converts a span to an LSP range.
     pub(crate) fn range(&self, span: Span, encoding: Encoding) -> Range {
         let span = self.original_span(span);
-        let text = self.sources.get(span.source).map_or("", |source| source.text.as_str());
-        self.lines(span.source).range(text, span.start, span.end, encoding)
+        let text = self
+            .sources
+            .get(span.source)
+            .map_or("", |source| source.text.as_str());
+        self.lines(span.source)
+            .range(text, span.start, span.end, encoding)
     }
 
     /// Converts a span to a URL and range; `None` if the file cannot be opened.
     pub(crate) fn location(&self, span: Span, encoding: Encoding) -> Option<Location> {
         let span = self.original_span(span);
         let uri = self.urls.get(&span.source)?.clone();
-        Some(Location { uri, range: self.range(span, encoding) })
+        Some(Location {
+            uri,
+            range: self.range(span, encoding),
+        })
     }
 }

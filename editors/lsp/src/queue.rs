@@ -1,10 +1,13 @@
-//! Queue of incoming messages. Makes it possible to cancel requests and to process several keystrokes together.
+//! Queue of incoming messages. Makes it possible to cancel requests and to process several
+//! keystrokes together.
 
 use std::collections::VecDeque;
 
 use crossbeam_channel::{Receiver, TryRecvError};
 use lsp_server::{ErrorCode, Message, RequestId, Response};
-use lsp_types::notification::{DidChangeTextDocument, DidCloseTextDocument, DidOpenTextDocument, Notification as _};
+use lsp_types::notification::{
+    DidChangeTextDocument, DidCloseTextDocument, DidOpenTextDocument, Notification as _,
+};
 
 /// Maximum number of queued messages. The client has to wait when the queue is full.
 const MAX_WAITING: usize = 1024;
@@ -17,11 +20,15 @@ pub(crate) struct Queue {
 
 impl Queue {
     pub(crate) fn new(receiver: Receiver<Message>) -> Self {
-        Self { receiver, waiting: VecDeque::new(), closed: false }
+        Self {
+            receiver,
+            waiting: VecDeque::new(),
+            closed: false,
+        }
     }
 
-    /// Waits for the next message. Returns `None` if the client disconnected or there are only cancellations to report.
-    /// Responses to cancelled requests are added to `cancelled`.
+    /// Waits for the next message. Returns `None` if the client disconnected or there are only
+    /// cancellations to report. Responses to cancelled requests are added to `cancelled`.
     pub(crate) fn next(&mut self, cancelled: &mut Vec<Response>) -> Option<Message> {
         self.fill(cancelled);
         if self.waiting.is_empty() && cancelled.is_empty() && !self.closed {
@@ -36,13 +43,19 @@ impl Queue {
     /// Returns true if the next message is another document change.
     pub(crate) fn next_is_text_change(&mut self, cancelled: &mut Vec<Response>) -> bool {
         self.fill(cancelled);
-        let changes = [DidOpenTextDocument::METHOD, DidChangeTextDocument::METHOD, DidCloseTextDocument::METHOD];
+        let changes = [
+            DidOpenTextDocument::METHOD,
+            DidChangeTextDocument::METHOD,
+            DidCloseTextDocument::METHOD,
+        ];
         matches!(self.waiting.front(), Some(Message::Notification(next)) if changes.contains(&next.method.as_str()))
     }
 
     /// Returns true if a request is waiting.
     pub(crate) fn has_requests(&self) -> bool {
-        self.waiting.iter().any(|message| matches!(message, Message::Request(_)))
+        self.waiting
+            .iter()
+            .any(|message| matches!(message, Message::Request(_)))
     }
 
     /// Returns true if the client disconnected and all messages are processed.
@@ -69,11 +82,18 @@ impl Queue {
             self.waiting.push_back(message);
             return;
         }
-        let Some(id) = id_in(&notification.params) else { return };
-        let is_meant = |waiting: &Message| matches!(waiting, Message::Request(request) if request.id == id);
+        let Some(id) = id_in(&notification.params) else {
+            return;
+        };
+        let is_meant =
+            |waiting: &Message| matches!(waiting, Message::Request(request) if request.id == id);
         if let Some(at) = self.waiting.iter().position(is_meant) {
             self.waiting.remove(at);
-            cancelled.push(Response::new_err(id, ErrorCode::RequestCanceled as i32, "cancelled".to_owned()));
+            cancelled.push(Response::new_err(
+                id,
+                ErrorCode::RequestCanceled as i32,
+                "cancelled".to_owned(),
+            ));
         }
     }
 }

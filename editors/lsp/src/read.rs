@@ -1,5 +1,5 @@
-//! Reads and checks a document like `kitc check`: a program with its modules, a test file with the tested file, or a
-//! parameter file.
+//! Reads and checks a document like `kitc check`: a program with its modules, a test file with the
+//! tested file, or a parameter file.
 
 use std::path::{Path, PathBuf};
 
@@ -24,11 +24,18 @@ pub(crate) struct Read {
 impl Read {
     /// A result with diagnostics only.
     fn without_names(root: SourceId, found: Findings) -> Self {
-        Self { root, found, index: None, joined: None, files: Vec::new() }
+        Self {
+            root,
+            found,
+            index: None,
+            joined: None,
+            files: Vec::new(),
+        }
     }
 }
 
-/// Reads a document with its modules and checks it: with `check` if there is one, otherwise with an index of names.
+/// Reads a document with its modules and checks it: with `check` if there is one, otherwise with an
+/// index of names.
 pub(crate) fn read(
     sources: &mut Sources,
     document: &Document,
@@ -41,9 +48,18 @@ pub(crate) fn read(
     };
     let next = sources.next_id();
     let is_too_large = document.text.len() > kit_lang::MAX_SOURCE_BYTES;
-    if let Some(too_large) = is_too_large.then(|| kit_lang::decode(document.text.as_bytes(), next).1).flatten() {
+    if let Some(too_large) = is_too_large
+        .then(|| kit_lang::decode(document.text.as_bytes(), next).1)
+        .flatten()
+    {
         let root = sources.add(name, &*document.text);
-        return Read::without_names(root, Findings { diagnostics: vec![too_large], omitted: 0 });
+        return Read::without_names(
+            root,
+            Findings {
+                diagnostics: vec![too_large],
+                omitted: 0,
+            },
+        );
     }
     if let Some(path) = &document.path
         && let Some(tested) = kit_loader::tested(path)
@@ -56,8 +72,17 @@ pub(crate) fn read(
     if file.values().next().is_some() && file.declarations().next().is_none() {
         // A parameter file: its names and types can be checked only together with a program.
         let diagnostics = document.parsed.diagnostics(root);
-        let omitted = document.parsed.error_count().saturating_sub(diagnostics.len());
-        return Read::without_names(root, Findings { diagnostics, omitted });
+        let omitted = document
+            .parsed
+            .error_count()
+            .saturating_sub(diagnostics.len());
+        return Read::without_names(
+            root,
+            Findings {
+                diagnostics,
+                omitted,
+            },
+        );
     }
     checked(sources, root, document.path.as_deref(), tracked, check)
 }
@@ -74,7 +99,8 @@ fn checked(
         tracked.note(&directory.join(LOCK_NAME));
         tracked.note(&directory.join(COPIES_NAME));
     }
-    let loaded = kit_loader::load_with_locations(sources, root, path, tracked, &mut Locked::for_root(path));
+    let loaded =
+        kit_loader::load_with_locations(sources, root, path, tracked, &mut Locked::for_root(path));
     let mut found = loaded.found;
     let (checked, index) = match check {
         Some(check) => (check.check(sources, root), None),
@@ -86,7 +112,13 @@ fn checked(
     found.diagnostics.extend(checked.diagnostics);
     found.omitted += checked.omitted;
     found.diagnostics.dedup();
-    Read { root, found, index, joined: None, files: loaded.files }
+    Read {
+        root,
+        found,
+        index,
+        joined: None,
+        files: loaded.files,
+    }
 }
 
 /// Checks a test file together with the file it tests.
@@ -98,29 +130,54 @@ fn tests(
     check: Option<&mut IncrementalCheck>,
 ) -> Read {
     let (name, tested_name) = (path.to_string_lossy(), tested.to_string_lossy());
-    let last = |path: &Path| path.file_name().unwrap_or_default().to_string_lossy().into_owned();
-    let next = sources.next_id();
-    let start = Span { source: next, start: 0, end: 0 };
-    let found = tracked.identity(tested).and_then(|identity| Ok((tracked.read(&identity)?, identity)));
-    let (text, identity) = match found.map(|(bytes, identity)| (kit_lang::decode(&bytes, next), identity)) {
-        Ok(((text, None), identity)) => (text, identity),
-        unread => {
-            let alone = || kit_loader::tested_file_missing(&last(path), &last(tested), start);
-            let read_error =
-                unread.ok().and_then(|((_, read_error), _)| read_error).map_or_else(alone, |read_error| Diagnostic {
-                    // Report it in the test file, which is the open document.
-                    span: start,
-                    ..read_error
-                });
-            let root = sources.add(name, &*document.text);
-            return Read::without_names(root, Findings { diagnostics: vec![read_error], omitted: 0 });
-        }
+    let last = |path: &Path| {
+        path.file_name()
+            .unwrap_or_default()
+            .to_string_lossy()
+            .into_owned()
     };
+    let next = sources.next_id();
+    let start = Span {
+        source: next,
+        start: 0,
+        end: 0,
+    };
+    let found = tracked
+        .identity(tested)
+        .and_then(|identity| Ok((tracked.read(&identity)?, identity)));
+    let (text, identity) =
+        match found.map(|(bytes, identity)| (kit_lang::decode(&bytes, next), identity)) {
+            Ok(((text, None), identity)) => (text, identity),
+            unread => {
+                let alone = || kit_loader::tested_file_missing(&last(path), &last(tested), start);
+                let read_error = unread
+                    .ok()
+                    .and_then(|((_, read_error), _)| read_error)
+                    .map_or_else(alone, |read_error| Diagnostic {
+                        // Report it in the test file, which is the open document.
+                        span: start,
+                        ..read_error
+                    });
+                let root = sources.add(name, &*document.text);
+                return Read::without_names(
+                    root,
+                    Findings {
+                        diagnostics: vec![read_error],
+                        omitted: 0,
+                    },
+                );
+            }
+        };
     let file = sources.add(tested_name, text);
     let (joined, alone) = Joined::new(sources, &name, &document.text, file);
     let mut read = checked(sources, joined.root, Some(tested), tracked, check);
-    // Syntax errors in either file hide the errors of the joint check, but names are still available.
-    read.found = if alone.has_errors() { alone } else { joined.of_tests(read.found) };
+    // Syntax errors in either file hide the errors of the joint check, but names are still
+    // available.
+    read.found = if alone.has_errors() {
+        alone
+    } else {
+        joined.of_tests(read.found)
+    };
     read.files.push((file, identity));
     read.joined = Some(joined);
     read

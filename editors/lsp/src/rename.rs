@@ -8,7 +8,9 @@ use std::rc::Rc;
 use kit_compiler::SymbolKind;
 use kit_lang::{SourceId, SyntaxKind};
 use lsp_server::ErrorCode;
-use lsp_types::{PrepareRenameResponse, RenameParams, TextDocumentPositionParams, TextEdit, Url, WorkspaceEdit};
+use lsp_types::{
+    PrepareRenameResponse, RenameParams, TextDocumentPositionParams, TextEdit, Url, WorkspaceEdit,
+};
 
 use crate::program::Program;
 use crate::server::RequestError;
@@ -25,33 +27,49 @@ pub(crate) fn prepare(
 ) -> Result<Option<PrepareRenameResponse>, RequestError> {
     let view = View::new(state, &at.text_document.uri)?;
     let offset = view.offset(at.position);
-    let Some(name) = view.use_at(offset) else { return Ok(None) };
+    let Some(name) = view.use_at(offset) else {
+        return Ok(None);
+    };
     renameable_kind(&view, offset)?;
     let (start, end) = (name.span.start, name.span.end);
     let kind = view.index().map(|index| index.named(&name.symbol).kind);
     // For a module path, offer the last part, which is the module's name.
     let written = view.slice(start, end);
-    let placeholder = if kind == Some(SymbolKind::Module) { stem(written) } else { written };
+    let placeholder = if kind == Some(SymbolKind::Module) {
+        stem(written)
+    } else {
+        written
+    };
     Ok(Some(PrepareRenameResponse::RangeWithPlaceholder {
         range: view.range(start, end),
         placeholder: placeholder.to_owned(),
     }))
 }
 
-pub(crate) fn rename(state: &mut State, params: RenameParams) -> Result<Option<WorkspaceEdit>, RequestError> {
+pub(crate) fn rename(
+    state: &mut State,
+    params: RenameParams,
+) -> Result<Option<WorkspaceEdit>, RequestError> {
     let at = params.text_document_position;
     let view = View::new(state, &at.text_document.uri)?;
     let offset = view.offset(at.position);
     let kind = renameable_kind(&view, offset)?;
     let new = params.new_name;
     check_name(&new, kind)?;
-    let Some(place) = DeclarationSite::at(&view, offset) else { return Ok(None) };
-    if let Some(why) = name_conflict(&view, offset, &new, kind).or_else(|| syntax_errors(state, &view, &place, kind)) {
+    let Some(place) = DeclarationSite::at(&view, offset) else {
+        return Ok(None);
+    };
+    if let Some(why) = name_conflict(&view, offset, &new, kind)
+        .or_else(|| syntax_errors(state, &view, &place, kind))
+    {
         return Err(RequestError::new(ErrorCode::RequestFailed, why));
     }
     let mut changes: BTreeMap<Url, Vec<TextEdit>> = BTreeMap::new();
     if !is_file_local(kind) {
-        let declared = view.index().zip(view.use_at(offset)).and_then(|(index, name)| index.declared(&name.symbol));
+        let declared = view
+            .index()
+            .zip(view.use_at(offset))
+            .and_then(|(index, name)| index.declared(&name.symbol));
         let old = declared.map_or("", |declared| view.text_at(declared));
         let unchanged = if kind == SymbolKind::Parameter {
             let files = parameter_files::rename(state, &place, old, &new);
@@ -65,7 +83,10 @@ pub(crate) fn rename(state: &mut State, params: RenameParams) -> Result<Option<W
         state.notices.extend(skipped_notice(old, unchanged));
     }
     for found in references_to(state, &view, &place) {
-        let mut edit = TextEdit { range: found.location.range, new_text: new.clone() };
+        let mut edit = TextEdit {
+            range: found.location.range,
+            new_text: new.clone(),
+        };
         let (start, end) = found.bytes;
         let written = view.slice(start, end);
         let here = Some(&found.location.uri) == view.program.urls.get(&view.source());
@@ -75,13 +96,19 @@ pub(crate) fn rename(state: &mut State, params: RenameParams) -> Result<Option<W
                 continue;
             }
             // Keep the path and add an alias.
-            edit = TextEdit { range: view.range(end, end), new_text: format!(" as {new}") };
+            edit = TextEdit {
+                range: view.range(end, end),
+                new_text: format!(" as {new}"),
+            };
         } else if here && written.starts_with('"') {
             edit.new_text = format!("{new:?}");
         }
         changes.entry(found.location.uri).or_default().push(edit);
     }
-    Ok(Some(WorkspaceEdit { changes: Some(changes.into_iter().collect()), ..WorkspaceEdit::default() }))
+    Ok(Some(WorkspaceEdit {
+        changes: Some(changes.into_iter().collect()),
+        ..WorkspaceEdit::default()
+    }))
 }
 
 fn is_path(written: &str) -> bool {
@@ -103,7 +130,9 @@ fn renameable_kind(view: &View, offset: u32) -> Result<SymbolKind, RequestError>
     if named.kind == SymbolKind::Module {
         return Ok(named.kind);
     }
-    let Some(declared) = named.declared else { return refused("cannot rename a built-in name") };
+    let Some(declared) = named.declared else {
+        return refused("cannot rename a built-in name");
+    };
     if named.is_std {
         return refused("cannot rename a name of the standard library");
     }
@@ -122,13 +151,23 @@ fn check_name(text: &str, kind: SymbolKind) -> Result<(), RequestError> {
     let refused = |why: String| Err(RequestError::new(ErrorCode::RequestFailed, why));
     let mut all = text.chars();
     let first = all.next().unwrap_or(' ');
-    if !(first.is_ascii_alphabetic() || first == '_') || !all.all(|one| one.is_ascii_alphanumeric() || one == '_') {
-        return refused(format!("invalid name `{text}`: use letters, digits and `_`, and start with a letter"));
+    if !(first.is_ascii_alphabetic() || first == '_')
+        || !all.all(|one| one.is_ascii_alphanumeric() || one == '_')
+    {
+        return refused(format!(
+            "invalid name `{text}`: use letters, digits and `_`, and start with a letter"
+        ));
     }
     let capital = matches!(kind, SymbolKind::Type | SymbolKind::Component);
     if kit_lang::names_a_type(text) != capital {
-        let wanted = if capital { "an upper-case letter" } else { "a lower-case letter" };
-        return refused(format!("invalid name `{text}`: this kind of name starts with {wanted}"));
+        let wanted = if capital {
+            "an upper-case letter"
+        } else {
+            "a lower-case letter"
+        };
+        return refused(format!(
+            "invalid name `{text}`: this kind of name starts with {wanted}"
+        ));
     }
     let is_field = matches!(kind, SymbolKind::Field | SymbolKind::RuntimeField);
     if !is_field && (SyntaxKind::from_keyword(text).is_some() || matches!(text, "meta" | "it")) {
@@ -139,7 +178,10 @@ fn check_name(text: &str, kind: SymbolKind) -> Result<(), RequestError> {
 
 /// Returns an error message if the name is already used in the declaring file.
 fn name_conflict(view: &View, offset: u32, new: &str, kind: SymbolKind) -> Option<String> {
-    if matches!(kind, SymbolKind::Field | SymbolKind::RuntimeField | SymbolKind::Member | SymbolKind::Output) {
+    if matches!(
+        kind,
+        SymbolKind::Field | SymbolKind::RuntimeField | SymbolKind::Member | SymbolKind::Output
+    ) {
         return None;
     }
     let index = view.index()?;
@@ -153,7 +195,10 @@ fn name_conflict(view: &View, offset: u32, new: &str, kind: SymbolKind) -> Optio
             && view.text_at(name.span) == new
             && !matches!(
                 index.kind(&name.symbol).0,
-                SymbolKind::Field | SymbolKind::RuntimeField | SymbolKind::Member | SymbolKind::Output
+                SymbolKind::Field
+                    | SymbolKind::RuntimeField
+                    | SymbolKind::Member
+                    | SymbolKind::Output
             )
     })?;
     let place = view.program.original_span(same.span);
@@ -163,34 +208,55 @@ fn name_conflict(view: &View, offset: u32, new: &str, kind: SymbolKind) -> Optio
     } else {
         format!(" of {}", file_name(&view.program, place.source))
     };
-    Some(format!("`{new}` is already declared on line {line}{file}; names in a file must be unique"))
+    Some(format!(
+        "`{new}` is already declared on line {line}{file}; names in a file must be unique"
+    ))
 }
 
 /// Returns an error message if a file that may contain the name has syntax errors.
-fn syntax_errors(state: &mut State, view: &View, place: &DeclarationSite, kind: SymbolKind) -> Option<String> {
+fn syntax_errors(
+    state: &mut State,
+    view: &View,
+    place: &DeclarationSite,
+    kind: SymbolKind,
+) -> Option<String> {
     let mut concerned = vec![view.program.clone()];
     if !is_file_local(kind) {
-        let uses =
-            |program: &Rc<Program>| program.index.is_some() && program.urls.values().any(|url| *url == place.url);
+        let uses = |program: &Rc<Program>| {
+            program.index.is_some() && program.urls.values().any(|url| *url == place.url)
+        };
         concerned.extend(programs(state).into_iter().filter(uses));
     }
-    let has_errors = |program: &Program, source: SourceId| kit_lang::parse(program.text(source)).has_errors();
+    let has_errors =
+        |program: &Program, source: SourceId| kit_lang::parse(program.text(source)).has_errors();
     concerned.iter().find_map(|program| {
-        let declares = program.urls.iter().filter(|(_, url)| !place.only_here && **url == place.url);
-        let mut sources = std::iter::once(program.subject).chain(declares.map(|(source, _)| *source));
+        let declares = program
+            .urls
+            .iter()
+            .filter(|(_, url)| !place.only_here && **url == place.url);
+        let mut sources =
+            std::iter::once(program.subject).chain(declares.map(|(source, _)| *source));
         let broken = sources.find(|source| has_errors(program, *source))?;
         let file = file_name(program, broken);
-        Some(format!("cannot rename: {file} has syntax errors, so references in it may be missed"))
+        Some(format!(
+            "cannot rename: {file} has syntax errors, so references in it may be missed"
+        ))
     })
 }
 
 /// Parameter files, which have no index, that contain a word.
 fn files_with_word(state: &mut State, name: &str) -> Vec<String> {
     let has_name = |program: &Rc<Program>| {
-        let mut words = program.text(program.subject).split(|one: char| !one.is_ascii_alphanumeric() && one != '_');
+        let mut words = program
+            .text(program.subject)
+            .split(|one: char| !one.is_ascii_alphanumeric() && one != '_');
         program.index.is_none() && words.any(|word| word == name)
     };
-    programs(state).into_iter().filter(has_name).map(|program| file_name(&program, program.subject)).collect()
+    programs(state)
+        .into_iter()
+        .filter(has_name)
+        .map(|program| file_name(&program, program.subject))
+        .collect()
 }
 
 /// Warning about files that may contain the name but were not changed.
@@ -198,10 +264,16 @@ fn skipped_notice(old: &str, mut files: Vec<String>) -> Option<String> {
     files.sort();
     let more = files.len().saturating_sub(MAX_NAMED);
     files.truncate(MAX_NAMED);
-    let more = if more > 0 { format!(" and {more} more") } else { String::new() };
+    let more = if more > 0 {
+        format!(" and {more} more")
+    } else {
+        String::new()
+    };
     (!files.is_empty()).then(|| {
         let files = files.join(", ");
-        format!("`{old}` was not renamed in {files}{more}: these files may belong to another cluster")
+        format!(
+            "`{old}` was not renamed in {files}{more}: these files may belong to another cluster"
+        )
     })
 }
 
@@ -211,6 +283,9 @@ fn is_file_local(kind: SymbolKind) -> bool {
 }
 
 fn file_name(program: &Program, source: SourceId) -> String {
-    let name = program.sources.get(source).map_or("", |source| source.name.as_str());
+    let name = program
+        .sources
+        .get(source)
+        .map_or("", |source| source.name.as_str());
     name.rsplit('/').next().unwrap_or(name).to_owned()
 }

@@ -2,16 +2,18 @@
 
 use lsp_server::{ErrorCode, Request};
 use lsp_types::request::{
-    CallHierarchyIncomingCalls, CallHierarchyOutgoingCalls, CallHierarchyPrepare, CodeActionRequest, CodeLensRequest,
-    Completion, DocumentHighlightRequest, DocumentLinkRequest, DocumentSymbolRequest, FoldingRangeRequest, Formatting,
-    GotoDefinition, GotoTypeDefinition, HoverRequest, InlayHintRequest, OnTypeFormatting, PrepareRenameRequest,
-    RangeFormatting, References, Rename, Request as _, SelectionRangeRequest, SemanticTokensFullRequest,
+    CallHierarchyIncomingCalls, CallHierarchyOutgoingCalls, CallHierarchyPrepare,
+    CodeActionRequest, CodeLensRequest, Completion, DocumentHighlightRequest, DocumentLinkRequest,
+    DocumentSymbolRequest, FoldingRangeRequest, Formatting, GotoDefinition, GotoTypeDefinition,
+    HoverRequest, InlayHintRequest, OnTypeFormatting, PrepareRenameRequest, RangeFormatting,
+    References, Rename, Request as _, SelectionRangeRequest, SemanticTokensFullRequest,
     SemanticTokensRangeRequest, SignatureHelpRequest, WorkspaceSymbolRequest,
 };
 use lsp_types::{
-    CallHierarchyServerCapability, CodeActionProviderCapability, CodeLensOptions, CompletionOptions,
-    DocumentLinkOptions, DocumentOnTypeFormattingOptions, FoldingRangeProviderCapability, HoverProviderCapability,
-    OneOf, RenameOptions, SelectionRangeProviderCapability, SemanticTokensFullOptions, SemanticTokensOptions,
+    CallHierarchyServerCapability, CodeActionProviderCapability, CodeLensOptions,
+    CompletionOptions, DocumentLinkOptions, DocumentOnTypeFormattingOptions,
+    FoldingRangeProviderCapability, HoverProviderCapability, OneOf, RenameOptions,
+    SelectionRangeProviderCapability, SemanticTokensFullOptions, SemanticTokensOptions,
     ServerCapabilities, SignatureHelpOptions, TypeDefinitionProviderCapability,
 };
 use serde_json::Value;
@@ -19,8 +21,8 @@ use serde_json::Value;
 use crate::server::RequestError;
 use crate::state::State;
 use crate::{
-    actions, calls, completion, folding, formatting, hints, hover, lens, links, navigation, rename, signature, symbols,
-    tokens,
+    actions, calls, completion, folding, formatting, hints, hover, lens, links, navigation, rename,
+    signature, symbols, tokens,
 };
 
 /// Adds the supported requests to the server capabilities.
@@ -48,8 +50,10 @@ pub(crate) fn offer(capabilities: &mut ServerCapabilities) {
     );
     capabilities.folding_range_provider = Some(FoldingRangeProviderCapability::Simple(true));
     capabilities.selection_range_provider = Some(SelectionRangeProviderCapability::Simple(true));
-    capabilities.document_link_provider =
-        Some(DocumentLinkOptions { resolve_provider: Some(false), work_done_progress_options: Default::default() });
+    capabilities.document_link_provider = Some(DocumentLinkOptions {
+        resolve_provider: Some(false),
+        work_done_progress_options: Default::default(),
+    });
     capabilities.document_formatting_provider = Some(OneOf::Left(true));
     capabilities.document_range_formatting_provider = Some(OneOf::Left(true));
     capabilities.document_on_type_formatting_provider = Some(DocumentOnTypeFormattingOptions {
@@ -57,16 +61,24 @@ pub(crate) fn offer(capabilities: &mut ServerCapabilities) {
         more_trigger_character: letters(&["\n"]),
     });
     capabilities.inlay_hint_provider = Some(OneOf::Left(true));
-    capabilities.code_lens_provider = Some(CodeLensOptions { resolve_provider: Some(false) });
-    capabilities.completion_provider =
-        Some(CompletionOptions { trigger_characters: letters(&[".", "\"", "/"]), ..CompletionOptions::default() });
-    capabilities.signature_help_provider =
-        Some(SignatureHelpOptions { trigger_characters: letters(&["(", ","]), ..SignatureHelpOptions::default() });
-    capabilities.code_action_provider = Some(CodeActionProviderCapability::Options(actions::options()));
+    capabilities.code_lens_provider = Some(CodeLensOptions {
+        resolve_provider: Some(false),
+    });
+    capabilities.completion_provider = Some(CompletionOptions {
+        trigger_characters: letters(&[".", "\"", "/"]),
+        ..CompletionOptions::default()
+    });
+    capabilities.signature_help_provider = Some(SignatureHelpOptions {
+        trigger_characters: letters(&["(", ","]),
+        ..SignatureHelpOptions::default()
+    });
+    capabilities.code_action_provider =
+        Some(CodeActionProviderCapability::Options(actions::options()));
     capabilities.call_hierarchy_provider = Some(CallHierarchyServerCapability::Simple(true));
 }
 
-/// Dispatches a request by method name: deserializes the parameters, calls the handler and serializes the result.
+/// Dispatches a request by method name: deserializes the parameters, calls the handler and
+/// serializes the result.
 macro_rules! answers {
     ($state:ident, $request:ident, { $($kind:ty => $answer:path,)* }) => {
         match $request.method.as_str() {

@@ -6,15 +6,18 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use crossbeam_channel::Sender;
 use lsp_server::{ErrorCode, Message, Notification, Request, RequestId, Response};
 use lsp_types::notification::{
-    DidChangeTextDocument, DidChangeWatchedFiles, DidChangeWorkspaceFolders, DidCloseTextDocument, DidOpenTextDocument,
-    DidSaveTextDocument, LogMessage, Notification as _, PublishDiagnostics, ShowMessage,
+    DidChangeTextDocument, DidChangeWatchedFiles, DidChangeWorkspaceFolders, DidCloseTextDocument,
+    DidOpenTextDocument, DidSaveTextDocument, LogMessage, Notification as _, PublishDiagnostics,
+    ShowMessage,
 };
 use lsp_types::request::{RegisterCapability, Request as _};
 use lsp_types::{
-    ClientCapabilities, Diagnostic, DidChangeWatchedFilesRegistrationOptions, FileSystemWatcher, GlobPattern,
-    LogMessageParams, MessageType, PublishDiagnosticsParams, Registration, RegistrationParams, SaveOptions,
-    ServerCapabilities, ShowMessageParams, TextDocumentSyncCapability, TextDocumentSyncKind, TextDocumentSyncOptions,
-    TextDocumentSyncSaveOptions, Url, WorkspaceFoldersServerCapabilities, WorkspaceServerCapabilities,
+    ClientCapabilities, Diagnostic, DidChangeWatchedFilesRegistrationOptions, FileSystemWatcher,
+    GlobPattern, LogMessageParams, MessageType, PublishDiagnosticsParams, Registration,
+    RegistrationParams, SaveOptions, ServerCapabilities, ShowMessageParams,
+    TextDocumentSyncCapability, TextDocumentSyncKind, TextDocumentSyncOptions,
+    TextDocumentSyncSaveOptions, Url, WorkspaceFoldersServerCapabilities,
+    WorkspaceServerCapabilities,
 };
 use serde::de::DeserializeOwned;
 
@@ -28,12 +31,16 @@ use crate::text::Encoding;
 pub(crate) fn capabilities(encoding: Encoding) -> ServerCapabilities {
     let mut capabilities = ServerCapabilities {
         position_encoding: Some(encoding.kind()),
-        text_document_sync: Some(TextDocumentSyncCapability::Options(TextDocumentSyncOptions {
-            open_close: Some(true),
-            change: Some(TextDocumentSyncKind::INCREMENTAL),
-            save: Some(TextDocumentSyncSaveOptions::SaveOptions(SaveOptions { include_text: Some(false) })),
-            ..TextDocumentSyncOptions::default()
-        })),
+        text_document_sync: Some(TextDocumentSyncCapability::Options(
+            TextDocumentSyncOptions {
+                open_close: Some(true),
+                change: Some(TextDocumentSyncKind::INCREMENTAL),
+                save: Some(TextDocumentSyncSaveOptions::SaveOptions(SaveOptions {
+                    include_text: Some(false),
+                })),
+                ..TextDocumentSyncOptions::default()
+            },
+        )),
         workspace: Some(WorkspaceServerCapabilities {
             workspace_folders: Some(WorkspaceFoldersServerCapabilities {
                 supported: Some(true),
@@ -65,15 +72,28 @@ pub(crate) struct RequestError {
 
 impl RequestError {
     pub(crate) fn new(code: ErrorCode, message: impl Into<String>) -> Self {
-        Self { code, message: message.into() }
+        Self {
+            code,
+            message: message.into(),
+        }
     }
 }
 
 impl Server {
     pub(crate) fn new(state: State, sender: Sender<Message>, editor: &ClientCapabilities) -> Self {
-        let watched = editor.workspace.as_ref().and_then(|workspace| workspace.did_change_watched_files.as_ref());
-        let watches = watched.and_then(|watched| watched.dynamic_registration).unwrap_or(false);
-        Self { state, sender, published: BTreeMap::new(), watches }
+        let watched = editor
+            .workspace
+            .as_ref()
+            .and_then(|workspace| workspace.did_change_watched_files.as_ref());
+        let watches = watched
+            .and_then(|watched| watched.dynamic_registration)
+            .unwrap_or(false);
+        Self {
+            state,
+            sender,
+            published: BTreeMap::new(),
+            watches,
+        }
     }
 
     /// Asks the client to report changes of `.kit` and `kit.lock` files on disk.
@@ -81,10 +101,16 @@ impl Server {
         if !self.watches {
             return;
         }
-        let watcher = |glob: &str| FileSystemWatcher { glob_pattern: GlobPattern::String(glob.to_owned()), kind: None };
-        let options =
-            DidChangeWatchedFilesRegistrationOptions { watchers: vec![watcher("**/*.kit"), watcher("**/kit.lock")] };
-        let Ok(options) = serde_json::to_value(options) else { return };
+        let watcher = |glob: &str| FileSystemWatcher {
+            glob_pattern: GlobPattern::String(glob.to_owned()),
+            kind: None,
+        };
+        let options = DidChangeWatchedFilesRegistrationOptions {
+            watchers: vec![watcher("**/*.kit"), watcher("**/kit.lock")],
+        };
+        let Ok(options) = serde_json::to_value(options) else {
+            return;
+        };
         let params = RegistrationParams {
             registrations: vec![Registration {
                 id: "watched-files".to_owned(),
@@ -93,7 +119,11 @@ impl Server {
             }],
         };
         let id = RequestId::from("watched-files".to_owned());
-        self.send(Message::Request(Request::new(id, RegisterCapability::METHOD.to_owned(), params)));
+        self.send(Message::Request(Request::new(
+            id,
+            RegisterCapability::METHOD.to_owned(),
+            params,
+        )));
     }
 
     /// Sends a message. Ignores a closed connection: the next read reports it.
@@ -112,7 +142,11 @@ impl Server {
         let state = &mut self.state;
         let answered = catch_unwind(AssertUnwindSafe(|| requests::answer(state, request)));
         let response = match answered {
-            Ok(Ok(value)) => Response { id, result: Some(value), error: None },
+            Ok(Ok(value)) => Response {
+                id,
+                result: Some(value),
+                error: None,
+            },
             Ok(Err(refused)) => Response::new_err(id, refused.code as i32, refused.message),
             Err(_) => {
                 self.recover(&method);
@@ -125,8 +159,14 @@ impl Server {
         };
         self.answer(response);
         for message in std::mem::take(&mut self.state.notices) {
-            let params = ShowMessageParams { typ: MessageType::WARNING, message };
-            self.send(Message::Notification(Notification::new(ShowMessage::METHOD.to_owned(), params)));
+            let params = ShowMessageParams {
+                typ: MessageType::WARNING,
+                message,
+            };
+            self.send(Message::Notification(Notification::new(
+                ShowMessage::METHOD.to_owned(),
+                params,
+            )));
         }
     }
 
@@ -140,46 +180,79 @@ impl Server {
     /// Discards all cached results after a panic, because they may be incomplete.
     fn recover(&mut self, method: &str) {
         self.state.forget();
-        self.log(format!("{method} failed; this is a bug in kitc, the server continues"));
+        self.log(format!(
+            "{method} failed; this is a bug in kitc, the server continues"
+        ));
     }
 
     fn log(&self, message: String) {
-        let params = LogMessageParams { typ: MessageType::ERROR, message };
-        self.send(Message::Notification(Notification::new(LogMessage::METHOD.to_owned(), params)));
+        let params = LogMessageParams {
+            typ: MessageType::ERROR,
+            message,
+        };
+        self.send(Message::Notification(Notification::new(
+            LogMessage::METHOD.to_owned(),
+            params,
+        )));
     }
 
     fn handle_notification(&mut self, notification: Notification) {
         match notification.method.as_str() {
             DidOpenTextDocument::METHOD => {
-                let Some(params) = self.read::<lsp_types::DidOpenTextDocumentParams>(notification) else { return };
+                let Some(params) = self.read::<lsp_types::DidOpenTextDocumentParams>(notification)
+                else {
+                    return;
+                };
                 let opened = params.text_document;
                 let path = self.state.path_of(&opened.uri);
                 let stamp = self.state.next_stamp();
                 self.state.forget_program(&opened.uri);
-                self.state.open.insert(Document::new(opened.uri, path, opened.version, stamp, &opened.text));
+                self.state.open.insert(Document::new(
+                    opened.uri,
+                    path,
+                    opened.version,
+                    stamp,
+                    &opened.text,
+                ));
             }
             DidChangeTextDocument::METHOD => {
-                let Some(params) = self.read::<lsp_types::DidChangeTextDocumentParams>(notification) else { return };
+                let Some(params) =
+                    self.read::<lsp_types::DidChangeTextDocumentParams>(notification)
+                else {
+                    return;
+                };
                 let (stamp, encoding) = (self.state.next_stamp(), self.state.encoding);
                 let changed = params.text_document;
                 // Ignore changes of documents that are not open.
-                let Some(document) = self.state.open.get_mut(&changed.uri) else { return };
+                let Some(document) = self.state.open.get_mut(&changed.uri) else {
+                    return;
+                };
                 document.change(changed.version, stamp, params.content_changes, encoding);
             }
             DidCloseTextDocument::METHOD => {
-                let Some(params) = self.read::<lsp_types::DidCloseTextDocumentParams>(notification) else { return };
+                let Some(params) = self.read::<lsp_types::DidCloseTextDocumentParams>(notification)
+                else {
+                    return;
+                };
                 self.state.open.remove(&params.text_document.uri);
                 self.state.forget_program(&params.text_document.uri);
             }
             DidChangeWorkspaceFolders::METHOD => {
-                let Some(params) = self.read::<lsp_types::DidChangeWorkspaceFoldersParams>(notification) else {
+                let Some(params) =
+                    self.read::<lsp_types::DidChangeWorkspaceFoldersParams>(notification)
+                else {
                     return;
                 };
                 let paths = |folders: Vec<lsp_types::WorkspaceFolder>| -> Vec<_> {
-                    folders.into_iter().filter_map(|folder| folder.uri.to_file_path().ok()).collect()
+                    folders
+                        .into_iter()
+                        .filter_map(|folder| folder.uri.to_file_path().ok())
+                        .collect()
                 };
                 let removed = paths(params.event.removed);
-                self.state.folders.retain(|folder| !removed.contains(folder));
+                self.state
+                    .folders
+                    .retain(|folder| !removed.contains(folder));
                 self.state.folders.extend(paths(params.event.added));
             }
             // Nothing to do: file versions are compared before a cached result is used.
@@ -192,19 +265,29 @@ impl Server {
         match serde_json::from_value(notification.params) {
             Ok(params) => Some(params),
             Err(error) => {
-                self.log(format!("invalid parameters of {}: {error}", notification.method));
+                self.log(format!(
+                    "invalid parameters of {}: {error}",
+                    notification.method
+                ));
                 None
             }
         }
     }
 
-    /// Publishes the diagnostics of all open documents and their modules, for files where they changed. If requests are
-    /// waiting, names are analysed in the same pass.
+    /// Publishes the diagnostics of all open documents and their modules, for files where they
+    /// changed. If requests are waiting, names are analysed in the same pass.
     pub(crate) fn publish(&mut self, has_waiting_requests: bool) {
-        let documents: Vec<Url> = self.state.open.iter().map(|document| document.url.clone()).collect();
+        let documents: Vec<Url> = self
+            .state
+            .open
+            .iter()
+            .map(|document| document.url.clone())
+            .collect();
         let mut all: BTreeMap<Url, Vec<Diagnostic>> = BTreeMap::new();
         for url in documents {
-            let program = match catch_unwind(AssertUnwindSafe(|| self.state.findings(&url, has_waiting_requests))) {
+            let program = match catch_unwind(AssertUnwindSafe(|| {
+                self.state.findings(&url, has_waiting_requests)
+            })) {
                 Ok(program) => program,
                 Err(_) => {
                     self.recover(PublishDiagnostics::METHOD);
@@ -212,7 +295,9 @@ impl Server {
                 }
             };
             let Some(program) = program else { continue };
-            for (file, found) in diagnostics::by_file(&program, self.state.encoding, &mut self.state.pages) {
+            for (file, found) in
+                diagnostics::by_file(&program, self.state.encoding, &mut self.state.pages)
+            {
                 let known = all.entry(file).or_default();
                 // A module is checked with each file that uses it: remove duplicates.
                 for diagnostic in found {
@@ -222,7 +307,12 @@ impl Server {
                 }
             }
         }
-        let gone: Vec<Url> = self.published.keys().filter(|url| !all.contains_key(*url)).cloned().collect();
+        let gone: Vec<Url> = self
+            .published
+            .keys()
+            .filter(|url| !all.contains_key(*url))
+            .cloned()
+            .collect();
         for url in gone {
             self.published.remove(&url);
             self.send_diagnostics(url, Vec::new());
@@ -237,7 +327,14 @@ impl Server {
 
     fn send_diagnostics(&self, uri: Url, diagnostics: Vec<Diagnostic>) {
         let version = self.state.open.get(&uri).map(|document| document.version);
-        let params = PublishDiagnosticsParams { uri, diagnostics, version };
-        self.send(Message::Notification(Notification::new(PublishDiagnostics::METHOD.to_owned(), params)));
+        let params = PublishDiagnosticsParams {
+            uri,
+            diagnostics,
+            version,
+        };
+        self.send(Message::Notification(Notification::new(
+            PublishDiagnostics::METHOD.to_owned(),
+            params,
+        )));
     }
 }

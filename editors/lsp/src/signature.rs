@@ -2,7 +2,9 @@
 
 use kit_lang::SyntaxKind;
 use kit_lang::ast::{self, AstNode as _};
-use lsp_types::{ParameterInformation, ParameterLabel, SignatureHelp, SignatureHelpParams, SignatureInformation};
+use lsp_types::{
+    ParameterInformation, ParameterLabel, SignatureHelp, SignatureHelpParams, SignatureInformation,
+};
 
 use crate::labels;
 use crate::patched::patched;
@@ -11,7 +13,10 @@ use crate::state::State;
 use crate::text::Encoding;
 use crate::view::View;
 
-pub(crate) fn help(state: &mut State, params: SignatureHelpParams) -> Result<Option<SignatureHelp>, RequestError> {
+pub(crate) fn help(
+    state: &mut State,
+    params: SignatureHelpParams,
+) -> Result<Option<SignatureHelp>, RequestError> {
     let at = params.text_document_position_params;
     let view = View::new(state, &at.text_document.uri)?;
     let offset = view.offset(at.position);
@@ -31,8 +36,15 @@ fn of(view: &View, offset: u32) -> Option<SignatureHelp> {
         let place = args.syntax().text_range();
         // The cursor must be between the parentheses.
         let open = u32::from(place.start()) < offset;
-        let closed = args.syntax().last_token().is_some_and(|last| last.kind() == SyntaxKind::R_PAREN);
-        let inside = if closed { offset < u32::from(place.end()) } else { offset <= u32::from(place.end()) };
+        let closed = args
+            .syntax()
+            .last_token()
+            .is_some_and(|last| last.kind() == SyntaxKind::R_PAREN);
+        let inside = if closed {
+            offset < u32::from(place.end())
+        } else {
+            offset <= u32::from(place.end())
+        };
         (open && inside).then_some((call, args))
     })?;
     let name = match call.callee()? {
@@ -42,19 +54,30 @@ fn of(view: &View, offset: u32) -> Option<SignatureHelp> {
     };
     let place = name.token().text_range();
     let found = index.use_at(view.source(), place.start().into());
-    let signature = found.and_then(|found| index.signature(&found.symbol)).or_else(|| match call.callee()? {
-        ast::Expr::Field(field) => index.method(view.span_of(field.base()?.syntax()), name.text()),
-        _ => None,
-    })?;
+    let signature = found
+        .and_then(|found| index.signature(&found.symbol))
+        .or_else(|| match call.callee()? {
+            ast::Expr::Field(field) => {
+                index.method(view.span_of(field.base()?.syntax()), name.text())
+            }
+            _ => None,
+        })?;
     let written = labels::signature(&signature, |span| view.text_at(span).to_owned());
     let units = |bytes: usize| Encoding::Utf16.length(&written.label[..bytes]);
-    let parameters = written.params.iter().map(|(start, end)| ParameterInformation {
-        label: ParameterLabel::LabelOffsets([units(*start), units(*end)]),
-        documentation: None,
+    let parameters = written
+        .params
+        .iter()
+        .map(|(start, end)| ParameterInformation {
+            label: ParameterLabel::LabelOffsets([units(*start), units(*end)]),
+            documentation: None,
+        });
+    let before = args
+        .syntax()
+        .children_with_tokens()
+        .filter_map(kit_lang::NodeOrToken::into_token);
+    let commas = before.filter(|token| {
+        token.kind() == SyntaxKind::COMMA && u32::from(token.text_range().start()) < offset
     });
-    let before = args.syntax().children_with_tokens().filter_map(kit_lang::NodeOrToken::into_token);
-    let commas =
-        before.filter(|token| token.kind() == SyntaxKind::COMMA && u32::from(token.text_range().start()) < offset);
     let active = u32::try_from(commas.count()).unwrap_or(0);
     let documentation = found
         .and_then(|found| index.declared(&found.symbol))

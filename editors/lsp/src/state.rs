@@ -15,8 +15,9 @@ use crate::program::{Detail, Program};
 use crate::read::read;
 use crate::text::Encoding;
 
-/// Size in bytes from which a document is analysed in two steps: diagnostics first, incrementally, and
-/// names on request. Smaller documents take a few milliseconds, and editors request names after each change anyway.
+/// Size in bytes from which a document is analysed in two steps: diagnostics first, incrementally,
+/// and names on request. Smaller documents take a few milliseconds, and editors request names after
+/// each change anyway.
 const LARGE: usize = 64 << 10;
 
 /// Open documents, by URL and by path.
@@ -123,16 +124,27 @@ impl State {
         self.program_with(url, Detail::Names)
     }
 
-    /// The diagnostics of an open document. For a large document, names are analysed only if requested.
+    /// The diagnostics of an open document. For a large document, names are analysed only if
+    /// requested.
     pub(crate) fn findings(&mut self, url: &Url, are_names_wanted: bool) -> Option<Rc<Program>> {
         let is_large = self.open.get(url)?.text.len() >= LARGE;
-        self.program_with(url, if is_large && !are_names_wanted { Detail::Findings } else { Detail::Names })
+        self.program_with(
+            url,
+            if is_large && !are_names_wanted {
+                Detail::Findings
+            } else {
+                Detail::Names
+            },
+        )
     }
 
     fn program_with(&mut self, url: &Url, detail: Detail) -> Option<Rc<Program>> {
         if let Some(known) = self.programs.get(url)
             && known.detail >= detail
-            && known.dependencies.iter().all(|(path, known)| stamp(&self.open, path) == *known)
+            && known
+                .dependencies
+                .iter()
+                .all(|(path, known)| stamp(&self.open, path) == *known)
             && known.stamp == self.open.get(url)?.stamp
         {
             return Some(known.clone());
@@ -150,7 +162,10 @@ impl State {
         let now = stamp(&self.open, path);
         if let Some((then, known)) = self.closed.get(path)
             && *then == now
-            && known.dependencies.iter().all(|(path, known)| stamp(&self.open, path) == *known)
+            && known
+                .dependencies
+                .iter()
+                .all(|(path, known)| stamp(&self.open, path) == *known)
         {
             return Some(known.clone());
         }
@@ -174,15 +189,23 @@ impl State {
     }
 
     fn read(&mut self, document: &Document, detail: Detail) -> Program {
-        if let Some(module) = document.path.as_deref().and_then(|path| self.pages.module_at(path)) {
+        if let Some(module) = document
+            .path
+            .as_deref()
+            .and_then(|path| self.pages.module_at(path))
+        {
             return self.standard(module, document);
         }
         let mut sources = Sources::new();
         let tracked = TrackedFiles::new(&self.open);
-        let check = (detail == Detail::Findings).then(|| self.checks.entry(document.url.clone()).or_default());
+        let check = (detail == Detail::Findings)
+            .then(|| self.checks.entry(document.url.clone()).or_default());
         let read = read(&mut sources, document, &tracked, check);
-        let mut urls: BTreeMap<_, _> =
-            read.files.iter().filter_map(|(source, path)| Some((*source, self.url_of(path)?))).collect();
+        let mut urls: BTreeMap<_, _> = read
+            .files
+            .iter()
+            .filter_map(|(source, path)| Some((*source, self.url_of(path)?)))
+            .collect();
         urls.insert(read.root, document.url.clone());
         let mut dependencies = tracked.into_versions();
         if let Some(path) = &document.path {
@@ -205,13 +228,16 @@ impl State {
         program
     }
 
-    /// Analyses a module of the standard library through a program that uses it. It has no diagnostics, because Kit's
-    /// build checks it.
+    /// Analyses a module of the standard library through a program that uses it. It has no
+    /// diagnostics, because Kit's build checks it.
     fn standard(&mut self, module: &str, document: &Document) -> Program {
         let mut sources = Sources::new();
         let root = sources.add("", format!("use {module}\n"));
         let (_, index) = kit_compiler::analyse(&mut sources, root);
-        let subject = sources.iter().find(|source| source.name == module).map_or(root, |source| source.id);
+        let subject = sources
+            .iter()
+            .find(|source| source.name == module)
+            .map_or(root, |source| source.id);
         let mut program = Program {
             stamp: document.stamp,
             sources,
@@ -236,7 +262,8 @@ impl State {
             .sources
             .iter()
             .filter(|source| {
-                kit_compiler::stdlib::module(&source.name).is_some_and(|module| module.text == source.text)
+                kit_compiler::stdlib::module(&source.name)
+                    .is_some_and(|module| module.text == source.text)
             })
             .map(|source| (source.id, source.name.clone()))
             .collect();
@@ -257,8 +284,23 @@ impl State {
 
     /// The canonical path of a file URL, also for a file that is not yet saved.
     pub(crate) fn path_of(&self, url: &Url) -> Option<PathBuf> {
-        let path = (url.scheme() == "file").then(|| url.to_file_path().ok()).flatten()?;
-        let unsaved = || Some(kit_loader::Disk.identity(path.parent()?).ok()?.join(path.file_name()?));
-        Some(kit_loader::Disk.identity(&path).ok().or_else(unsaved).unwrap_or(path.clone()))
+        let path = (url.scheme() == "file")
+            .then(|| url.to_file_path().ok())
+            .flatten()?;
+        let unsaved = || {
+            Some(
+                kit_loader::Disk
+                    .identity(path.parent()?)
+                    .ok()?
+                    .join(path.file_name()?),
+            )
+        };
+        Some(
+            kit_loader::Disk
+                .identity(&path)
+                .ok()
+                .or_else(unsaved)
+                .unwrap_or(path.clone()),
+        )
     }
 }

@@ -2,8 +2,8 @@
 
 use kit_lang::ast::{self, AstNode, Decl, FieldKey, Item};
 use lsp_types::{
-    DocumentSymbol, DocumentSymbolParams, DocumentSymbolResponse, Location, SymbolInformation, SymbolKind,
-    WorkspaceSymbolParams,
+    DocumentSymbol, DocumentSymbolParams, DocumentSymbolResponse, Location, SymbolInformation,
+    SymbolKind, WorkspaceSymbolParams,
 };
 
 use crate::labels;
@@ -20,9 +20,18 @@ pub(crate) fn of_document(
     params: DocumentSymbolParams,
 ) -> Result<Option<DocumentSymbolResponse>, RequestError> {
     let view = View::new(state, &params.text_document.uri)?;
-    let all: Vec<DocumentSymbol> = view.file().declarations().filter_map(|decl| declared(&view, &decl)).collect();
-    let values = view.file().values().filter_map(|field| of_field(&view, &field));
-    Ok(Some(DocumentSymbolResponse::Nested(all.into_iter().chain(values).collect())))
+    let all: Vec<DocumentSymbol> = view
+        .file()
+        .declarations()
+        .filter_map(|decl| declared(&view, &decl))
+        .collect();
+    let values = view
+        .file()
+        .values()
+        .filter_map(|field| of_field(&view, &field));
+    Ok(Some(DocumentSymbolResponse::Nested(
+        all.into_iter().chain(values).collect(),
+    )))
 }
 
 pub(crate) fn of_workspace(
@@ -33,31 +42,49 @@ pub(crate) fn of_workspace(
     let wanted = params.query.to_lowercase();
     let mut all = Vec::new();
     for program in programs(state) {
-        let Some(index) = &program.index else { continue };
+        let Some(index) = &program.index else {
+            continue;
+        };
         let source = program.subject;
-        let Some(url) = program.urls.get(&source) else { continue };
+        let Some(url) = program.urls.get(&source) else {
+            continue;
+        };
         for name in program.uses().iter().filter(|name| name.declares) {
             let (kind, _) = index.kind(&name.symbol);
             if matches!(
                 kind,
-                kit_compiler::SymbolKind::Variable | kit_compiler::SymbolKind::Field | kit_compiler::SymbolKind::Module
+                kit_compiler::SymbolKind::Variable
+                    | kit_compiler::SymbolKind::Field
+                    | kit_compiler::SymbolKind::Module
             ) {
                 continue;
             }
-            let text = program.sources.get(source).map_or("", |source| source.text.as_str());
-            let written = text.get(name.span.start as usize..name.span.end as usize).unwrap_or_default();
+            let text = program
+                .sources
+                .get(source)
+                .map_or("", |source| source.text.as_str());
+            let written = text
+                .get(name.span.start as usize..name.span.end as usize)
+                .unwrap_or_default();
             if !is_subsequence(&wanted, &written.to_lowercase()) || all.len() >= MAX_SYMBOLS {
                 continue;
             }
             let named = index.named(&name.symbol);
-            let path = named.path.strip_suffix(written).unwrap_or_default().trim_end_matches('.');
+            let path = named
+                .path
+                .strip_suffix(written)
+                .unwrap_or_default()
+                .trim_end_matches('.');
             #[allow(deprecated, reason = "the struct still has the field")]
             all.push(SymbolInformation {
                 name: written.to_owned(),
                 kind: labels::symbol(named.kind),
                 tags: None,
                 deprecated: None,
-                location: Location { uri: url.clone(), range: program.range(name.span, encoding) },
+                location: Location {
+                    uri: url.clone(),
+                    range: program.range(name.span, encoding),
+                },
                 container_name: (!path.is_empty()).then(|| path.to_owned()),
             });
         }
@@ -68,7 +95,9 @@ pub(crate) fn of_workspace(
 /// Returns true if `text` contains the letters of `wanted` in order.
 fn is_subsequence(wanted: &str, text: &str) -> bool {
     let mut letters = text.chars();
-    wanted.chars().all(|wanted| letters.any(|letter| letter == wanted))
+    wanted
+        .chars()
+        .all(|wanted| letters.any(|letter| letter == wanted))
 }
 
 fn declared(view: &View, decl: &Decl) -> Option<DocumentSymbol> {
@@ -76,10 +105,21 @@ fn declared(view: &View, decl: &Decl) -> Option<DocumentSymbol> {
         Decl::Use(_) | Decl::Require(_) | Decl::For(_) | Decl::If(_) => return None,
         Decl::Cluster(cluster) => {
             let fields = of_block(view, cluster.block());
-            return Some(symbol(view, decl.syntax(), None, "cluster", SymbolKind::NAMESPACE, None, fields));
+            return Some(symbol(
+                view,
+                decl.syntax(),
+                None,
+                "cluster",
+                SymbolKind::NAMESPACE,
+                None,
+                fields,
+            ));
         }
         Decl::Test(test) => {
-            let name = test.name().and_then(|name| name.plain_text()).unwrap_or_else(|| "test".to_owned());
+            let name = test
+                .name()
+                .and_then(|name| name.plain_text())
+                .unwrap_or_else(|| "test".to_owned());
             return Some(symbol(
                 view,
                 decl.syntax(),
@@ -96,9 +136,13 @@ fn declared(view: &View, decl: &Decl) -> Option<DocumentSymbol> {
         Decl::Fn(_) => (SymbolKind::FUNCTION, Vec::new()),
         Decl::Resource(one) => (SymbolKind::OBJECT, of_value(view, one.value())),
         Decl::Group(group) => (SymbolKind::ARRAY, of_block(view, group.block())),
-        Decl::Component(component) => {
-            (SymbolKind::CLASS, component.declarations().filter_map(|inner| declared(view, &inner)).collect())
-        }
+        Decl::Component(component) => (
+            SymbolKind::CLASS,
+            component
+                .declarations()
+                .filter_map(|inner| declared(view, &inner))
+                .collect(),
+        ),
         Decl::Metadata(_) => (SymbolKind::NAMESPACE, Vec::new()),
         Decl::Output(_) => (SymbolKind::CONSTANT, Vec::new()),
         Decl::ExternResource(one) => (SymbolKind::CLASS, of_extern(view, one.items())),
@@ -110,7 +154,15 @@ fn declared(view: &View, decl: &Decl) -> Option<DocumentSymbol> {
         let found = index.use_at(view.source(), offset)?;
         index.named(&found.symbol).ty
     });
-    Some(symbol(view, decl.syntax(), Some(&name), name.text(), kind, detail, inside))
+    Some(symbol(
+        view,
+        decl.syntax(),
+        Some(&name),
+        name.text(),
+        kind,
+        detail,
+        inside,
+    ))
 }
 
 fn of_extern(view: &View, items: impl Iterator<Item = ast::ExternItem>) -> Vec<DocumentSymbol> {
@@ -118,7 +170,15 @@ fn of_extern(view: &View, items: impl Iterator<Item = ast::ExternItem>) -> Vec<D
         .filter_map(|item| match item {
             ast::ExternItem::Field(field) => {
                 let name = field.name()?;
-                Some(symbol(view, field.syntax(), Some(&name), name.text(), SymbolKind::FIELD, None, Vec::new()))
+                Some(symbol(
+                    view,
+                    field.syntax(),
+                    Some(&name),
+                    name.text(),
+                    SymbolKind::FIELD,
+                    None,
+                    Vec::new(),
+                ))
             }
             _ => None,
         })
@@ -134,8 +194,13 @@ fn of_value(view: &View, value: Option<ast::Expr>) -> Vec<DocumentSymbol> {
 }
 
 fn of_block(view: &View, block: Option<ast::Block>) -> Vec<DocumentSymbol> {
-    let Some(block) = block else { return Vec::new() };
-    block.items().filter_map(|item| of_item(view, &item)).collect()
+    let Some(block) = block else {
+        return Vec::new();
+    };
+    block
+        .items()
+        .filter_map(|item| of_item(view, &item))
+        .collect()
 }
 
 fn of_item(view: &View, item: &Item) -> Option<DocumentSymbol> {
@@ -144,17 +209,43 @@ fn of_item(view: &View, item: &Item) -> Option<DocumentSymbol> {
         Item::Member(member) => {
             let (written, name) = key(member.id()?);
             let inside = of_block(view, member.block());
-            Some(symbol(view, member.syntax(), name.as_ref(), &written, SymbolKind::ENUM_MEMBER, None, inside))
+            Some(symbol(
+                view,
+                member.syntax(),
+                name.as_ref(),
+                &written,
+                SymbolKind::ENUM_MEMBER,
+                None,
+                inside,
+            ))
         }
         Item::For(repeated) => {
             let inside = of_block(view, repeated.block());
-            (!inside.is_empty())
-                .then(|| symbol(view, repeated.syntax(), None, "for", SymbolKind::OPERATOR, None, inside))
+            (!inside.is_empty()).then(|| {
+                symbol(
+                    view,
+                    repeated.syntax(),
+                    None,
+                    "for",
+                    SymbolKind::OPERATOR,
+                    None,
+                    inside,
+                )
+            })
         }
         Item::If(conditional) => {
             let inside = of_block(view, conditional.block());
-            (!inside.is_empty())
-                .then(|| symbol(view, conditional.syntax(), None, "if", SymbolKind::OPERATOR, None, inside))
+            (!inside.is_empty()).then(|| {
+                symbol(
+                    view,
+                    conditional.syntax(),
+                    None,
+                    "if",
+                    SymbolKind::OPERATOR,
+                    None,
+                    inside,
+                )
+            })
         }
         Item::Require(_) => None,
     }
@@ -163,7 +254,15 @@ fn of_item(view: &View, item: &Item) -> Option<DocumentSymbol> {
 fn of_field(view: &View, field: &ast::Field) -> Option<DocumentSymbol> {
     let (written, name) = key(field.key()?);
     let inside = of_value(view, field.value());
-    Some(symbol(view, field.syntax(), name.as_ref(), &written, SymbolKind::FIELD, None, inside))
+    Some(symbol(
+        view,
+        field.syntax(),
+        name.as_ref(),
+        &written,
+        SymbolKind::FIELD,
+        None,
+        inside,
+    ))
 }
 
 fn key(key: FieldKey) -> (String, Option<ast::Name>) {
@@ -191,14 +290,20 @@ fn symbol(
         // Select only the first word, because editors jump to this range.
         None => {
             let start = u32::from(node.text_range().start());
-            let first = node.first_token().map_or(0, |token| u32::from(token.text_range().len()));
+            let first = node
+                .first_token()
+                .map_or(0, |token| u32::from(token.text_range().len()));
             view.range(start, start + first)
         }
     };
     #[allow(deprecated, reason = "the struct still has the field")]
     DocumentSymbol {
         // Editors reject an empty name.
-        name: if text.is_empty() { "?".to_owned() } else { text.to_owned() },
+        name: if text.is_empty() {
+            "?".to_owned()
+        } else {
+            text.to_owned()
+        },
         detail,
         kind,
         tags: None,

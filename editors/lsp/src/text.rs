@@ -1,4 +1,5 @@
-//! Conversion between byte offsets and LSP positions (zero-based line, column in UTF-8 or UTF-16 units).
+//! Conversion between byte offsets and LSP positions (zero-based line, column in UTF-8 or UTF-16
+//! units).
 
 use lsp_types::{Position, PositionEncodingKind, Range};
 
@@ -47,13 +48,21 @@ pub(crate) struct Lines {
 impl Lines {
     pub(crate) fn new(text: &str) -> Self {
         let ends = text.bytes().enumerate().filter(|(_, byte)| *byte == b'\n');
-        let starts = std::iter::once(0).chain(ends.map(|(at, _)| u32::try_from(at + 1).unwrap_or(u32::MAX)));
-        Self { starts: starts.collect() }
+        let starts =
+            std::iter::once(0).chain(ends.map(|(at, _)| u32::try_from(at + 1).unwrap_or(u32::MAX)));
+        Self {
+            starts: starts.collect(),
+        }
     }
 
     /// The line that contains a byte.
     pub(crate) fn line_of(&self, offset: u32) -> u32 {
-        u32::try_from(self.starts.partition_point(|start| *start <= offset).saturating_sub(1)).unwrap_or(u32::MAX)
+        u32::try_from(
+            self.starts
+                .partition_point(|start| *start <= offset)
+                .saturating_sub(1),
+        )
+        .unwrap_or(u32::MAX)
     }
 
     /// Start and end of a line, without the line break.
@@ -65,12 +74,17 @@ impl Lines {
             None => u32::try_from(text.len()).unwrap_or(u32::MAX),
         };
         let content = text.get(start as usize..end as usize)?;
-        let end = if content.ends_with('\r') { end.saturating_sub(1) } else { end };
+        let end = if content.ends_with('\r') {
+            end.saturating_sub(1)
+        } else {
+            end
+        };
         Some((start, end))
     }
 
-    /// Converts a position to a byte offset. A column after the end of a line means the end of the line, a line after
-    /// the last one means the end of the text, and a position inside a character means its start.
+    /// Converts a position to a byte offset. A column after the end of a line means the end of the
+    /// line, a line after the last one means the end of the text, and a position inside a character
+    /// means its start.
     pub(crate) fn offset(&self, text: &str, position: Position, encoding: Encoding) -> u32 {
         let Some((start, end)) = self.bounds(text, position.line) else {
             return u32::try_from(text.len()).unwrap_or(u32::MAX);
@@ -100,11 +114,17 @@ impl Lines {
         let line = self.line_of(at);
         let start = self.starts.get(line as usize).copied().unwrap_or(0);
         let before = text.get(start as usize..at as usize).unwrap_or_default();
-        Position { line, character: encoding.length(before) }
+        Position {
+            line,
+            character: encoding.length(before),
+        }
     }
 
     pub(crate) fn range(&self, text: &str, start: u32, end: u32, encoding: Encoding) -> Range {
-        Range { start: self.position(text, start, encoding), end: self.position(text, end.max(start), encoding) }
+        Range {
+            start: self.position(text, start, encoding),
+            end: self.position(text, end.max(start), encoding),
+        }
     }
 }
 
@@ -121,7 +141,10 @@ mod tests {
     fn columns_count_bytes_or_units_of_utf_16() {
         let text = "a\u{e9}\u{1f600}b\r\nlast";
         let lines = Lines::new(text);
-        for (encoding, columns) in [(Encoding::Utf8, [0, 1, 3, 7, 8]), (Encoding::Utf16, [0, 1, 2, 4, 5])] {
+        for (encoding, columns) in [
+            (Encoding::Utf8, [0, 1, 3, 7, 8]),
+            (Encoding::Utf16, [0, 1, 2, 4, 5]),
+        ] {
             for (offset, column) in [0, 1, 3, 7, 8].into_iter().zip(columns) {
                 assert_eq!(lines.position(text, offset, encoding), at(0, column));
                 assert_eq!(lines.offset(text, at(0, column), encoding), offset);

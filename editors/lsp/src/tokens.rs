@@ -6,7 +6,8 @@ use kit_compiler::SymbolKind;
 use kit_lang::{SyntaxKind, SyntaxToken};
 use lsp_types::{
     SemanticToken, SemanticTokenModifier, SemanticTokenType, SemanticTokens, SemanticTokensLegend,
-    SemanticTokensParams, SemanticTokensRangeParams, SemanticTokensRangeResult, SemanticTokensResult,
+    SemanticTokensParams, SemanticTokensRangeParams, SemanticTokensRangeResult,
+    SemanticTokensResult,
 };
 
 use crate::server::RequestError;
@@ -48,7 +49,10 @@ const DOCUMENTATION: u32 = 1 << 3;
 const LIVE: u32 = 1 << 4;
 
 pub(crate) fn legend() -> SemanticTokensLegend {
-    SemanticTokensLegend { token_types: TYPES.to_vec(), token_modifiers: MODIFIERS.to_vec() }
+    SemanticTokensLegend {
+        token_types: TYPES.to_vec(),
+        token_modifiers: MODIFIERS.to_vec(),
+    }
 }
 
 pub(crate) fn full(
@@ -75,14 +79,17 @@ pub(crate) fn range(
     })))
 }
 
-/// The semantic tokens of a range. If the client has its own grammar, only declared names are included: the grammar
-/// already highlights fields, numbers, scripts and addresses, and in more detail.
+/// The semantic tokens of a range. If the client has its own grammar, only declared names are
+/// included: the grammar already highlights fields, numbers, scripts and addresses, and in more
+/// detail.
 fn tokens(view: &View, start: u32, end: u32, has_grammar: bool) -> Vec<SemanticToken> {
     let names = names(view);
     let mut data = Vec::new();
     let mut last = lsp_types::Position::default();
     let root = view.root();
-    let mut next = root.token_at_offset(start.min(root.text_range().end().into()).into()).left_biased();
+    let mut next = root
+        .token_at_offset(start.min(root.text_range().end().into()).into())
+        .left_biased();
     while let Some(token) = next {
         next = token.next_token();
         let place = token.text_range();
@@ -90,20 +97,29 @@ fn tokens(view: &View, start: u32, end: u32, has_grammar: bool) -> Vec<SemanticT
         if from > end {
             break;
         }
-        let named =
-            names.get(&from).copied().filter(|(kind, _)| !has_grammar || *kind != number(&SemanticTokenType::PROPERTY));
+        let named = names
+            .get(&from)
+            .copied()
+            .filter(|(kind, _)| !has_grammar || *kind != number(&SemanticTokenType::PROPERTY));
         let by_grammar = || plain(&token).filter(|_| !has_grammar);
-        let Some((kind, modifiers)) = named.or_else(by_grammar) else { continue };
+        let Some((kind, modifiers)) = named.or_else(by_grammar) else {
+            continue;
+        };
         // A token must not span lines, so split it.
         let mut at = from;
         for piece in token.text().split_inclusive('\n') {
-            let piece_end = at + u32::try_from(piece.trim_end_matches(['\n', '\r']).len()).unwrap_or(0);
+            let piece_end =
+                at + u32::try_from(piece.trim_end_matches(['\n', '\r']).len()).unwrap_or(0);
             if piece_end > at && piece_end <= to {
                 let position = view.position(at);
                 let delta_line = position.line - last.line;
                 data.push(SemanticToken {
                     delta_line,
-                    delta_start: if delta_line == 0 { position.character - last.character } else { position.character },
+                    delta_start: if delta_line == 0 {
+                        position.character - last.character
+                    } else {
+                        position.character
+                    },
                     length: view.encoding.length(view.slice(at, piece_end)),
                     token_type: kind,
                     token_modifiers_bitset: modifiers,
@@ -118,7 +134,9 @@ fn tokens(view: &View, start: u32, end: u32, has_grammar: bool) -> Vec<SemanticT
 
 /// Token type and modifiers of each name, by start offset.
 fn names(view: &View) -> BTreeMap<u32, (u32, u32)> {
-    let Some(index) = view.index() else { return BTreeMap::new() };
+    let Some(index) = view.index() else {
+        return BTreeMap::new();
+    };
     let uses = view.program.uses().iter();
     uses.map(|name| {
         let named = index.kind(&name.symbol);
@@ -133,12 +151,16 @@ fn names(view: &View) -> BTreeMap<u32, (u32, u32)> {
             SymbolKind::Role => (SemanticTokenType::INTERFACE, 0),
             SymbolKind::Parameter => (SemanticTokenType::PARAMETER, 0),
             SymbolKind::Constant | SymbolKind::Output => (SemanticTokenType::VARIABLE, READONLY),
-            SymbolKind::Resource | SymbolKind::Group | SymbolKind::Variable => (SemanticTokenType::VARIABLE, 0),
+            SymbolKind::Resource | SymbolKind::Group | SymbolKind::Variable => {
+                (SemanticTokenType::VARIABLE, 0)
+            }
             SymbolKind::Member => (SemanticTokenType::ENUM_MEMBER, 0),
             SymbolKind::Function => (SemanticTokenType::FUNCTION, 0),
             SymbolKind::Method => (SemanticTokenType::METHOD, 0),
             SymbolKind::RuntimeField => (SemanticTokenType::PROPERTY, LIVE),
-            SymbolKind::Field | SymbolKind::BuiltInField | SymbolKind::Metadata => (SemanticTokenType::PROPERTY, 0),
+            SymbolKind::Field | SymbolKind::BuiltInField | SymbolKind::Metadata => {
+                (SemanticTokenType::PROPERTY, 0)
+            }
         };
         (name.span.start, (number(&kind), modifiers | more))
     })
@@ -146,7 +168,11 @@ fn names(view: &View) -> BTreeMap<u32, (u32, u32)> {
 }
 
 fn number(kind: &SemanticTokenType) -> u32 {
-    TYPES.iter().position(|known| known == kind).and_then(|at| u32::try_from(at).ok()).unwrap_or(0)
+    TYPES
+        .iter()
+        .position(|known| known == kind)
+        .and_then(|at| u32::try_from(at).ok())
+        .unwrap_or(0)
 }
 
 /// Token type by syntax alone.
@@ -157,16 +183,22 @@ fn plain(token: &SyntaxToken) -> Option<(u32, u32)> {
         DOC_COMMENT => (SemanticTokenType::COMMENT, DOCUMENTATION),
         COMMENT => (SemanticTokenType::COMMENT, 0),
         MODULE_PATH => (SemanticTokenType::NAMESPACE, 0),
-        QUOTE | STRING_TEXT | SCRIPT_START | SCRIPT_TEXT | SCRIPT_END => (SemanticTokenType::STRING, 0),
+        QUOTE | STRING_TEXT | SCRIPT_START | SCRIPT_TEXT | SCRIPT_END => {
+            (SemanticTokenType::STRING, 0)
+        }
         INT | IP | CIDR | BYTES | DURATION | PERCENT => (SemanticTokenType::NUMBER, 0),
         IDENT | TYPE_IDENT => match token.parent().map(|parent| parent.kind()) {
             Some(NAMED_TYPE) => (SemanticTokenType::TYPE, DEFAULT_LIBRARY),
             Some(FIELD | FIELD_DECL) => (SemanticTokenType::PROPERTY, 0),
             _ => return None,
         },
-        PIPE | PLUS | MINUS | STAR | BANG | EQ_EQ | NOT_EQ | LESS | LESS_EQ | GREATER | GREATER_EQ | AND_AND
-        | OR_OR | COALESCE | RANGE | FAT_ARROW | QUESTION => (SemanticTokenType::OPERATOR, 0),
-        _ if SyntaxKind::from_keyword(token.text()) == Some(kind) => (SemanticTokenType::KEYWORD, 0),
+        PIPE | PLUS | MINUS | STAR | BANG | EQ_EQ | NOT_EQ | LESS | LESS_EQ | GREATER
+        | GREATER_EQ | AND_AND | OR_OR | COALESCE | RANGE | FAT_ARROW | QUESTION => {
+            (SemanticTokenType::OPERATOR, 0)
+        }
+        _ if SyntaxKind::from_keyword(token.text()) == Some(kind) => {
+            (SemanticTokenType::KEYWORD, 0)
+        }
         _ => return None,
     };
     Some((number(&token_type), modifiers))

@@ -27,9 +27,16 @@ impl View {
         let document = state.open.get(url).cloned();
         let program = state.program(url);
         let (Some(document), Some(program)) = (document, program) else {
-            return Err(RequestError::new(ErrorCode::InvalidParams, format!("{url} is not open")));
+            return Err(RequestError::new(
+                ErrorCode::InvalidParams,
+                format!("{url} is not open"),
+            ));
         };
-        Ok(View { document, program, encoding: state.encoding })
+        Ok(View {
+            document,
+            program,
+            encoding: state.encoding,
+        })
     }
 
     /// Names, types and values; `None` if the document is not a program.
@@ -47,7 +54,9 @@ impl View {
     }
 
     pub(crate) fn offset(&self, position: Position) -> u32 {
-        self.document.lines.offset(self.text(), position, self.encoding)
+        self.document
+            .lines
+            .offset(self.text(), position, self.encoding)
     }
 
     /// Converts an LSP range to byte offsets.
@@ -57,16 +66,24 @@ impl View {
     }
 
     pub(crate) fn range(&self, start: u32, end: u32) -> Range {
-        self.document.lines.range(self.text(), start, end, self.encoding)
+        self.document
+            .lines
+            .range(self.text(), start, end, self.encoding)
     }
 
     pub(crate) fn position(&self, offset: u32) -> Position {
-        self.document.lines.position(self.text(), offset, self.encoding)
+        self.document
+            .lines
+            .position(self.text(), offset, self.encoding)
     }
 
     /// Converts byte offsets to a span of the document.
     pub(crate) fn span(&self, start: u32, end: u32) -> Span {
-        Span { source: self.source(), start, end }
+        Span {
+            source: self.source(),
+            start,
+            end,
+        }
     }
 
     pub(crate) fn span_of(&self, node: &SyntaxNode) -> Span {
@@ -104,13 +121,20 @@ impl View {
 
     /// A part of the document's text.
     pub(crate) fn slice(&self, start: u32, end: u32) -> &str {
-        self.text().get(start as usize..end as usize).unwrap_or_default()
+        self.text()
+            .get(start as usize..end as usize)
+            .unwrap_or_default()
     }
 
     /// The text of a span in any source.
     pub(crate) fn text_at(&self, span: Span) -> &str {
-        let text = self.program.sources.get(span.source).map_or("", |source| source.text.as_str());
-        text.get(span.start as usize..span.end as usize).unwrap_or_default()
+        let text = self
+            .program
+            .sources
+            .get(span.source)
+            .map_or("", |source| source.text.as_str());
+        text.get(span.start as usize..span.end as usize)
+            .unwrap_or_default()
     }
 }
 
@@ -118,7 +142,11 @@ impl View {
 pub(crate) fn token_at(root: &SyntaxNode, offset: u32) -> Option<SyntaxToken> {
     let at = TextSize::from(offset.min(root.text_range().end().into()));
     let tokens = root.token_at_offset(at);
-    let is_word = |token: &SyntaxToken| token.text().starts_with(|first: char| first.is_alphanumeric() || first == '_');
+    let is_word = |token: &SyntaxToken| {
+        token
+            .text()
+            .starts_with(|first: char| first.is_alphanumeric() || first == '_')
+    };
     match (tokens.clone().left_biased(), tokens.right_biased()) {
         (Some(left), Some(right)) if is_word(&left) && !is_word(&right) => Some(left),
         (_, Some(right)) => Some(right),
@@ -142,7 +170,10 @@ pub(crate) fn documentation(root: &SyntaxNode, offset: u32) -> Option<String> {
             return documentation;
         }
         // Variables and function parameters have no documentation of their own.
-        if matches!(node.kind(), kit_lang::SyntaxKind::FN_PARAM | kit_lang::SyntaxKind::FOR) {
+        if matches!(
+            node.kind(),
+            kit_lang::SyntaxKind::FN_PARAM | kit_lang::SyntaxKind::FOR
+        ) {
             return None;
         }
     }

@@ -37,7 +37,11 @@ impl DeclarationSite {
         let only_here = index.kind(&name.symbol).0 == kit_compiler::SymbolKind::Module;
         let declared = view.program.declared(&name.symbol)?;
         let url = view.program.urls.get(&declared.source)?.clone();
-        Some(DeclarationSite { url, start: declared.start, only_here })
+        Some(DeclarationSite {
+            url,
+            start: declared.start,
+            only_here,
+        })
     }
 }
 
@@ -51,7 +55,11 @@ pub(crate) struct Reference {
 }
 
 /// Finds all references to a symbol in the current file and in all workspace files.
-pub(crate) fn references_to(state: &mut State, view: &View, place: &DeclarationSite) -> Vec<Reference> {
+pub(crate) fn references_to(
+    state: &mut State,
+    view: &View,
+    place: &DeclarationSite,
+) -> Vec<Reference> {
     let mut all = references_in(&view.program, place, view.encoding);
     if place.only_here {
         return all;
@@ -66,30 +74,48 @@ pub(crate) fn references_to(state: &mut State, view: &View, place: &DeclarationS
     all
 }
 
-/// References in the document of a program, and in the declaring file. The declaring file is included because it may be
-/// read-only, such as a standard library module, and then is not a program of its own.
+/// References in the document of a program, and in the declaring file. The declaring file is
+/// included because it may be read-only, such as a standard library module, and then is not a
+/// program of its own.
 fn references_in(program: &Program, place: &DeclarationSite, encoding: Encoding) -> Vec<Reference> {
-    let Some(index) = &program.index else { return Vec::new() };
+    let Some(index) = &program.index else {
+        return Vec::new();
+    };
     let mut all = Vec::new();
     for name in program.urls.keys().flat_map(|source| index.uses(*source)) {
         let span = program.original_span(name.span);
-        let Some(url) = program.urls.get(&span.source) else { continue };
+        let Some(url) = program.urls.get(&span.source) else {
+            continue;
+        };
         if span.source != program.subject && (place.only_here || *url != place.url) {
             continue;
         }
-        let Some(declared) = program.declared(&name.symbol) else { continue };
+        let Some(declared) = program.declared(&name.symbol) else {
+            continue;
+        };
         if declared.start != place.start || program.urls.get(&declared.source) != Some(&place.url) {
             continue;
         }
-        let location = Location { uri: url.clone(), range: program.range(span, encoding) };
-        all.push(Reference { location, declares: name.declares, bytes: (span.start, span.end) });
+        let location = Location {
+            uri: url.clone(),
+            range: program.range(span, encoding),
+        };
+        all.push(Reference {
+            location,
+            declares: name.declares,
+            bytes: (span.start, span.end),
+        });
     }
     all
 }
 
 /// Analyses all open documents and all files in the workspace folders.
 pub(crate) fn programs(state: &mut State) -> Vec<Rc<Program>> {
-    let urls: Vec<Url> = state.open.iter().map(|document| document.url.clone()).collect();
+    let urls: Vec<Url> = state
+        .open
+        .iter()
+        .map(|document| document.url.clone())
+        .collect();
     let mut all: Vec<Rc<Program>> = urls.iter().filter_map(|url| state.program(url)).collect();
     for path in files(state) {
         if state.open.by_path(&path).is_none() {
@@ -113,15 +139,23 @@ fn files(state: &State) -> Vec<PathBuf> {
 }
 
 fn collect_files(directory: &Path, depth: usize, all: &mut Vec<PathBuf>) {
-    let Ok(entries) = fs::read_dir(directory) else { return };
+    let Ok(entries) = fs::read_dir(directory) else {
+        return;
+    };
     for entry in entries.flatten() {
         if all.len() >= MAX_FILES {
             return;
         }
-        let (Ok(kind), name) = (entry.file_type(), entry.file_name()) else { continue };
+        let (Ok(kind), name) = (entry.file_type(), entry.file_name()) else {
+            continue;
+        };
         let Some(name) = name.to_str() else { continue };
         // Symbolic links are not followed: they may leave the workspace or form a cycle.
-        if kind.is_dir() && depth < MAX_DEPTH && !name.starts_with('.') && !SKIPPED_DIRECTORIES.contains(&name) {
+        if kind.is_dir()
+            && depth < MAX_DEPTH
+            && !name.starts_with('.')
+            && !SKIPPED_DIRECTORIES.contains(&name)
+        {
             collect_files(&entry.path(), depth + 1, all);
         } else if kind.is_file() && name.ends_with(".kit") {
             all.push(entry.path());

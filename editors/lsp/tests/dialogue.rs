@@ -1,8 +1,10 @@
-//! Golden tests of requests and responses. Each case in `tests/dialogue/` is a `.kit` file or a directory.
+//! Golden tests of requests and responses. Each case in `tests/dialogue/` is a `.kit` file or a
+//! directory.
 //!
-//! Comments in the files are requests: `#   ^ hover` refers to the position above the caret, `#= symbols` to the file
-//! or to the start of the previous line. The expected response follows in lines that begin with `#: `. The server
-//! receives the text without requests and responses. `KIT_UPDATE=1` updates the responses.
+//! Comments in the files are requests: `#   ^ hover` refers to the position above the caret,
+//! `#= symbols` to the file or to the start of the previous line. The expected response follows in
+//! lines that begin with `#: `. The server receives the text without requests and responses.
+//! `KIT_UPDATE=1` updates the responses.
 
 mod client;
 #[path = "../../../tests/support/golden.rs"]
@@ -34,21 +36,34 @@ struct Script {
 impl Script {
     fn read(path: &Path, at: PathBuf) -> Script {
         let written = fs::read_to_string(path).unwrap();
-        let lines: Vec<String> = written.lines().filter(|line| !is_answer(line)).map(str::to_owned).collect();
+        let lines: Vec<String> = written
+            .lines()
+            .filter(|line| !is_answer(line))
+            .map(str::to_owned)
+            .collect();
         let mut text = String::new();
         let mut questions = Vec::new();
         let mut count = 0;
         for (number, line) in lines.iter().enumerate() {
             if let Some((column, words)) = question(line) {
                 let place = (count - 1, column);
-                questions.push(Question { line: number, place, words: words.to_owned() });
+                questions.push(Question {
+                    line: number,
+                    place,
+                    words: words.to_owned(),
+                });
                 continue;
             }
             text.push_str(line);
             text.push('\n');
             count += 1;
         }
-        Script { path: at, lines, text, questions }
+        Script {
+            path: at,
+            lines,
+            text,
+            questions,
+        }
     }
 }
 
@@ -69,7 +84,10 @@ fn question(line: &str) -> Option<(usize, &str)> {
 #[test]
 fn dialogues() {
     let all = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/dialogue");
-    let mut cases: Vec<PathBuf> = fs::read_dir(&all).unwrap().map(|entry| entry.unwrap().path()).collect();
+    let mut cases: Vec<PathBuf> = fs::read_dir(&all)
+        .unwrap()
+        .map(|entry| entry.unwrap().path())
+        .collect();
     cases.sort();
     assert!(cases.len() > 5);
     let mut asked = std::collections::BTreeSet::new();
@@ -79,7 +97,11 @@ fn dialogues() {
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
     // Every supported request must be tested.
-    let missing: Vec<&&str> = METHODS.iter().map(|(word, _)| word).filter(|word| !asked.contains(**word)).collect();
+    let missing: Vec<&&str> = METHODS
+        .iter()
+        .map(|(word, _)| word)
+        .filter(|word| !asked.contains(**word))
+        .collect();
     assert!(missing.is_empty(), "not tested: {missing:?}");
 }
 
@@ -89,7 +111,10 @@ fn dialogue(case: &Path, asked: &mut std::collections::BTreeSet<String>) -> Vec<
     let work = real.join("work");
     fs::create_dir(&work).unwrap();
     let files: Vec<PathBuf> = if case.is_dir() {
-        let mut files: Vec<PathBuf> = fs::read_dir(case).unwrap().map(|entry| entry.unwrap().path()).collect();
+        let mut files: Vec<PathBuf> = fs::read_dir(case)
+            .unwrap()
+            .map(|entry| entry.unwrap().path())
+            .collect();
         files.sort();
         files
     } else {
@@ -115,12 +140,22 @@ fn dialogue(case: &Path, asked: &mut std::collections::BTreeSet<String>) -> Vec<
         let mut questions = script.questions.iter().peekable();
         for (number, line) in script.lines.iter().enumerate() {
             out.push(line.clone());
-            let Some(question) = questions.next_if(|question| question.line == number) else { continue };
+            let Some(question) = questions.next_if(|question| question.line == number) else {
+                continue;
+            };
             let word = question.words.split_whitespace().next().unwrap_or_default();
             asked.insert(word.to_owned());
             let answer = ask(&mut client, script, question, &real);
-            let lines = if answer.is_empty() { vec!["nothing".to_owned()] } else { answer };
-            out.extend(lines.iter().map(|line| format!("#: {line}").trim_end().to_owned()));
+            let lines = if answer.is_empty() {
+                vec!["nothing".to_owned()]
+            } else {
+                answer
+            };
+            out.extend(
+                lines
+                    .iter()
+                    .map(|line| format!("#: {line}").trim_end().to_owned()),
+            );
         }
         let out = out.join("\n") + "\n";
         wrong.extend(golden::check(file, &out).err());
@@ -164,7 +199,11 @@ fn ask(client: &mut Client, script: &Script, question: &Question, root: &Path) -
     let mut words = question.words.split_whitespace();
     let word = words.next().unwrap();
     let rest: Vec<&str> = words.collect();
-    let method = METHODS.iter().find(|(known, _)| *known == word).unwrap_or_else(|| panic!("no question `{word}`")).1;
+    let method = METHODS
+        .iter()
+        .find(|(known, _)| *known == word)
+        .unwrap_or_else(|| panic!("no question `{word}`"))
+        .1;
     let uri = url(&script.path);
     let (line, column) = question.place;
     let position = json!({ "line": line, "character": column });
@@ -173,13 +212,20 @@ fn ask(client: &mut Client, script: &Script, question: &Question, root: &Path) -
     let document = json!({ "uri": uri });
     let lines: Vec<&str> = script.text.lines().collect();
     // `actions LENGTH` selects that many characters.
-    let length: usize = rest.first().and_then(|first| first.parse().ok()).unwrap_or(0);
-    let selected = json!({ "start": position, "end": { "line": line, "character": column + length } });
+    let length: usize = rest
+        .first()
+        .and_then(|first| first.parse().ok())
+        .unwrap_or(0);
+    let selected =
+        json!({ "start": position, "end": { "line": line, "character": column + length } });
     let params = match word {
         "diagnostics" => {
             client.settle();
             let found = client.diagnostics.get(&uri).cloned().unwrap_or_default();
-            return found.iter().flat_map(|found| diagnostic(found, &lines, root)).collect();
+            return found
+                .iter()
+                .flat_map(|found| diagnostic(found, &lines, root))
+                .collect();
         }
         "references" => json!({
             "textDocument": document, "position": position, "context": { "includeDeclaration": true }
@@ -187,7 +233,9 @@ fn ask(client: &mut Client, script: &Script, question: &Question, root: &Path) -
         "rename" => json!({ "textDocument": document, "position": position, "newName": rest[0] }),
         "workspace-symbols" => json!({ "query": rest.first().copied().unwrap_or_default() }),
         "selection" => json!({ "textDocument": document, "positions": [position] }),
-        "format" => json!({ "textDocument": document, "options": { "tabSize": 2, "insertSpaces": true } }),
+        "format" => {
+            json!({ "textDocument": document, "options": { "tabSize": 2, "insertSpaces": true } })
+        }
         "range-format" => json!({
             "textDocument": document,
             "range": { "start": position, "end": { "line": line + length, "character": 0 } },
@@ -207,7 +255,9 @@ fn ask(client: &mut Client, script: &Script, question: &Question, root: &Path) -
         }
         "callers" | "calls" => {
             let at = json!({ "textDocument": document, "position": position });
-            let items = client.request("textDocument/prepareCallHierarchy", at).unwrap();
+            let items = client
+                .request("textDocument/prepareCallHierarchy", at)
+                .unwrap();
             if items[0].is_null() {
                 return Vec::new();
             }
@@ -223,22 +273,41 @@ fn ask(client: &mut Client, script: &Script, question: &Question, root: &Path) -
         "hover" => {
             let text = answer["contents"]["value"].as_str().unwrap_or_default();
             let range = (!answer["range"].is_null()).then(|| range(&answer["range"], &lines));
-            range.into_iter().chain(text.lines().map(str::to_owned)).collect()
+            range
+                .into_iter()
+                .chain(text.lines().map(str::to_owned))
+                .collect()
         }
         "definition" | "type-definition" => places(&json!([answer]), root),
         "references" => places(&answer, root),
-        "highlight" => each(&answer, |one| format!("{} {}", range(&one["range"], &lines), one["kind"])),
+        "highlight" => each(&answer, |one| {
+            format!("{} {}", range(&one["range"], &lines), one["kind"])
+        }),
         "prepare-rename" if answer.is_null() => Vec::new(),
-        "prepare-rename" => vec![format!("{} {}", range(&answer["range"], &lines), answer["placeholder"])],
+        "prepare-rename" => vec![format!(
+            "{} {}",
+            range(&answer["range"], &lines),
+            answer["placeholder"]
+        )],
         "rename" => changes(&answer, script, root),
         "symbols" => symbols(&answer, 0, &lines),
-        "workspace-symbols" => {
-            each(&answer, |one| format!("{} {} {}", one["name"], one["containerName"], place(&one["location"], root)))
-        }
+        "workspace-symbols" => each(&answer, |one| {
+            format!(
+                "{} {} {}",
+                one["name"],
+                one["containerName"],
+                place(&one["location"], root)
+            )
+        }),
         "tokens" | "range-tokens" => tokens(client, &answer, &lines),
         "folding" => each(&answer, |one| {
             let number = |field: &str| one[field].as_u64().unwrap() + 1;
-            format!("{}-{} {}", number("startLine"), number("endLine"), one["kind"].as_str().unwrap_or("code"))
+            format!(
+                "{}-{} {}",
+                number("startLine"),
+                number("endLine"),
+                one["kind"].as_str().unwrap_or("code")
+            )
         }),
         "selection" => {
             let mut all = Vec::new();
@@ -250,7 +319,11 @@ fn ask(client: &mut Client, script: &Script, question: &Question, root: &Path) -
             all
         }
         "links" => each(&answer, |one| {
-            format!("{} -> {}", range(&one["range"], &lines), file(one["target"].as_str().unwrap(), root))
+            format!(
+                "{} -> {}",
+                range(&one["range"], &lines),
+                file(one["target"].as_str().unwrap(), root)
+            )
         }),
         "format" | "range-format" | "type-format" => edits(&answer, &lines),
         "hints" => each(&answer, |one| {
@@ -258,21 +331,40 @@ fn ask(client: &mut Client, script: &Script, question: &Question, root: &Path) -
             let at = usize::try_from(one["position"]["character"].as_u64().unwrap()).unwrap();
             let text = lines[usize::try_from(line).unwrap()];
             let gap = if one["paddingLeft"] == true { " " } else { "" };
-            format!("{}: {}{gap}[{}]{}", line + 1, &text[..at], one["label"].as_str().unwrap(), &text[at..])
+            format!(
+                "{}: {}{gap}[{}]{}",
+                line + 1,
+                &text[..at],
+                one["label"].as_str().unwrap(),
+                &text[at..]
+            )
         }),
         "lenses" => each(&answer, |one| {
-            format!("{} {}", range(&one["range"], &lines), one["command"]["title"].as_str().unwrap())
+            format!(
+                "{} {}",
+                range(&one["range"], &lines),
+                one["command"]["title"].as_str().unwrap()
+            )
         }),
         "complete" => {
             let mut items: Vec<&Value> = answer.as_array().into_iter().flatten().collect();
             items.sort_by_key(|item| item["sortText"].as_str().unwrap_or_default().to_owned());
             let wanted = rest.first().copied().unwrap_or_default();
-            let shown = items.into_iter().filter(|item| item["label"].as_str().unwrap().contains(wanted));
+            let shown = items
+                .into_iter()
+                .filter(|item| item["label"].as_str().unwrap().contains(wanted));
             shown
                 .map(|item| {
                     let text = item["textEdit"]["newText"].as_str().unwrap_or_default();
-                    let detail = item["detail"].as_str().map(|detail| format!(": {detail}")).unwrap_or_default();
-                    format!("{}{detail} => {}", item["label"].as_str().unwrap(), text.replace('\n', "\\n"))
+                    let detail = item["detail"]
+                        .as_str()
+                        .map(|detail| format!(": {detail}"))
+                        .unwrap_or_default();
+                    format!(
+                        "{}{detail} => {}",
+                        item["label"].as_str().unwrap(),
+                        text.replace('\n', "\\n")
+                    )
                 })
                 .collect()
         }
@@ -280,18 +372,35 @@ fn ask(client: &mut Client, script: &Script, question: &Question, root: &Path) -
             let label = one["label"].as_str().unwrap();
             let active = usize::try_from(one["activeParameter"].as_u64().unwrap_or(0)).unwrap();
             let offsets = &one["parameters"][active]["label"];
-            let number = |index: usize| offsets[index].as_u64().map_or(0, |number| usize::try_from(number).unwrap());
+            let number = |index: usize| {
+                offsets[index]
+                    .as_u64()
+                    .map_or(0, |number| usize::try_from(number).unwrap())
+            };
             format!("{label} active: {:?}", &label[number(0)..number(1)])
         }),
         "actions" => each(&answer, |one| {
-            let preferred = if one["isPreferred"] == true { " (preferred)" } else { "" };
-            format!("{}: {}{preferred}", one["kind"].as_str().unwrap(), one["title"].as_str().unwrap())
+            let preferred = if one["isPreferred"] == true {
+                " (preferred)"
+            } else {
+                ""
+            };
+            format!(
+                "{}: {}{preferred}",
+                one["kind"].as_str().unwrap(),
+                one["title"].as_str().unwrap()
+            )
         }),
         "apply" => {
             let title = rest.join(" ");
-            let found =
-                answer.as_array().into_iter().flatten().find(|one| one["title"].as_str().unwrap().starts_with(&title));
-            found.map(|found| changes(&found["edit"], script, root)).unwrap_or_default()
+            let found = answer
+                .as_array()
+                .into_iter()
+                .flatten()
+                .find(|one| one["title"].as_str().unwrap().starts_with(&title));
+            found
+                .map(|found| changes(&found["edit"], script, root))
+                .unwrap_or_default()
         }
         "callers" => each(&answer, |one| call(&one["from"], &one["fromRanges"], root)),
         "calls" => each(&answer, |one| call(&one["to"], &one["fromRanges"], root)),
@@ -305,12 +414,17 @@ fn each(answer: &Value, show: impl Fn(&Value) -> String) -> Vec<String> {
 
 fn call(item: &Value, ranges: &Value, root: &Path) -> String {
     let count = ranges.as_array().map_or(0, Vec::len);
-    format!("{} {} ({count})", item["name"].as_str().unwrap(), file(item["uri"].as_str().unwrap(), root))
+    format!(
+        "{} {} ({count})",
+        item["name"].as_str().unwrap(),
+        file(item["uri"].as_str().unwrap(), root)
+    )
 }
 
 /// Formats a range, with its text if it is on one line.
 fn range(range: &Value, lines: &[&str]) -> String {
-    let number = |end: &str, field: &str| usize::try_from(range[end][field].as_u64().unwrap()).unwrap();
+    let number =
+        |end: &str, field: &str| usize::try_from(range[end][field].as_u64().unwrap()).unwrap();
     let (first, last) = (number("start", "line"), number("end", "line"));
     let (from, to) = (number("start", "character"), number("end", "character"));
     let shown = format!("{}:{}-{}:{}", first + 1, from + 1, last + 1, to + 1);
@@ -322,21 +436,37 @@ fn range(range: &Value, lines: &[&str]) -> String {
 
 fn file(uri: &str, root: &Path) -> String {
     let root = format!("{}/", url(root));
-    uri.strip_prefix(&root).map_or_else(|| uri.to_owned(), |rest| rest.strip_prefix("work/").unwrap_or(rest).to_owned())
+    uri.strip_prefix(&root).map_or_else(
+        || uri.to_owned(),
+        |rest| rest.strip_prefix("work/").unwrap_or(rest).to_owned(),
+    )
 }
 
 fn place(location: &Value, root: &Path) -> String {
-    format!("{} {}", file(location["uri"].as_str().unwrap(), root), range(&location["range"], &[]))
+    format!(
+        "{} {}",
+        file(location["uri"].as_str().unwrap(), root),
+        range(&location["range"], &[])
+    )
 }
 
 fn places(answer: &Value, root: &Path) -> Vec<String> {
-    answer.as_array().into_iter().flatten().filter(|one| !one.is_null()).map(|one| place(one, root)).collect()
+    answer
+        .as_array()
+        .into_iter()
+        .flatten()
+        .filter(|one| !one.is_null())
+        .map(|one| place(one, root))
+        .collect()
 }
 
 fn symbols(answer: &Value, level: usize, lines: &[&str]) -> Vec<String> {
     let mut all = Vec::new();
     for one in answer.as_array().into_iter().flatten() {
-        let detail = one["detail"].as_str().map(|detail| format!(": {detail}")).unwrap_or_default();
+        let detail = one["detail"]
+            .as_str()
+            .map(|detail| format!(": {detail}"))
+            .unwrap_or_default();
         let indent = "  ".repeat(level);
         all.push(format!(
             "{indent}{} ({}){detail} {}",
@@ -351,13 +481,19 @@ fn symbols(answer: &Value, level: usize, lines: &[&str]) -> Vec<String> {
 
 fn tokens(client: &Client, answer: &Value, lines: &[&str]) -> Vec<String> {
     let legend = &client.initialized["capabilities"]["semanticTokensProvider"]["legend"];
-    let data: Vec<usize> =
-        answer["data"].as_array().unwrap().iter().map(|one| usize::try_from(one.as_u64().unwrap()).unwrap()).collect();
+    let data: Vec<usize> = answer["data"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .map(|one| usize::try_from(one.as_u64().unwrap()).unwrap())
+        .collect();
     let (mut line, mut column) = (0, 0);
     let mut all: Vec<String> = Vec::new();
     let mut last = usize::MAX;
     for token in data.chunks(5) {
-        let [delta_line, delta, length, kind, modifiers] = token else { panic!("five numbers a token") };
+        let [delta_line, delta, length, kind, modifiers] = token else {
+            panic!("five numbers a token")
+        };
         if *delta_line > 0 {
             column = 0;
         }
@@ -368,7 +504,10 @@ fn tokens(client: &Client, answer: &Value, lines: &[&str]) -> Vec<String> {
             .filter(|bit| modifiers & (1 << bit) != 0)
             .map(|bit| format!(".{}", legend["tokenModifiers"][bit].as_str().unwrap()))
             .collect();
-        let shown = format!("{}={name}{modifiers}", &lines[line][column..column + length]);
+        let shown = format!(
+            "{}={name}{modifiers}",
+            &lines[line][column..column + length]
+        );
         if line == last {
             let known = all.last_mut().unwrap();
             known.push(' ');
@@ -389,28 +528,55 @@ fn edits(answer: &Value, lines: &[&str]) -> Vec<String> {
 }
 
 fn changes(edit: &Value, script: &Script, root: &Path) -> Vec<String> {
-    let Some(changes) = edit["changes"].as_object() else { return Vec::new() };
+    let Some(changes) = edit["changes"].as_object() else {
+        return Vec::new();
+    };
     let mut all = Vec::new();
     for (uri, found) in changes {
         let name = file(uri, root);
         let own = *uri == url(&script.path);
-        let lines: Vec<&str> = if own { script.text.lines().collect() } else { Vec::new() };
-        all.extend(edits(found, &lines).into_iter().map(|edit| if own { edit } else { format!("{name} {edit}") }));
+        let lines: Vec<&str> = if own {
+            script.text.lines().collect()
+        } else {
+            Vec::new()
+        };
+        all.extend(
+            edits(found, &lines)
+                .into_iter()
+                .map(|edit| if own { edit } else { format!("{name} {edit}") }),
+        );
     }
     all.sort();
     all
 }
 
 fn diagnostic(found: &Value, lines: &[&str], root: &Path) -> Vec<String> {
-    let kind = if found["severity"] == 1 { "error" } else { "warning" };
-    let tags = if found["tags"][0] == 1 { " (unnecessary)" } else { "" };
+    let kind = if found["severity"] == 1 {
+        "error"
+    } else {
+        "warning"
+    };
+    let tags = if found["tags"][0] == 1 {
+        " (unnecessary)"
+    } else {
+        ""
+    };
     let message = found["message"].as_str().unwrap().replace('\n', "; ");
     let code = found["code"].as_str().unwrap();
-    let mut all = vec![format!("{} {kind} {code}{tags}: {message}", range(&found["range"], lines))];
-    let page = found["codeDescription"]["href"].as_str().map(|href| file(href, root));
+    let mut all = vec![format!(
+        "{} {kind} {code}{tags}: {message}",
+        range(&found["range"], lines)
+    )];
+    let page = found["codeDescription"]["href"]
+        .as_str()
+        .map(|href| file(href, root));
     assert_eq!(page, Some(format!("pages/explain/{code}.md")));
     for related in found["relatedInformation"].as_array().into_iter().flatten() {
-        all.push(format!("  {} {}", place(&related["location"], root), related["message"].as_str().unwrap()));
+        all.push(format!(
+            "  {} {}",
+            place(&related["location"], root),
+            related["message"].as_str().unwrap()
+        ));
     }
     all
 }

@@ -16,8 +16,23 @@ fn directory() -> (tempfile::TempDir, PathBuf) {
 }
 
 fn messages(client: &Client, path: &Path) -> Vec<String> {
-    let found = client.diagnostics.get(&url(path)).cloned().unwrap_or_default();
-    found.iter().map(|found| found["message"].as_str().unwrap().lines().next().unwrap().to_owned()).collect()
+    let found = client
+        .diagnostics
+        .get(&url(path))
+        .cloned()
+        .unwrap_or_default();
+    found
+        .iter()
+        .map(|found| {
+            found["message"]
+                .as_str()
+                .unwrap()
+                .lines()
+                .next()
+                .unwrap()
+                .to_owned()
+        })
+        .collect()
 }
 
 #[test]
@@ -30,7 +45,12 @@ fn shutdown_and_exit() {
     let mut client = Client::start(&[], &real.join("pages"), &[]);
     client.request("shutdown", Value::Null).unwrap();
     // After `shutdown`, requests fail and notifications are ignored.
-    assert!(client.request("textDocument/hover", json!({})).unwrap_err().contains("shut down"));
+    assert!(
+        client
+            .request("textDocument/hover", json!({}))
+            .unwrap_err()
+            .contains("shut down")
+    );
     client.open(&real.join("a.kit"), "let a = b");
     client.settle();
     assert_eq!(client.diagnostics.len(), 0);
@@ -41,11 +61,24 @@ fn shutdown_and_exit() {
 fn server_continues_after_invalid_messages() {
     let (_kept, real) = directory();
     let mut client = Client::start(&[&real], &real.join("pages"), &["utf-16"]);
-    assert!(client.request("textDocument/nothing", json!({})).unwrap_err().contains("unknown method"));
-    assert!(client.request("textDocument/hover", json!({ "position": 3 })).is_err());
-    let nowhere =
-        json!({ "textDocument": { "uri": "file:///nowhere.kit" }, "position": { "line": 0, "character": 0 } });
-    assert!(client.request("textDocument/hover", nowhere).unwrap_err().contains("is not open"));
+    assert!(
+        client
+            .request("textDocument/nothing", json!({}))
+            .unwrap_err()
+            .contains("unknown method")
+    );
+    assert!(
+        client
+            .request("textDocument/hover", json!({ "position": 3 }))
+            .is_err()
+    );
+    let nowhere = json!({ "textDocument": { "uri": "file:///nowhere.kit" }, "position": { "line": 0, "character": 0 } });
+    assert!(
+        client
+            .request("textDocument/hover", nowhere)
+            .unwrap_err()
+            .contains("is not open")
+    );
     client.notify("textDocument/didOpen", json!({ "textDocument": 3 }));
     client.notify(
         "textDocument/didChange",
@@ -65,23 +98,38 @@ fn positions_use_negotiated_encoding() {
     let path = real.join("a.kit");
     // Before the unknown name: an umlaut (2 bytes, 1 UTF-16 unit) and an emoji (4 bytes, 2 units).
     let text = "let a = \"\u{e4}\u{1f600}\" + unknown\n";
-    for (offered, agreed, column) in
-        [(&["utf-8", "utf-16"][..], "utf-8", 19), (&["utf-16"][..], "utf-16", 16), (&[][..], "utf-16", 16)]
-    {
+    for (offered, agreed, column) in [
+        (&["utf-8", "utf-16"][..], "utf-8", 19),
+        (&["utf-16"][..], "utf-16", 16),
+        (&[][..], "utf-16", 16),
+    ] {
         let mut client = Client::start(&[&real], &real.join("pages"), offered);
-        assert_eq!(client.initialized["capabilities"]["positionEncoding"], agreed);
+        assert_eq!(
+            client.initialized["capabilities"]["positionEncoding"],
+            agreed
+        );
         client.open(&path, text);
         client.settle();
         let found = &client.diagnostics[&url(&path)];
-        let wrong = found.iter().find(|one| one["message"].as_str().unwrap().contains("unknown")).unwrap();
-        assert_eq!(wrong["range"]["start"], json!({ "line": 0, "character": column }));
+        let wrong = found
+            .iter()
+            .find(|one| one["message"].as_str().unwrap().contains("unknown"))
+            .unwrap();
+        assert_eq!(
+            wrong["range"]["start"],
+            json!({ "line": 0, "character": column })
+        );
         // Remove the name by its position.
         let range = json!({
             "start": { "line": 0, "character": column - 3 }, "end": { "line": 0, "character": column + 7 }
         });
         client.change(&path, 2, json!([{ "range": range, "text": "" }]));
         client.settle();
-        assert!(!messages(&client, &path).iter().any(|message| message.contains("unknown")));
+        assert!(
+            !messages(&client, &path)
+                .iter()
+                .any(|message| message.contains("unknown"))
+        );
         assert_eq!(client.end(), Ended::Properly);
     }
 }
@@ -93,13 +141,17 @@ fn cancelled_request_returns_error() {
     let mut client = Client::start(&[&real], &real.join("pages"), &["utf-16"]);
     // The file is large enough that the following requests are queued.
     client.open(&path, &"let a = b\n".repeat(20_000));
-    let at = json!({ "textDocument": { "uri": url(&path) }, "position": { "line": 0, "character": 9 } });
+    let at =
+        json!({ "textDocument": { "uri": url(&path) }, "position": { "line": 0, "character": 9 } });
     let first = client.ask("textDocument/hover", at.clone());
     let second = client.ask("textDocument/hover", at.clone());
     let third = client.ask("textDocument/hover", at);
     client.notify("$/cancelRequest", json!({ "id": 3 }));
     let cancelled = client.answer(&second);
-    assert_eq!(cancelled.error.map(|error| error.code), Some(lsp_server::ErrorCode::RequestCanceled as i32));
+    assert_eq!(
+        cancelled.error.map(|error| error.code),
+        Some(lsp_server::ErrorCode::RequestCanceled as i32)
+    );
     for answered in [first, third] {
         assert!(client.answer(&answered).error.is_none());
     }
@@ -112,12 +164,22 @@ fn cancelled_request_returns_error() {
 #[test]
 fn open_documents_override_files() {
     let (_kept, real) = directory();
-    let (main, part, unsaved) = (real.join("main.kit"), real.join("part.kit"), real.join("unsaved.kit"));
+    let (main, part, unsaved) = (
+        real.join("main.kit"),
+        real.join("part.kit"),
+        real.join("unsaved.kit"),
+    );
     fs::write(&part, "let x = 1\n").unwrap();
     let mut client = Client::start(&[&real], &real.join("pages"), &["utf-16"]);
-    client.open(&main, "use \"./part.kit\"\nuse \"./unsaved.kit\"\nlet a = part.x + unsaved.z\n");
+    client.open(
+        &main,
+        "use \"./part.kit\"\nuse \"./unsaved.kit\"\nlet a = part.x + unsaved.z\n",
+    );
     client.settle();
-    assert_eq!(messages(&client, &main), ["there is no file \"./unsaved.kit\""]);
+    assert_eq!(
+        messages(&client, &main),
+        ["there is no file \"./unsaved.kit\""]
+    );
     client.open(&unsaved, "let z = 2\n");
     client.settle();
     assert_eq!(messages(&client, &main), [""; 0]);
@@ -130,13 +192,22 @@ fn open_documents_override_files() {
     assert_eq!(messages(&client, &main), [""; 0]);
     // The file changes on disk.
     fs::write(&part, "let w = 100\n").unwrap();
-    client.notify("workspace/didChangeWatchedFiles", json!({ "changes": [{ "uri": url(&part), "type": 2 }] }));
+    client.notify(
+        "workspace/didChangeWatchedFiles",
+        json!({ "changes": [{ "uri": url(&part), "type": 2 }] }),
+    );
     client.settle();
     assert_eq!(messages(&client, &main), ["the module `part` has no `x`"]);
     fs::remove_file(&part).unwrap();
-    client.notify("workspace/didChangeWatchedFiles", json!({ "changes": [{ "uri": url(&part), "type": 3 }] }));
+    client.notify(
+        "workspace/didChangeWatchedFiles",
+        json!({ "changes": [{ "uri": url(&part), "type": 3 }] }),
+    );
     client.settle();
-    assert_eq!(messages(&client, &main), ["there is no file \"./part.kit\""]);
+    assert_eq!(
+        messages(&client, &main),
+        ["there is no file \"./part.kit\""]
+    );
     // The diagnostics of closed documents are removed.
     client.close(&main);
     client.close(&unsaved);
@@ -150,20 +221,29 @@ fn large_file_analyses_names_on_request() {
     let (_kept, real) = directory();
     let mut client = Client::start(&[&real], &real.join("pages"), &["utf-16"]);
     let path = real.join("large.kit");
-    let many: String = (0..5_000).map(|number| format!("let number_{number} = {number}\n")).collect();
+    let many: String = (0..5_000)
+        .map(|number| format!("let number_{number} = {number}\n"))
+        .collect();
     client.open(&path, &format!("let one = tow\nlet two = one_more\n{many}"));
     client.next_diagnostics(&url(&path));
-    assert_eq!(messages(&client, &path), ["undefined name `tow`", "undefined name `one_more`"]);
+    assert_eq!(
+        messages(&client, &path),
+        ["undefined name `tow`", "undefined name `one_more`"]
+    );
     let place = json!({ "textDocument": { "uri": url(&path) }, "position": { "line": 4_000, "character": 6 } });
     for version in 2..4 {
         let hover = client.request("textDocument/hover", place.clone()).unwrap();
         assert!(hover.to_string().contains("number_3998"), "{hover}");
-        let range = json!({ "start": { "line": 0, "character": 4 }, "end": { "line": 0, "character": 7 } });
+        let range =
+            json!({ "start": { "line": 0, "character": 4 }, "end": { "line": 0, "character": 7 } });
         let name = if version == 2 { "tow" } else { "one" };
         client.change(&path, version, json!([{ "range": range, "text": name }]));
         client.next_diagnostics(&url(&path));
     }
-    assert_eq!(messages(&client, &path), ["undefined name `tow`", "undefined name `one_more`"]);
+    assert_eq!(
+        messages(&client, &path),
+        ["undefined name `tow`", "undefined name `one_more`"]
+    );
 }
 
 #[test]
@@ -188,9 +268,15 @@ fn remote_modules_come_from_lock_file() {
     let (_kept, real) = directory();
     let main = real.join("main.kit");
     let mut client = Client::start(&[&real], &real.join("pages"), &["utf-16"]);
-    client.open(&main, "use \"https://example.invalid/net.kit\"\nlet a = net.size\n");
+    client.open(
+        &main,
+        "use \"https://example.invalid/net.kit\"\nlet a = net.size\n",
+    );
     client.settle();
-    assert_eq!(messages(&client, &main), ["kit.lock has no entry for https://example.invalid/net.kit"]);
+    assert_eq!(
+        messages(&client, &main),
+        ["kit.lock has no entry for https://example.invalid/net.kit"]
+    );
     let text = "let size = 3\n";
     let hash = "7d7c2bb2b8ba1b1fb1a8f9dd8b9b5bd4bf1de0f7c63d5d9d2ac0a5a8e8c3f5aa";
     let pin = format!(
@@ -221,16 +307,29 @@ fn workspace_folders_can_change() {
     fs::write(second.join("b.kit"), "let apricot = 1\n").unwrap();
     let mut client = Client::start(&[&first], &real.join("pages"), &["utf-16"]);
     let names = |client: &mut Client| -> Vec<String> {
-        let found = client.request("workspace/symbol", json!({ "query": "ap" })).unwrap();
-        found.as_array().unwrap().iter().map(|one| one["name"].as_str().unwrap().to_owned()).collect()
+        let found = client
+            .request("workspace/symbol", json!({ "query": "ap" }))
+            .unwrap();
+        found
+            .as_array()
+            .unwrap()
+            .iter()
+            .map(|one| one["name"].as_str().unwrap().to_owned())
+            .collect()
     };
     assert_eq!(names(&mut client), ["apple"]);
     let folder = |path: &Path| json!({ "uri": url(path), "name": "x" });
     let event = json!({ "added": [folder(&second)], "removed": [] });
-    client.notify("workspace/didChangeWorkspaceFolders", json!({ "event": event }));
+    client.notify(
+        "workspace/didChangeWorkspaceFolders",
+        json!({ "event": event }),
+    );
     assert_eq!(names(&mut client), ["apple", "apricot"]);
     let event = json!({ "added": [], "removed": [folder(&first)] });
-    client.notify("workspace/didChangeWorkspaceFolders", json!({ "event": event }));
+    client.notify(
+        "workspace/didChangeWorkspaceFolders",
+        json!({ "event": event }),
+    );
     assert_eq!(names(&mut client), ["apricot"]);
     assert_eq!(client.end(), Ended::Properly);
 }
@@ -241,16 +340,26 @@ fn stdlib_module_opens_as_file() {
     let main = real.join("main.kit");
     let mut client = Client::start(&[&real], &real.join("pages"), &["utf-8"]);
     client.open(&main, "use std/swarm\n");
-    let at = json!({ "textDocument": { "uri": url(&main) }, "position": { "line": 0, "character": 6 } });
+    let at =
+        json!({ "textDocument": { "uri": url(&main) }, "position": { "line": 0, "character": 6 } });
     let found = client.request("textDocument/definition", at).unwrap();
-    let path = url::Url::parse(found["uri"].as_str().unwrap()).unwrap().to_file_path().unwrap();
+    let path = url::Url::parse(found["uri"].as_str().unwrap())
+        .unwrap()
+        .to_file_path()
+        .unwrap();
     let text = fs::read_to_string(&path).unwrap();
-    assert_eq!(text, kit_compiler::stdlib::module("std/swarm").unwrap().text);
+    assert_eq!(
+        text,
+        kit_compiler::stdlib::module("std/swarm").unwrap().text
+    );
     client.open(&path, &text);
     client.settle();
     // `extern` declarations are errors in other files, but not here.
     assert_eq!(messages(&client, &path), [""; 0]);
-    let line = text.lines().position(|line| line.contains("update: Update")).unwrap();
+    let line = text
+        .lines()
+        .position(|line| line.contains("update: Update"))
+        .unwrap();
     let at = json!({ "textDocument": { "uri": url(&path) }, "position": { "line": line, "character": 12 } });
     let found = client.request("textDocument/definition", at).unwrap();
     assert_eq!(found["uri"], json!(url(&path)));
@@ -265,7 +374,12 @@ fn untitled_document_is_checked() {
     client.notify("textDocument/didOpen", json!({ "textDocument": document }));
     client.settle();
     let found = &client.diagnostics["untitled:Untitled-1"];
-    assert!(found.iter().any(|one| one["message"].as_str().unwrap().contains("undefined name `b`")));
+    assert!(found.iter().any(|one| {
+        one["message"]
+            .as_str()
+            .unwrap()
+            .contains("undefined name `b`")
+    }));
     assert_eq!(client.end(), Ended::Properly);
 }
 
@@ -274,7 +388,10 @@ fn test_file_uses_open_tested_file() {
     let (_kept, real) = directory();
     let (file, tests) = (real.join("one.kit"), real.join("one.test.kit"));
     let mut client = Client::start(&[&real], &real.join("pages"), &["utf-16"]);
-    client.open(&tests, "test \"a\" {\n  require total == 3 else \"no\"\n}\n");
+    client.open(
+        &tests,
+        "test \"a\" {\n  require total == 3 else \"no\"\n}\n",
+    );
     client.settle();
     assert!(
         messages(&client, &tests)[0].ends_with("one.kit`, which does not exist"),
@@ -299,7 +416,8 @@ fn test_file_uses_open_tested_file() {
 /// Renames the symbol at a column of the first line.
 fn rename(client: &mut Client, path: &Path, column: u32, name: &str) -> Result<Value, String> {
     let position = json!({ "line": 0, "character": column });
-    let asked = json!({ "textDocument": { "uri": url(path) }, "position": position, "newName": name });
+    let asked =
+        json!({ "textDocument": { "uri": url(path) }, "position": position, "newName": name });
     client.request("textDocument/rename", asked)
 }
 
@@ -309,31 +427,63 @@ fn rename_checks_conflicts_in_declaring_file() {
     let (main, shape) = (real.join("main.kit"), real.join("shape.kit"));
     fs::write(&shape, "let width = 3\nlet height = 4\n").unwrap();
     let mut client = Client::start(&[&real], &real.join("pages"), &["utf-16"]);
-    client.open(&main, "let own = shape.width\nuse \"./shape.kit\"\nlet depth = 1\n");
+    client.open(
+        &main,
+        "let own = shape.width\nuse \"./shape.kit\"\nlet depth = 1\n",
+    );
     let taken = rename(&mut client, &main, 18, "height").unwrap_err();
-    assert!(taken.starts_with("`height` is already declared on line 2 of shape.kit"), "{taken}");
+    assert!(
+        taken.starts_with("`height` is already declared on line 2 of shape.kit"),
+        "{taken}"
+    );
     // Names in the current file do not matter.
     let changed = rename(&mut client, &main, 18, "depth").unwrap();
-    assert_eq!(changed["changes"].as_object().unwrap().len(), 2, "{changed}");
+    assert_eq!(
+        changed["changes"].as_object().unwrap().len(),
+        2,
+        "{changed}"
+    );
     assert_eq!(client.end(), Ended::Properly);
 }
 
 #[test]
 fn rename_fails_on_syntax_errors_in_users() {
     let (_kept, real) = directory();
-    let (main, shape, other) = (real.join("main.kit"), real.join("shape.kit"), real.join("other.kit"));
-    fs::write(&main, "use \"./shape.kit\"\nlet own = shape.width\nlet half = [1,\n").unwrap();
+    let (main, shape, other) = (
+        real.join("main.kit"),
+        real.join("shape.kit"),
+        real.join("other.kit"),
+    );
+    fs::write(
+        &main,
+        "use \"./shape.kit\"\nlet own = shape.width\nlet half = [1,\n",
+    )
+    .unwrap();
     fs::write(&other, "let alone = [1,\n").unwrap();
     let mut client = Client::start(&[&real], &real.join("pages"), &["utf-16"]);
     client.open(&shape, "let width = 3\n");
     let refused = rename(&mut client, &shape, 4, "breadth").unwrap_err();
-    assert!(refused.starts_with("cannot rename: main.kit has syntax errors"), "{refused}");
+    assert!(
+        refused.starts_with("cannot rename: main.kit has syntax errors"),
+        "{refused}"
+    );
     fs::write(&main, "use \"./shape.kit\"\nlet own = shape.width\n").unwrap();
     let changed = rename(&mut client, &shape, 4, "breadth").unwrap();
-    assert_eq!(changed["changes"].as_object().unwrap().len(), 2, "{changed}");
-    client.change(&shape, 2, json!([{ "text": "let width = 3\nlet half = [1,\n" }]));
+    assert_eq!(
+        changed["changes"].as_object().unwrap().len(),
+        2,
+        "{changed}"
+    );
+    client.change(
+        &shape,
+        2,
+        json!([{ "text": "let width = 3\nlet half = [1,\n" }]),
+    );
     let refused = rename(&mut client, &shape, 4, "breadth").unwrap_err();
-    assert!(refused.starts_with("cannot rename: shape.kit has syntax errors"), "{refused}");
+    assert!(
+        refused.starts_with("cannot rename: shape.kit has syntax errors"),
+        "{refused}"
+    );
     assert_eq!(client.end(), Ended::Properly);
 }
 
@@ -341,8 +491,11 @@ fn rename_fails_on_syntax_errors_in_users() {
 fn parameter_rename_edits_unambiguous_files_only() {
     let (_kept, real) = directory();
     let main = real.join("main.kit");
-    fs::write(real.join("main.test.kit"), "test \"a\" with { size = 4 } {\n  require size == 4 else \"no\"\n}\n")
-        .unwrap();
+    fs::write(
+        real.join("main.test.kit"),
+        "test \"a\" with { size = 4 } {\n  require size == 4 else \"no\"\n}\n",
+    )
+    .unwrap();
     fs::write(real.join("given.kit"), "size = 4\nname = \"a\"\n").unwrap();
     fs::write(real.join("others.kit"), "sizes = 4\n").unwrap();
     fs::write(real.join("given.toml"), "size = 4\n").unwrap();
@@ -351,17 +504,39 @@ fn parameter_rename_edits_unambiguous_files_only() {
     client.open(&main, "param size: int = 3\nparam name: string = \"b\"\n");
     let changed = rename(&mut client, &main, 6, "count").unwrap();
     let changes = changed["changes"].as_object().unwrap();
-    let edits = |name: &str| changes.get(&url(&real.join(name))).map_or(0, |edits| edits.as_array().unwrap().len());
-    assert_eq!((edits("main.kit"), edits("main.test.kit"), edits("given.kit"), edits("others.kit")), (1, 2, 1, 0));
+    let edits = |name: &str| {
+        changes
+            .get(&url(&real.join(name)))
+            .map_or(0, |edits| edits.as_array().unwrap().len())
+    };
+    assert_eq!(
+        (
+            edits("main.kit"),
+            edits("main.test.kit"),
+            edits("given.kit"),
+            edits("others.kit")
+        ),
+        (1, 2, 1, 0)
+    );
     client.settle();
-    let stays = |files: &str| format!("`size` was not renamed in {files}: these files may belong to another cluster");
+    let stays = |files: &str| {
+        format!("`size` was not renamed in {files}: these files may belong to another cluster")
+    };
     assert_eq!(client.shown, [stays("given.toml")]);
 
     // A second cluster has the same parameters, so the parameter file is ambiguous.
     client.shown.clear();
-    fs::write(real.join("second.kit"), "param size: int = 3\nparam name: string = \"b\"\n").unwrap();
+    fs::write(
+        real.join("second.kit"),
+        "param size: int = 3\nparam name: string = \"b\"\n",
+    )
+    .unwrap();
     let changed = rename(&mut client, &main, 6, "count").unwrap();
-    assert_eq!(changed["changes"].as_object().unwrap().len(), 2, "{changed}");
+    assert_eq!(
+        changed["changes"].as_object().unwrap().len(),
+        2,
+        "{changed}"
+    );
     client.settle();
     assert_eq!(client.shown, [stays("given.kit, given.toml")]);
     assert_eq!(client.end(), Ended::Properly);

@@ -1,5 +1,5 @@
-//! Property tests: after random edits and requests, the server still runs, and its diagnostics equal those of a fresh
-//! check.
+//! Property tests: after random edits and requests, the server still runs, and its diagnostics
+//! equal those of a fresh check.
 
 mod client;
 
@@ -126,14 +126,19 @@ fn at_boundary(text: &str, thousandth: u32) -> usize {
         at -= 1;
     }
     // LSP has no position between `\r` and `\n`.
-    if text[..at].ends_with('\r') && text[at..].starts_with('\n') { at - 1 } else { at }
+    if text[..at].ends_with('\r') && text[at..].starts_with('\n') {
+        at - 1
+    } else {
+        at
+    }
 }
 
 fn params(method: &str, uri: &str, line: u32, column: u32) -> Value {
     let position = json!({ "line": line, "character": column });
     let range = json!({ "start": position, "end": { "line": line + 2, "character": column } });
     let options = json!({ "tabSize": 2, "insertSpaces": true });
-    let item = json!({ "name": "f", "kind": 12, "uri": uri, "range": range, "selectionRange": range });
+    let item =
+        json!({ "name": "f", "kind": 12, "uri": uri, "range": range, "selectionRange": range });
     json!({
         "textDocument": { "uri": uri }, "position": position, "positions": [position], "range": range,
         "context": { "diagnostics": [], "includeDeclaration": true, "triggerKind": 1, "isRetrigger": false }, "newName": "renamed", "query": "m",
@@ -149,7 +154,13 @@ fn fresh_tests(tested: &Path, text: &str) -> Vec<(String, String, u32)> {
     let (joined, mut found) = kit_loader::Joined::new(&mut sources, "tests", text, file);
     if !found.has_errors() {
         let mut locked = kit_loader::Locked::for_root(Some(tested));
-        let loaded = kit_loader::load(&mut sources, joined.root, Some(tested), &kit_loader::Disk, &mut locked);
+        let loaded = kit_loader::load(
+            &mut sources,
+            joined.root,
+            Some(tested),
+            &kit_loader::Disk,
+            &mut locked,
+        );
         found = kit_compiler::check(&mut sources, joined.root);
         found.diagnostics.extend(loaded.diagnostics);
         found = joined.of_tests(found);
@@ -185,8 +196,15 @@ fn said(found: Vec<kit_lang::Diagnostic>, root: kit_lang::SourceId) -> Vec<(Stri
     let own = found.into_iter().filter(|found| found.span.source == root);
     let mut all: Vec<_> = own
         .map(|found| {
-            let help = found.help.map(|help| format!("\nhelp: {help}")).unwrap_or_default();
-            (found.code.to_string(), format!("{}{help}", found.message), found.span.start)
+            let help = found
+                .help
+                .map(|help| format!("\nhelp: {help}"))
+                .unwrap_or_default();
+            (
+                found.code.to_string(),
+                format!("{}{help}", found.message),
+                found.span.start,
+            )
         })
         .collect();
     all.sort();
@@ -263,10 +281,20 @@ proptest! {
 }
 
 fn cases() -> u32 {
-    std::env::var("PROPTEST_CASES").ok().and_then(|cases| cases.parse().ok()).unwrap_or(64)
+    std::env::var("PROPTEST_CASES")
+        .ok()
+        .and_then(|cases| cases.parse().ok())
+        .unwrap_or(64)
 }
 
-fn edit(client: &mut Client, path: &Path, text: &mut String, version: i32, (at, length): (u32, u32), piece: &str) {
+fn edit(
+    client: &mut Client,
+    path: &Path,
+    text: &mut String,
+    version: i32,
+    (at, length): (u32, u32),
+    piece: &str,
+) {
     let start = at_boundary(text, at);
     let end = at_boundary(text, (at + length).min(1000)).max(start);
     let range = json!({ "start": position(text, start), "end": position(text, end) });

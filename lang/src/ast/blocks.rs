@@ -1,7 +1,8 @@
 //! Items of blocks and lists: fields, members, elements, `for`, `if`.
 
 use crate::ast::{
-    AstNode, Expr, Name, Require, StringExpr, ast_enum, ast_nodes, child, children, names, nth_child, token_of,
+    AstNode, Expr, Name, Require, StringExpr, ast_enum, ast_nodes, child, children, names,
+    nth_child, token_of,
 };
 use crate::source::{SourceId, Span};
 use crate::syntax_kind::{SyntaxKind, SyntaxNode};
@@ -126,18 +127,27 @@ impl FieldKey {
 
 /// Returns the name or string at the start of a field or member.
 fn key(node: &SyntaxNode) -> Option<FieldKey> {
-    let begins =
-        |kind| matches!(kind, SyntaxKind::IDENT | SyntaxKind::TYPE_IDENT | SyntaxKind::STRING | SyntaxKind::EQ);
+    let begins = |kind| {
+        matches!(
+            kind,
+            SyntaxKind::IDENT | SyntaxKind::TYPE_IDENT | SyntaxKind::STRING | SyntaxKind::EQ
+        )
+    };
     match node.first_child_or_token_by_kind(&begins)? {
         rowan::NodeOrToken::Node(text) => StringExpr::cast(text).map(FieldKey::String),
-        rowan::NodeOrToken::Token(sign) => (sign.kind() != SyntaxKind::EQ).then_some(FieldKey::Name(Name(sign))),
+        rowan::NodeOrToken::Token(sign) => {
+            (sign.kind() != SyntaxKind::EQ).then_some(FieldKey::Name(Name(sign)))
+        }
     }
 }
 
 impl Field {
     /// True if `=` or `:` follows the name.
     pub fn has_sign(&self) -> bool {
-        token_of(self.syntax(), |kind| matches!(kind, SyntaxKind::EQ | SyntaxKind::COLON)).is_some()
+        token_of(self.syntax(), |kind| {
+            matches!(kind, SyntaxKind::EQ | SyntaxKind::COLON)
+        })
+        .is_some()
     }
 
     /// Returns the name of the field.
@@ -150,7 +160,11 @@ impl Field {
         let first = self.syntax().first_child()?;
         // A string as the name is a node too.
         let is_key = first.text_range().start() == self.syntax().text_range().start();
-        if is_key { first.next_sibling().and_then(Expr::cast) } else { Expr::cast(first) }
+        if is_key {
+            first.next_sibling().and_then(Expr::cast)
+        } else {
+            Expr::cast(first)
+        }
     }
 }
 
@@ -198,7 +212,11 @@ impl For {
         for element in self.syntax().children_with_tokens() {
             match element {
                 rowan::NodeOrToken::Token(token) if token.kind() == keyword => found = true,
-                rowan::NodeOrToken::Token(token) if matches!(token.kind(), SyntaxKind::IF_KW) && found => return None,
+                rowan::NodeOrToken::Token(token)
+                    if matches!(token.kind(), SyntaxKind::IF_KW) && found =>
+                {
+                    return None;
+                }
                 rowan::NodeOrToken::Node(node) if found => return Expr::cast(node),
                 _ => {}
             }

@@ -1,8 +1,8 @@
 //! Declarations in files, components and externs.
 
 use crate::ast::{
-    AstNode, Block, Expr, Field, For, If, LiteralExpr, Name, StringExpr, Type, TypePath, ast_enum, ast_nodes, child,
-    children, name, nth_child, token,
+    AstNode, Block, Expr, Field, For, If, LiteralExpr, Name, StringExpr, Type, TypePath, ast_enum,
+    ast_nodes, child, children, name, nth_child, token,
 };
 use crate::source::{SourceId, Span};
 use crate::syntax_kind::{SyntaxKind, SyntaxToken};
@@ -130,7 +130,12 @@ impl Decl {
     /// Returns the declared name. `use`, `cluster`, `require` and `test` have none.
     pub fn name(&self) -> Option<Name> {
         match self {
-            Decl::Use(_) | Decl::Cluster(_) | Decl::Require(_) | Decl::Test(_) | Decl::For(_) | Decl::If(_) => None,
+            Decl::Use(_)
+            | Decl::Cluster(_)
+            | Decl::Require(_)
+            | Decl::Test(_)
+            | Decl::For(_)
+            | Decl::If(_) => None,
             _ => name(self.syntax()),
         }
     }
@@ -305,7 +310,9 @@ impl Group {
 impl Component {
     /// Returns the declarations.
     pub fn declarations(&self) -> impl Iterator<Item = Decl> + use<> {
-        child::<DeclBlock>(self.syntax()).into_iter().flat_map(|block| block.declarations())
+        child::<DeclBlock>(self.syntax())
+            .into_iter()
+            .flat_map(|block| block.declarations())
     }
 }
 
@@ -319,7 +326,9 @@ impl DeclBlock {
 impl Metadata {
     /// Returns the entries.
     pub fn entries(&self) -> impl Iterator<Item = MetadataEntry> + use<> {
-        child::<MetadataBlock>(self.syntax()).into_iter().flat_map(|block| block.entries())
+        child::<MetadataBlock>(self.syntax())
+            .into_iter()
+            .flat_map(|block| block.entries())
     }
 }
 
@@ -338,7 +347,9 @@ impl MetadataEntry {
 
     /// True if the entry has parentheses, with or without parameters.
     pub fn is_lookup(&self) -> bool {
-        self.syntax().children().any(|child| child.kind() == SyntaxKind::FN_PARAMS)
+        self.syntax()
+            .children()
+            .any(|child| child.kind() == SyntaxKind::FN_PARAMS)
     }
 
     /// Returns the parameters.
@@ -355,7 +366,9 @@ impl MetadataEntry {
 impl Require {
     /// True for `prefer`, which gives a warning instead of an error.
     pub fn is_advice(&self) -> bool {
-        self.syntax().first_token().is_some_and(|token| token.text() == "prefer")
+        self.syntax()
+            .first_token()
+            .is_some_and(|token| token.text() == "prefer")
     }
 
     /// Returns the condition.
@@ -389,7 +402,11 @@ impl Test {
 
     /// Returns the parameters of the test: `with { … }`.
     pub fn given(&self) -> Option<Block> {
-        if self.is_given() { child(self.syntax()) } else { None }
+        if self.is_given() {
+            child(self.syntax())
+        } else {
+            None
+        }
     }
 
     /// Returns the items.
@@ -399,23 +416,29 @@ impl Test {
     }
 
     fn is_given(&self) -> bool {
-        let with = token(self.syntax(), SyntaxKind::WITH_KW).and_then(|with| with.next_sibling_or_token());
+        let with =
+            token(self.syntax(), SyntaxKind::WITH_KW).and_then(|with| with.next_sibling_or_token());
         let mut next = std::iter::successors(with, |element| element.next_sibling_or_token());
-        next.find(|element| !element.kind().is_trivia()).is_some_and(|element| element.kind() == SyntaxKind::BLOCK)
+        next.find(|element| !element.kind().is_trivia())
+            .is_some_and(|element| element.kind() == SyntaxKind::BLOCK)
     }
 }
 
 impl ExternResource {
     /// Returns the fields and conditions.
     pub fn items(&self) -> impl Iterator<Item = ExternItem> + use<> {
-        child::<FieldDecls>(self.syntax()).into_iter().flat_map(|fields| fields.items())
+        child::<FieldDecls>(self.syntax())
+            .into_iter()
+            .flat_map(|fields| fields.items())
     }
 }
 
 impl ExternRole {
     /// Returns the fields and conditions.
     pub fn items(&self) -> impl Iterator<Item = ExternItem> + use<> {
-        child::<FieldDecls>(self.syntax()).into_iter().flat_map(|fields| fields.items())
+        child::<FieldDecls>(self.syntax())
+            .into_iter()
+            .flat_map(|fields| fields.items())
     }
 }
 

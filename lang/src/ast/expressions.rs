@@ -1,8 +1,8 @@
 //! Expressions.
 
 use crate::ast::{
-    AstNode, Block, Element, LiteralExpr, Name, Script, StringExpr, ast_enum, ast_nodes, child, children, name, names,
-    nth_child, token_of, tokens,
+    AstNode, Block, Element, LiteralExpr, Name, Script, StringExpr, ast_enum, ast_nodes, child,
+    children, name, names, nth_child, token_of, tokens,
 };
 use crate::source::{SourceId, Span};
 use crate::syntax_kind::{SyntaxKind, SyntaxToken};
@@ -242,7 +242,8 @@ impl BinaryOp {
 impl BinaryExpr {
     /// Returns the operator.
     pub fn op(&self) -> Option<BinaryOp> {
-        self.op_token().and_then(|token| BinaryOp::from_kind(token.kind()))
+        self.op_token()
+            .and_then(|token| BinaryOp::from_kind(token.kind()))
     }
 
     /// Returns the operator's token.
@@ -252,7 +253,8 @@ impl BinaryExpr {
 
     /// Returns the operator's position.
     pub fn op_span(&self, source: SourceId) -> Option<Span> {
-        self.op_token().map(|token| Span::new(source, token.text_range()))
+        self.op_token()
+            .map(|token| Span::new(source, token.text_range()))
     }
 
     /// Returns the left operand.
@@ -286,7 +288,9 @@ impl CallExpr {
 
     /// Returns the arguments.
     pub fn args(&self) -> impl Iterator<Item = Expr> + use<> {
-        child::<ArgList>(self.syntax()).into_iter().flat_map(|list| children(list.syntax()))
+        child::<ArgList>(self.syntax())
+            .into_iter()
+            .flat_map(|list| children(list.syntax()))
     }
 
     /// Returns the parentheses with the arguments.

@@ -1,5 +1,5 @@
-//! Typed syntax tree. Each type wraps a node. If a method returns `None` for a required part, the file has an error
-//! there, which the parser has reported.
+//! Typed syntax tree. Each type wraps a node. If a method returns `None` for a required part, the
+//! file has an error there, which the parser has reported.
 
 mod blocks;
 mod declarations;
@@ -9,16 +9,19 @@ mod types;
 
 pub use blocks::{Block, Element, ElementBlock, Field, FieldKey, For, If, Item, Member};
 pub use declarations::{
-    Cluster, Component, Decl, DeclBlock, ExternItem, ExternResource, ExternRole, FieldDecl, FieldDecls, File, Fn,
-    FnParam, Group, Let, Metadata, MetadataBlock, MetadataEntry, Output, Param, Refinement, Require, Resource, Test,
-    TestItem, TypeDecl, Use, UsePath,
+    Cluster, Component, Decl, DeclBlock, ExternItem, ExternResource, ExternRole, FieldDecl,
+    FieldDecls, File, Fn, FnParam, Group, Let, Metadata, MetadataBlock, MetadataEntry, Output,
+    Param, Refinement, Require, Resource, Test, TestItem, TypeDecl, Use, UsePath,
 };
 pub use expressions::{
-    ArgList, BinaryExpr, BinaryOp, CallExpr, ConstructExpr, Expr, FieldExpr, IfExpr, IndexExpr, ListExpr, MatchArm,
-    MatchExpr, NameExpr, ParenExpr, Pattern, PatternAlternative, RecordExpr, TypePath, UnaryExpr, UnaryOp, WithExpr,
+    ArgList, BinaryExpr, BinaryOp, CallExpr, ConstructExpr, Expr, FieldExpr, IfExpr, IndexExpr,
+    ListExpr, MatchArm, MatchExpr, NameExpr, ParenExpr, Pattern, PatternAlternative, RecordExpr,
+    TypePath, UnaryExpr, UnaryOp, WithExpr,
 };
 pub use strings::{Interpolation, Script, StringExpr, StringPart};
-pub use types::{LiteralType, LiteralTypeValue, NamedType, OptionalType, ParenType, RecordType, Type, UnionType};
+pub use types::{
+    LiteralType, LiteralTypeValue, NamedType, OptionalType, ParenType, RecordType, Type, UnionType,
+};
 
 pub use crate::literal::{LiteralExpr, LiteralValue};
 
@@ -148,13 +151,18 @@ pub(crate) fn token(node: &SyntaxNode, kind: SyntaxKind) -> Option<SyntaxToken> 
 }
 
 /// Returns the first direct token whose kind matches. `matches` must not accept kinds of nodes.
-pub(crate) fn token_of(node: &SyntaxNode, matches: impl std::ops::Fn(SyntaxKind) -> bool) -> Option<SyntaxToken> {
-    node.first_child_or_token_by_kind(&matches).and_then(rowan::NodeOrToken::into_token)
+pub(crate) fn token_of(
+    node: &SyntaxNode,
+    matches: impl std::ops::Fn(SyntaxKind) -> bool,
+) -> Option<SyntaxToken> {
+    node.first_child_or_token_by_kind(&matches)
+        .and_then(rowan::NodeOrToken::into_token)
 }
 
 /// Returns the direct tokens with trivia.
 pub(crate) fn tokens(node: &SyntaxNode) -> impl Iterator<Item = SyntaxToken> + use<> {
-    node.children_with_tokens().filter_map(rowan::NodeOrToken::into_token)
+    node.children_with_tokens()
+        .filter_map(rowan::NodeOrToken::into_token)
 }
 
 /// True for the token kinds of names.
@@ -164,7 +172,10 @@ fn is_name(kind: SyntaxKind) -> bool {
 
 /// Returns the names among the direct tokens.
 pub(crate) fn names(node: &SyntaxNode) -> impl Iterator<Item = Name> + use<> {
-    node.children_with_tokens().by_kind(is_name).filter_map(rowan::NodeOrToken::into_token).map(Name)
+    node.children_with_tokens()
+        .by_kind(is_name)
+        .filter_map(rowan::NodeOrToken::into_token)
+        .map(Name)
 }
 
 /// Returns the first name among the direct tokens.
@@ -203,7 +214,10 @@ fn doc_above(node: &SyntaxNode) -> Option<String> {
 fn doc_of_file(file: &SyntaxNode) -> Option<String> {
     let mut lines: Vec<&str> = Vec::new();
     let mut newlines = 0;
-    let all: Vec<SyntaxToken> = file.children_with_tokens().map_while(rowan::NodeOrToken::into_token).collect();
+    let all: Vec<SyntaxToken> = file
+        .children_with_tokens()
+        .map_while(rowan::NodeOrToken::into_token)
+        .collect();
     for token in &all {
         match token.kind() {
             SyntaxKind::DOC_COMMENT => {

@@ -26,13 +26,19 @@ pub enum StringPart {
 impl StringExpr {
     /// Returns the parts in order.
     pub fn parts(&self) -> impl Iterator<Item = StringPart> + use<> {
-        self.syntax().children_with_tokens().filter_map(|element| match element {
-            rowan::NodeOrToken::Token(token) if token.kind() == SyntaxKind::STRING_TEXT => {
-                Some(StringPart::Text(string_escape::unescape(token.text()).into_owned()))
-            }
-            rowan::NodeOrToken::Token(_) => None,
-            rowan::NodeOrToken::Node(node) => Interpolation::cast(node).map(StringPart::Interpolation),
-        })
+        self.syntax()
+            .children_with_tokens()
+            .filter_map(|element| match element {
+                rowan::NodeOrToken::Token(token) if token.kind() == SyntaxKind::STRING_TEXT => {
+                    Some(StringPart::Text(
+                        string_escape::unescape(token.text()).into_owned(),
+                    ))
+                }
+                rowan::NodeOrToken::Token(_) => None,
+                rowan::NodeOrToken::Node(node) => {
+                    Interpolation::cast(node).map(StringPart::Interpolation)
+                }
+            })
     }
 
     /// Returns the text, or `None` if it contains `${…}`.

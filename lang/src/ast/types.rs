@@ -1,7 +1,8 @@
 //! Types in declarations.
 
 use crate::ast::{
-    AstNode, FieldDecls, LiteralExpr, Name, StringExpr, ast_enum, ast_nodes, child, children, names, nth_child, token,
+    AstNode, FieldDecls, LiteralExpr, Name, StringExpr, ast_enum, ast_nodes, child, children,
+    names, nth_child, token,
 };
 use crate::syntax_kind::SyntaxKind;
 

@@ -22,10 +22,19 @@ pub(crate) fn is_bracketed(kind: SyntaxKind) -> bool {
 pub(super) fn style(kind: SyntaxKind) -> Option<Style> {
     use SyntaxKind::*;
     match kind {
-        BLOCK | FIELD_DECLS | METADATA_BLOCK | DECL_BLOCK | MATCH_ARMS => Some(Style { padded: true, commas: false }),
+        BLOCK | FIELD_DECLS | METADATA_BLOCK | DECL_BLOCK | MATCH_ARMS => Some(Style {
+            padded: true,
+            commas: false,
+        }),
         // A line that begins with an operator continues the previous one, so elements need commas.
-        ELEMENT_BLOCK => Some(Style { padded: true, commas: true }),
-        LIST_EXPR | ARG_LIST | FN_PARAMS => Some(Style { padded: false, commas: true }),
+        ELEMENT_BLOCK => Some(Style {
+            padded: true,
+            commas: true,
+        }),
+        LIST_EXPR | ARG_LIST | FN_PARAMS => Some(Style {
+            padded: false,
+            commas: true,
+        }),
         _ => None,
     }
 }
@@ -52,7 +61,14 @@ pub(super) struct Row {
 
 impl Row {
     pub(super) fn new(style: Style) -> Row {
-        Row { style, run: Run::default(), newlines: 0, empty: true, after_comment: false, item_end: 0 }
+        Row {
+            style,
+            run: Run::default(),
+            newlines: 0,
+            empty: true,
+            after_comment: false,
+            item_end: 0,
+        }
     }
 }
 
@@ -99,11 +115,19 @@ impl Formatter<'_> {
         let mut row = Row::new(style);
         for child in children(node, start) {
             match child {
-                NodeOrToken::Token((SyntaxKind::L_BRACE | SyntaxKind::L_BRACKET | SyntaxKind::L_PAREN, at, end)) => {
+                NodeOrToken::Token((
+                    SyntaxKind::L_BRACE | SyntaxKind::L_BRACKET | SyntaxKind::L_PAREN,
+                    at,
+                    end,
+                )) => {
                     self.out.push_str(&self.text[at..end]);
                     self.level += 1;
                 }
-                NodeOrToken::Token((SyntaxKind::R_BRACE | SyntaxKind::R_BRACKET | SyntaxKind::R_PAREN, at, end)) => {
+                NodeOrToken::Token((
+                    SyntaxKind::R_BRACE | SyntaxKind::R_BRACKET | SyntaxKind::R_PAREN,
+                    at,
+                    end,
+                )) => {
                     self.end_run(&mut row.run);
                     self.level -= 1;
                     if !row.empty {
@@ -126,7 +150,8 @@ impl Formatter<'_> {
                     self.comma_of_row(row);
                 }
                 if !follows {
-                    // Aligned before the next item is written, because this moves the end of the output.
+                    // Aligned before the next item is written, because this moves the end of the
+                    // output.
                     self.end_run(&mut row.run);
                 }
                 self.begin_line(row);
@@ -196,8 +221,10 @@ impl Formatter<'_> {
 
     /// Adds the last field to the aligned fields, or ends the alignment.
     fn align(&mut self, row: &mut Row, item: &GreenNodeData, begin: usize) {
-        let equals =
-            self.equals.take().filter(|_| kind_of(item) == SyntaxKind::FIELD && !self.out[begin..].contains('\n'));
+        let equals = self
+            .equals
+            .take()
+            .filter(|_| kind_of(item) == SyntaxKind::FIELD && !self.out[begin..].contains('\n'));
         match equals {
             Some(equals) => row.run.fields.push(equals),
             None => row.item_end += self.end_run(&mut row.run),
@@ -206,7 +233,12 @@ impl Formatter<'_> {
 
     /// Aligns the `=` of the collected fields. Returns the number of inserted spaces.
     pub(super) fn end_run(&mut self, run: &mut Run) -> usize {
-        let widest = run.fields.iter().map(|field| field.width).max().unwrap_or_default();
+        let widest = run
+            .fields
+            .iter()
+            .map(|field| field.width)
+            .max()
+            .unwrap_or_default();
         let missing: usize = run.fields.iter().map(|field| widest - field.width).sum();
         if missing > 0
             && let Some(first) = run.fields.first()
@@ -216,7 +248,8 @@ impl Formatter<'_> {
             let mut from = begin;
             for field in &run.fields {
                 self.scratch.push_str(&self.out[from..field.at]);
-                self.scratch.extend(std::iter::repeat_n(' ', widest - field.width));
+                self.scratch
+                    .extend(std::iter::repeat_n(' ', widest - field.width));
                 from = field.at;
             }
             self.scratch.push_str(&self.out[from..]);

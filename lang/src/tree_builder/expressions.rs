@@ -1,4 +1,5 @@
-//! Converts flat rows of operands and operators to nested nodes by precedence, in one pass and without recursion.
+//! Converts flat rows of operands and operators to nested nodes by precedence, in one pass and
+//! without recursion.
 
 use crate::tree_builder::Checkpoint;
 
@@ -10,7 +11,10 @@ use crate::syntax_kind::SyntaxKind;
 impl TreeBuilder<'_> {
     pub(super) fn expr(&mut self) -> Option<&mut ExprFrame> {
         match self.frames.last_mut() {
-            Some(Frame { kind: FrameKind::Expr(expr), .. }) => Some(expr),
+            Some(Frame {
+                kind: FrameKind::Expr(expr),
+                ..
+            }) => Some(expr),
             _ => None,
         }
     }
@@ -20,16 +24,24 @@ impl TreeBuilder<'_> {
         self.expr().map(|expr| expr.operand)
     }
 
-    /// Handles the start of a node: the operand of an expression that expects one, or the next alternative of a type.
+    /// Handles the start of a node: the operand of an expression that expects one, or the next
+    /// alternative of a type.
     pub(super) fn operand_begins(&mut self) {
         let checkpoint = self.green.checkpoint();
         match self.frames.last_mut() {
-            Some(Frame { kind: FrameKind::Expr(expr), height, .. }) if expr.expects_operand => {
+            Some(Frame {
+                kind: FrameKind::Expr(expr),
+                height,
+                ..
+            }) if expr.expects_operand => {
                 expr.operand = checkpoint;
                 expr.expects_operand = false;
                 *height = 0;
             }
-            Some(Frame { kind: FrameKind::Type { atom, .. }, .. }) => *atom = checkpoint,
+            Some(Frame {
+                kind: FrameKind::Type { atom, .. },
+                ..
+            }) => *atom = checkpoint,
             _ => {}
         }
     }
@@ -56,7 +68,8 @@ impl TreeBuilder<'_> {
             SyntaxKind::ELSE_KW => self.otherwise(start),
             SyntaxKind::DOT => {
                 if let Some(operand) = self.operand() {
-                    self.green.start_node_at(operand, SyntaxKind::FIELD_EXPR.into());
+                    self.green
+                        .start_node_at(operand, SyntaxKind::FIELD_EXPR.into());
                 }
                 if let Some(expr) = self.expr() {
                     expr.after_dot = true;
@@ -76,8 +89,19 @@ impl TreeBuilder<'_> {
     }
 
     /// Adds an incomplete operator. Each one becomes a level of the tree.
-    pub(super) fn push_operator(&mut self, kind: OperatorKind, checkpoint: Checkpoint, left_height: u32, start: usize) {
-        self.operators.push(Operator { kind, checkpoint, left_height, start });
+    pub(super) fn push_operator(
+        &mut self,
+        kind: OperatorKind,
+        checkpoint: Checkpoint,
+        left_height: u32,
+        start: usize,
+    ) {
+        self.operators.push(Operator {
+            kind,
+            checkpoint,
+            left_height,
+            start,
+        });
         if self.operators.len() > MAX_HEIGHT as usize && self.too_long.is_none() {
             self.too_long = Some(start);
         }
@@ -86,42 +110,56 @@ impl TreeBuilder<'_> {
     /// The innermost operator of the current expression.
     pub(super) fn top(&mut self) -> Option<OperatorKind> {
         let first = self.expr()?.operators;
-        self.operators.get(first..)?.last().map(|operator| operator.kind)
+        self.operators
+            .get(first..)?
+            .last()
+            .map(|operator| operator.kind)
     }
 
     pub(super) fn begin_binary(&mut self, precedence: Precedence, start: usize) {
         while let Some(top) = self.top() {
             let binds = match top {
                 OperatorKind::Prefix => true,
-                OperatorKind::Binary(left) => left > precedence || (left == precedence && !precedence.is_right()),
+                OperatorKind::Binary(left) => {
+                    left > precedence || (left == precedence && !precedence.is_right())
+                }
                 _ => false,
             };
             if !binds {
                 break;
             }
-            if precedence == Precedence::Comparison && top == OperatorKind::Binary(Precedence::Comparison) {
-                let first = self.operators.last().map_or(start, |operator| operator.start);
+            if precedence == Precedence::Comparison
+                && top == OperatorKind::Binary(Precedence::Comparison)
+            {
+                let first = self
+                    .operators
+                    .last()
+                    .map_or(start, |operator| operator.start);
                 self.report(Problem::ChainedComparison { first }, start, start + 1);
             }
             self.reduce();
         }
         if let Some(operand) = self.operand() {
             let height = self.frames.last().map_or(0, |frame| frame.height);
-            self.green.start_node_at(operand, SyntaxKind::BINARY_EXPR.into());
+            self.green
+                .start_node_at(operand, SyntaxKind::BINARY_EXPR.into());
             self.push_operator(OperatorKind::Binary(precedence), operand, height, start);
         }
     }
 
     /// Completes the innermost operator. Its node becomes the current operand.
     pub(super) fn reduce(&mut self) {
-        let Some(operator) = self.operators.pop() else { return };
+        let Some(operator) = self.operators.pop() else {
+            return;
+        };
         if self.too_long.is_some() {
             // The expression is too long, so the text is rejected without a structure.
             return;
         }
         match operator.kind {
             OperatorKind::Condition => {
-                self.green.start_node_at(operator.checkpoint, SyntaxKind::IF_EXPR.into());
+                self.green
+                    .start_node_at(operator.checkpoint, SyntaxKind::IF_EXPR.into());
                 self.expected(Expected::Then);
             }
             OperatorKind::Then => self.expected(Expected::Else),
@@ -140,8 +178,12 @@ impl TreeBuilder<'_> {
 
     /// True if the current expression has an operator of this kind.
     pub(super) fn has_operator(&mut self, kind: OperatorKind) -> bool {
-        let Some(first) = self.expr().map(|expr| expr.operators) else { return false };
-        self.operators.get(first..).is_some_and(|all| all.iter().any(|operator| operator.kind == kind))
+        let Some(first) = self.expr().map(|expr| expr.operators) else {
+            return false;
+        };
+        self.operators
+            .get(first..)
+            .is_some_and(|all| all.iter().any(|operator| operator.kind == kind))
     }
 
     pub(super) fn reduce_until(&mut self, kind: OperatorKind) {
@@ -167,11 +209,16 @@ impl TreeBuilder<'_> {
             if let Some(operator) = self.operators.last_mut() {
                 operator.kind = OperatorKind::Then;
                 operator.left_height = height;
-                self.green.start_node_at(operator.checkpoint, SyntaxKind::IF_EXPR.into());
+                self.green
+                    .start_node_at(operator.checkpoint, SyntaxKind::IF_EXPR.into());
             }
         } else {
             self.reduce_all();
-            self.report(Problem::Unexpected(ErrorContext::AfterItem), start, start + "then".len());
+            self.report(
+                Problem::Unexpected(ErrorContext::AfterItem),
+                start,
+                start + "then".len(),
+            );
         }
         self.next_operand();
     }
@@ -190,7 +237,11 @@ impl TreeBuilder<'_> {
             let takes_message = self.expr_belongs_to_condition();
             match self.expr() {
                 Some(expr) if takes_message && !expr.in_message => expr.in_message = true,
-                _ => self.report(Problem::Unexpected(ErrorContext::AfterItem), start, start + "else".len()),
+                _ => self.report(
+                    Problem::Unexpected(ErrorContext::AfterItem),
+                    start,
+                    start + "else".len(),
+                ),
             }
         }
         self.next_operand();
@@ -204,7 +255,10 @@ impl TreeBuilder<'_> {
 
     /// True if the current expression belongs to a `require` or a `where`.
     pub(super) fn expr_belongs_to_condition(&self) -> bool {
-        matches!(self.parent_of_expr(), Some(SyntaxKind::REQUIRE | SyntaxKind::REFINEMENT))
+        matches!(
+            self.parent_of_expr(),
+            Some(SyntaxKind::REQUIRE | SyntaxKind::REFINEMENT)
+        )
     }
 
     /// The node that contains the current expression.
@@ -227,7 +281,12 @@ impl TreeBuilder<'_> {
             self.reduce_all();
         }
         let takes_message = self.expr_belongs_to_condition();
-        if let Some(Frame { kind: FrameKind::Expr(expr), height, .. }) = self.frames.pop() {
+        if let Some(Frame {
+            kind: FrameKind::Expr(expr),
+            height,
+            ..
+        }) = self.frames.pop()
+        {
             self.raise(height);
             if takes_message && !expr.in_message {
                 self.expected(Expected::Message);
@@ -238,7 +297,8 @@ impl TreeBuilder<'_> {
     /// Reports a missing `then` if no block follows the condition of an `if`.
     pub(super) fn resolve_pending_if(&mut self) {
         if let Some(condition) = self.pending_if.take() {
-            self.green.start_node_at(condition.checkpoint, SyntaxKind::IF_EXPR.into());
+            self.green
+                .start_node_at(condition.checkpoint, SyntaxKind::IF_EXPR.into());
             self.green.finish_node();
             self.expected(Expected::Then);
         }

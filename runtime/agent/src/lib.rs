@@ -1,7 +1,8 @@
-//! The agent on each machine of a cluster: it mounts the member's volume, starts Docker, joins the Swarm, and keeps services running.
+//! The agent on each machine of a cluster: it mounts the member's volume, starts Docker, joins the
+//! Swarm, and keeps services running.
 //!
-//! [`boot_machine`] is `kitc boot`. It needs root, and changes the machine that it runs on. Each step can be repeated, so a boot that was
-//! interrupted is completed by the next one.
+//! [`boot_machine`] is `kitc boot`. It needs root, and changes the machine that it runs on. Each
+//! step can be repeated, so a boot that was interrupted is completed by the next one.
 //!
 //! ```
 //! let directory = tempfile::tempdir()?;
@@ -18,7 +19,7 @@ mod certificates;
 mod services;
 
 pub use boot::{
-    BootPaths, Booted, HOST_RECORD, Installation, boot_machine, last_boot_error, manager_state, report_rebalance,
-    run_service,
+    BootPaths, Booted, HOST_RECORD, Installation, boot_machine, last_boot_error, manager_state,
+    report_rebalance, run_service,
 };
 pub use services::{SERVICES_SOCKET, Supervision, engine_of_this_machine, supervise};

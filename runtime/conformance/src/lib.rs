@@ -1,6 +1,7 @@
 //! Tests that every implementation of a store, a provider or a Swarm must pass.
 //!
-//! Each test is an async function. [`store_promises`], [`provider_promises`] and [`swarm_promises`] create a `#[test]` for each.
+//! Each test is an async function. [`store_promises`], [`provider_promises`] and [`swarm_promises`]
+//! create a `#[test]` for each.
 
 mod lists;
 pub mod provider;

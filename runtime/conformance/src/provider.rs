@@ -7,8 +7,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use async_trait::async_trait;
 use kit_graph::{Instance, Properties};
 use kit_model::{
-    Action, Address, Authority, BootDocument, Call, CallError, CallId, ClusterUid, ContentHash, ErrorClass, Generation,
-    Inventory, Machine, MachineId, MachineRequest, MachineState, Outcome, Provider, Token, Volume, VolumeState,
+    Action, Address, Authority, BootDocument, Call, CallError, CallId, ClusterUid, ContentHash,
+    ErrorClass, Generation, Inventory, Machine, MachineId, MachineRequest, MachineState, Outcome,
+    Provider, Token, Volume, VolumeState,
 };
 
 /// Cloud for one test, with a network for machines.
@@ -28,7 +29,8 @@ pub trait CloudWorld: Send + Sync {
     fn volume(&self) -> Arc<Properties>;
     /// Returns a free IP address. The first `number` is 1.
     fn ip(&self, number: u8) -> IpAddr;
-    /// Gives another cluster a machine in the same network, if the provider looks for conflicts only in a cluster's own networks.
+    /// Gives another cluster a machine in the same network, if the provider looks for conflicts
+    /// only in a cluster's own networks.
     fn share_network_with(&self, _other: &ClusterUid) {}
     /// Waits for this time.
     async fn pass(&self, ms: u64);
@@ -43,11 +45,20 @@ static CALLS: AtomicU64 = AtomicU64::new(1);
 
 fn call(address: &Address, action: Action) -> Call {
     let id = CallId(CALLS.fetch_add(1, Ordering::Relaxed));
-    Call { id, address: address.clone(), authority: Authority::Operator, not_after_boot_ms: u64::MAX, action }
+    Call {
+        id,
+        address: address.clone(),
+        authority: Authority::Operator,
+        not_after_boot_ms: u64::MAX,
+        action,
+    }
 }
 
 async fn send_as(world: &impl CloudWorld, uid: &ClusterUid, action: Action) -> Outcome {
-    world.provider().send(uid, &call(&"contract.a".into(), action), &|| Ok(())).await
+    world
+        .provider()
+        .send(uid, &call(&"contract.a".into(), action), &|| Ok(()))
+        .await
 }
 
 async fn send(world: &impl CloudWorld, action: Action) -> Outcome {
@@ -70,7 +81,11 @@ async fn refused(world: &impl CloudWorld, action: Action) -> CallError {
 
 async fn list(world: &impl CloudWorld) -> Inventory {
     let ips: Vec<IpAddr> = (1..=3).map(|number| world.ip(number)).collect();
-    world.provider().list(&world.uid(), &ips).await.expect("a listing")
+    world
+        .provider()
+        .list(&world.uid(), &ips)
+        .await
+        .expect("a listing")
 }
 
 /// Waits until a complete listing shows `what`.
@@ -82,10 +97,20 @@ async fn until<T>(world: &impl CloudWorld, what: &str, see: impl Fn(&Inventory) 
         }
         world.pass(world.timeout_ms().div_ceil(ATTEMPTS)).await;
     }
-    panic!("no {what} within {} ms: {:#?}", world.timeout_ms(), list(world).await);
+    panic!(
+        "no {what} within {} ms: {:#?}",
+        world.timeout_ms(),
+        list(world).await
+    );
 }
 
-fn request_of(world: &impl CloudWorld, id: &str, generation: u64, ip: u8, has_volume: bool) -> MachineRequest {
+fn request_of(
+    world: &impl CloudWorld,
+    id: &str,
+    generation: u64,
+    ip: u8,
+    has_volume: bool,
+) -> MachineRequest {
     let uid = &world.uid();
     let address = Address::new(format!("contract.{id}"));
     let generation = Generation(generation);
@@ -130,7 +155,11 @@ fn create(request: &MachineRequest) -> Action {
 
 fn create_volume(world: &impl CloudWorld, id: &str) -> Action {
     let address = Address::new(format!("contract.{id}"));
-    let token = Token::of_generation(&world.uid(), &Address::new(format!("{address} volume")), Generation(0));
+    let token = Token::of_generation(
+        &world.uid(),
+        &Address::new(format!("{address} volume")),
+        Generation(0),
+    );
     Action::CreateVolume {
         address,
         generation: Generation(0),
@@ -144,7 +173,10 @@ fn create_volume(world: &impl CloudWorld, id: &str) -> Action {
 
 fn live(inventory: &Inventory, id: &str, state: MachineState) -> Option<Machine> {
     let address = Address::new(format!("contract.{id}"));
-    inventory.machines_of(&address).find(|machine| machine.state == state).cloned()
+    inventory
+        .machines_of(&address)
+        .find(|machine| machine.state == state)
+        .cloned()
 }
 
 async fn running(world: &impl CloudWorld, id: &str, ip: u8) -> MachineId {
@@ -153,19 +185,34 @@ async fn running(world: &impl CloudWorld, id: &str, ip: u8) -> MachineId {
 
 async fn runs(world: &impl CloudWorld, id: &str, request: &MachineRequest) -> MachineId {
     done(world, create(request)).await;
-    until(world, "running machine", |seen| live(seen, id, MachineState::Running)).await.id
+    until(world, "running machine", |seen| {
+        live(seen, id, MachineState::Running)
+    })
+    .await
+    .id
 }
 
 async fn terminated(world: &impl CloudWorld, id: &str, machine: &MachineId) {
-    done(world, Action::TerminateMachine { machine: machine.clone() }).await;
-    until(world, "terminated machine", |seen| live(seen, id, MachineState::Terminated)).await;
+    done(
+        world,
+        Action::TerminateMachine {
+            machine: machine.clone(),
+        },
+    )
+    .await;
+    until(world, "terminated machine", |seen| {
+        live(seen, id, MachineState::Terminated)
+    })
+    .await;
 }
 
 async fn volume(world: &impl CloudWorld, id: &str) -> Volume {
     done(world, create_volume(world, id)).await;
     let address = Address::new(format!("contract.{id}"));
     until(world, "volume", |seen| {
-        seen.volume_of(&address).filter(|volume| volume.state == VolumeState::Available).cloned()
+        seen.volume_of(&address)
+            .filter(|volume| volume.state == VolumeState::Available)
+            .cloned()
     })
     .await
 }
@@ -174,8 +221,19 @@ async fn attached(world: &impl CloudWorld, id: &str, ip: u8) -> (Volume, Machine
     let volume = volume(world, id).await;
     let machine = runs(world, id, &request_of(world, id, 1, ip, true)).await;
     // Some clouds create the machine with its volume.
-    if list(world).await.volume_of(&volume.ownership.address).is_some_and(|volume| volume.holder().is_none()) {
-        done(world, Action::AttachVolume { volume: volume.id.clone(), machine: machine.clone() }).await;
+    if list(world)
+        .await
+        .volume_of(&volume.ownership.address)
+        .is_some_and(|volume| volume.holder().is_none())
+    {
+        done(
+            world,
+            Action::AttachVolume {
+                volume: volume.id.clone(),
+                machine: machine.clone(),
+            },
+        )
+        .await;
     }
     until(world, "attached volume", |seen| {
         let attachment = seen.volume_of(&volume.ownership.address)?.holder()?;
@@ -190,26 +248,59 @@ pub async fn cluster_name_is_claimed_once(world: &impl CloudWorld) {
     let (provider, cluster) = (world.provider(), world.cluster());
     assert_eq!(provider.cluster_claim(&cluster).await, Ok(None));
     for uid in ["first", "second"] {
-        assert_eq!(provider.claim_cluster(&cluster, uid.into()).await.expect("a claim").uid, "first".into());
+        assert_eq!(
+            provider
+                .claim_cluster(&cluster, uid.into())
+                .await
+                .expect("a claim")
+                .uid,
+            "first".into()
+        );
     }
-    assert_eq!(provider.cluster_claim(&cluster).await.expect("readable").expect("claimed").uid, "first".into());
-    provider.release_cluster(&cluster, &"first".into()).await.expect("released");
+    assert_eq!(
+        provider
+            .cluster_claim(&cluster)
+            .await
+            .expect("readable")
+            .expect("claimed")
+            .uid,
+        "first".into()
+    );
+    provider
+        .release_cluster(&cluster, &"first".into())
+        .await
+        .expect("released");
 }
 
 /// Another UID cannot release it.
 pub async fn only_the_owner_releases_a_cluster_name(world: &impl CloudWorld) {
     let (provider, cluster) = (world.provider(), world.cluster());
-    provider.claim_cluster(&cluster, "mine".into()).await.expect("a claim");
+    provider
+        .claim_cluster(&cluster, "mine".into())
+        .await
+        .expect("a claim");
     let _refused_or_ignored = provider.release_cluster(&cluster, &"other".into()).await;
-    assert!(provider.cluster_claim(&cluster).await.expect("readable").is_some());
-    provider.release_cluster(&cluster, &"mine".into()).await.expect("released");
+    assert!(
+        provider
+            .cluster_claim(&cluster)
+            .await
+            .expect("readable")
+            .is_some()
+    );
+    provider
+        .release_cluster(&cluster, &"mine".into())
+        .await
+        .expect("released");
     assert_eq!(provider.cluster_claim(&cluster).await, Ok(None));
 }
 
 /// The lease check is the last step before a request.
 pub async fn refused_lease_check_sends_nothing(world: &impl CloudWorld) {
     let create = call(&"contract.a".into(), create(&request(world, "a", 1, 1)));
-    let outcome = world.provider().send(&world.uid(), &create, &|| Err("no lease".to_owned())).await;
+    let outcome = world
+        .provider()
+        .send(&world.uid(), &create, &|| Err("no lease".to_owned()))
+        .await;
     assert_eq!(outcome, Outcome::NotSent("no lease".to_owned()));
     world.pass(world.timeout_ms()).await;
     assert!(list(world).await.machines.is_empty());
@@ -221,7 +312,13 @@ pub async fn token_creates_one_machine(world: &impl CloudWorld) {
     done(world, create(&request(world, "a", 1, 1))).await;
     world.pass(world.timeout_ms()).await;
     let machines = list(world).await.machines;
-    assert_eq!(machines.iter().map(|machine| &machine.id).collect::<Vec<_>>(), [&machine]);
+    assert_eq!(
+        machines
+            .iter()
+            .map(|machine| &machine.id)
+            .collect::<Vec<_>>(),
+        [&machine]
+    );
 }
 
 /// A repeated request creates no second volume.
@@ -230,7 +327,10 @@ pub async fn token_creates_one_volume(world: &impl CloudWorld) {
     done(world, create_volume(world, "a")).await;
     world.pass(world.timeout_ms()).await;
     let volumes = list(world).await.volumes;
-    assert_eq!(volumes.iter().map(|volume| &volume.id).collect::<Vec<_>>(), [&created.id]);
+    assert_eq!(
+        volumes.iter().map(|volume| &volume.id).collect::<Vec<_>>(),
+        [&created.id]
+    );
 }
 
 /// The refusal is permanent.
@@ -239,7 +339,10 @@ pub async fn token_with_another_request_is_refused(world: &impl CloudWorld) {
     done(world, create(&first)).await;
     let mut other = request(world, "a", 2, 2);
     other.token = first.token;
-    assert_eq!(refused(world, create(&other)).await.class, ErrorClass::Fatal);
+    assert_eq!(
+        refused(world, create(&other)).await.class,
+        ErrorClass::Fatal
+    );
 }
 
 /// The token of a terminated machine creates no second one.
@@ -249,14 +352,20 @@ pub async fn token_returns_a_terminated_machine(world: &impl CloudWorld) {
     done(world, create(&request(world, "a", 1, 1))).await;
     world.pass(world.timeout_ms()).await;
     let machines = list(world).await.machines;
-    assert!(machines.iter().all(|machine| machine.state.is_terminal()), "{machines:#?}");
+    assert!(
+        machines.iter().all(|machine| machine.state.is_terminal()),
+        "{machines:#?}"
+    );
 }
 
 /// No second machine gets the address before the first one is terminated.
 pub async fn ip_address_is_in_use_until_termination(world: &impl CloudWorld) {
     let machine = running(world, "a", 1).await;
     let again = create(&request(world, "a", 2, 1));
-    assert_eq!(refused(world, again.clone()).await.class, ErrorClass::Conflict);
+    assert_eq!(
+        refused(world, again.clone()).await.class,
+        ErrorClass::Conflict
+    );
     done(world, Action::TerminateMachine { machine }).await;
     for _ in 0..=ATTEMPTS {
         let outcome = send(world, again.clone()).await;
@@ -304,11 +413,28 @@ pub async fn terminating_a_terminated_machine_succeeds(world: &impl CloudWorld) 
 pub async fn volume_has_one_machine(world: &impl CloudWorld) {
     let (volume, machine) = attached(world, "a", 1).await;
     let other = running(world, "b", 2).await;
-    let error = refused(world, Action::AttachVolume { volume: volume.id.clone(), machine: other }).await;
+    let error = refused(
+        world,
+        Action::AttachVolume {
+            volume: volume.id.clone(),
+            machine: other,
+        },
+    )
+    .await;
     assert_eq!(error.class, ErrorClass::Conflict);
-    done(world, Action::AttachVolume { volume: volume.id.clone(), machine: machine.clone() }).await;
+    done(
+        world,
+        Action::AttachVolume {
+            volume: volume.id.clone(),
+            machine: machine.clone(),
+        },
+    )
+    .await;
     let seen = list(world).await;
-    let attachment = seen.volume_of(&volume.ownership.address).and_then(|volume| volume.holder()).expect("attached");
+    let attachment = seen
+        .volume_of(&volume.ownership.address)
+        .and_then(|volume| volume.holder())
+        .expect("attached");
     assert_eq!((&attachment.machine, attachment.attached), (&machine, true));
 }
 
@@ -316,11 +442,21 @@ pub async fn volume_has_one_machine(world: &impl CloudWorld) {
 pub async fn forced_detach_from_another_machine_is_refused(world: &impl CloudWorld) {
     let (volume, machine) = attached(world, "a", 1).await;
     let other = running(world, "b", 2).await;
-    refused(world, Action::ForceDetach { volume: volume.id, machine: other }).await;
+    refused(
+        world,
+        Action::ForceDetach {
+            volume: volume.id,
+            machine: other,
+        },
+    )
+    .await;
     world.pass(world.timeout_ms()).await;
     let seen = list(world).await;
     assert_eq!(
-        seen.volume_of(&volume.ownership.address).and_then(|listed| listed.holder()).expect("attached").machine,
+        seen.volume_of(&volume.ownership.address)
+            .and_then(|listed| listed.holder())
+            .expect("attached")
+            .machine,
         machine
     );
 }
@@ -331,11 +467,24 @@ pub async fn volume_survives_its_machine(world: &impl CloudWorld) {
     terminated(world, "a", &machine).await;
     world.pass(world.timeout_ms()).await;
     let address = &volume.ownership.address;
-    if list(world).await.volume_of(address).is_some_and(|volume| volume.holder().is_some()) {
-        done(world, Action::ForceDetach { volume: volume.id.clone(), machine }).await;
+    if list(world)
+        .await
+        .volume_of(address)
+        .is_some_and(|volume| volume.holder().is_some())
+    {
+        done(
+            world,
+            Action::ForceDetach {
+                volume: volume.id.clone(),
+                machine,
+            },
+        )
+        .await;
     }
     until(world, "free volume", |seen| {
-        seen.volume_of(address).filter(|volume| volume.state == VolumeState::Available).map(|_| ())
+        seen.volume_of(address)
+            .filter(|volume| volume.state == VolumeState::Available)
+            .map(|_| ())
     })
     .await;
 }
@@ -345,33 +494,87 @@ pub async fn formed_tag_of_a_volume_is_permanent(world: &impl CloudWorld) {
     let volume = volume(world, "a").await;
     assert!(!volume.formed);
     for _ in 0..2 {
-        done(world, Action::MarkFormed { volume: volume.id.clone() }).await;
-    }
-    until(world, "tag", |seen| seen.volume_of(&volume.ownership.address).filter(|volume| volume.formed).map(|_| ()))
+        done(
+            world,
+            Action::MarkFormed {
+                volume: volume.id.clone(),
+            },
+        )
         .await;
+    }
+    until(world, "tag", |seen| {
+        seen.volume_of(&volume.ownership.address)
+            .filter(|volume| volume.formed)
+            .map(|_| ())
+    })
+    .await;
 }
 
 /// It belongs to no member, until it is returned. Only an operator removes it.
 pub async fn retired_volume_is_listed_separately(world: &impl CloudWorld) {
     let volume = volume(world, "a").await;
-    done(world, Action::RetireVolume { volume: volume.id.clone() }).await;
-    let is_retired =
-        |seen: &Inventory| seen.volumes.is_empty() && seen.retired.iter().any(|retired| retired.id == volume.id);
-    until(world, "retired volume", |seen| is_retired(seen).then_some(())).await;
-    done(world, Action::ReturnVolume { volume: volume.id.clone() }).await;
-    let is_returned = |seen: &Inventory| seen.retired.is_empty() && seen.volumes.iter().any(|own| own.id == volume.id);
-    until(world, "returned volume", |seen| is_returned(seen).then_some(())).await;
-    done(world, Action::RetireVolume { volume: volume.id.clone() }).await;
-    until(world, "volume that is retired again", |seen| is_retired(seen).then_some(())).await;
-    world.provider().remove_volume(&world.uid(), &volume.id).await.expect("removed");
-    until(world, "removed volume", |seen| seen.retired.is_empty().then_some(())).await;
+    done(
+        world,
+        Action::RetireVolume {
+            volume: volume.id.clone(),
+        },
+    )
+    .await;
+    let is_retired = |seen: &Inventory| {
+        seen.volumes.is_empty() && seen.retired.iter().any(|retired| retired.id == volume.id)
+    };
+    until(world, "retired volume", |seen| {
+        is_retired(seen).then_some(())
+    })
+    .await;
+    done(
+        world,
+        Action::ReturnVolume {
+            volume: volume.id.clone(),
+        },
+    )
+    .await;
+    let is_returned = |seen: &Inventory| {
+        seen.retired.is_empty() && seen.volumes.iter().any(|own| own.id == volume.id)
+    };
+    until(world, "returned volume", |seen| {
+        is_returned(seen).then_some(())
+    })
+    .await;
+    done(
+        world,
+        Action::RetireVolume {
+            volume: volume.id.clone(),
+        },
+    )
+    .await;
+    until(world, "volume that is retired again", |seen| {
+        is_retired(seen).then_some(())
+    })
+    .await;
+    world
+        .provider()
+        .remove_volume(&world.uid(), &volume.id)
+        .await
+        .expect("removed");
+    until(world, "removed volume", |seen| {
+        seen.retired.is_empty().then_some(())
+    })
+    .await;
 }
 
 /// Resources with the tags of another cluster are not listed.
 pub async fn listing_has_only_its_own_cluster(world: &impl CloudWorld) {
     running(world, "a", 1).await;
-    let other = world.provider().list(&"other".into(), &[]).await.expect("a listing");
-    assert!(other.machines.is_empty() && other.volumes.is_empty() && other.resources.is_empty(), "{other:#?}");
+    let other = world
+        .provider()
+        .list(&"other".into(), &[])
+        .await
+        .expect("a listing");
+    assert!(
+        other.machines.is_empty() && other.volumes.is_empty() && other.resources.is_empty(),
+        "{other:#?}"
+    );
 }
 
 /// It is reported at the IP address of a member.
@@ -379,8 +582,18 @@ pub async fn machine_of_another_cluster_is_unmanaged(world: &impl CloudWorld) {
     running(world, "a", 1).await;
     let ip = world.ip(1);
     world.share_network_with(&"other".into());
-    let seen = world.provider().list(&"other".into(), &[ip]).await.expect("a listing");
-    assert_eq!(seen.unmanaged.iter().map(|other| other.ip).collect::<Vec<_>>(), [ip]);
+    let seen = world
+        .provider()
+        .list(&"other".into(), &[ip])
+        .await
+        .expect("a listing");
+    assert_eq!(
+        seen.unmanaged
+            .iter()
+            .map(|other| other.ip)
+            .collect::<Vec<_>>(),
+        [ip]
+    );
     assert!(list(world).await.unmanaged.is_empty());
 }
 
@@ -398,8 +611,13 @@ pub async fn declared_resource_is_created_once(world: &impl CloudWorld) {
         done(world, action.clone()).await;
     }
     until(world, "resource", |seen| {
-        let resources: Vec<_> = seen.resources.iter().filter(|resource| resource.address == address).collect();
-        (resources.len() == 1 && resources[0].ready && resources[0].content == "content".into()).then_some(())
+        let resources: Vec<_> = seen
+            .resources
+            .iter()
+            .filter(|resource| resource.address == address)
+            .collect();
+        (resources.len() == 1 && resources[0].ready && resources[0].content == "content".into())
+            .then_some(())
     })
     .await;
 }

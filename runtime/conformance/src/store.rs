@@ -3,7 +3,8 @@
 use futures_util::future::join;
 use kit_graph::sha256_hex;
 use kit_model::{
-    ClusterState, CommitResult, MAX_STATE_BYTES, RevisionId, StateStore, StateVersion, StoreError, Versioned,
+    ClusterState, CommitResult, MAX_STATE_BYTES, RevisionId, StateStore, StateVersion, StoreError,
+    Versioned,
 };
 
 /// New store for one test.
@@ -29,7 +30,11 @@ fn committed(result: &CommitResult) -> StateVersion {
 }
 
 async fn read(store: &dyn StateStore) -> Versioned<ClusterState> {
-    store.cluster_state().await.expect("readable").expect("a cluster state")
+    store
+        .cluster_state()
+        .await
+        .expect("readable")
+        .expect("a cluster state")
 }
 
 fn revision_of(bytes: &[u8]) -> RevisionId {
@@ -45,8 +50,17 @@ pub async fn new_store_has_no_cluster_state(world: &impl StoreWorld) {
 pub async fn cluster_state_is_created_once(world: &impl StoreWorld) {
     let store = world.store();
     let version = committed(&store.create_state(&cluster_state(1)).await);
-    assert_eq!(store.create_state(&cluster_state(2)).await, CommitResult::Stale);
-    assert_eq!(read(store).await, Versioned { version, value: cluster_state(1) });
+    assert_eq!(
+        store.create_state(&cluster_state(2)).await,
+        CommitResult::Stale
+    );
+    assert_eq!(
+        read(store).await,
+        Versioned {
+            version,
+            value: cluster_state(1)
+        }
+    );
 }
 
 /// The next read returns the committed state with its version.
@@ -54,7 +68,13 @@ pub async fn committed_state_is_read_back(world: &impl StoreWorld) {
     let store = world.store();
     let first = committed(&store.create_state(&cluster_state(1)).await);
     let version = committed(&store.update_state(first, &cluster_state(2)).await);
-    assert_eq!(read(store).await, Versioned { version, value: cluster_state(2) });
+    assert_eq!(
+        read(store).await,
+        Versioned {
+            version,
+            value: cluster_state(2)
+        }
+    );
 }
 
 /// An update must name the current version.
@@ -62,7 +82,10 @@ pub async fn outdated_version_is_refused(world: &impl StoreWorld) {
     let store = world.store();
     let first = committed(&store.create_state(&cluster_state(1)).await);
     committed(&store.update_state(first, &cluster_state(2)).await);
-    assert_eq!(store.update_state(first, &cluster_state(3)).await, CommitResult::Stale);
+    assert_eq!(
+        store.update_state(first, &cluster_state(3)).await,
+        CommitResult::Stale
+    );
 }
 
 /// A refused update is never committed later.
@@ -70,16 +93,34 @@ pub async fn refused_update_changes_nothing(world: &impl StoreWorld) {
     let store = world.store();
     let first = committed(&store.create_state(&cluster_state(1)).await);
     let second = committed(&store.update_state(first, &cluster_state(2)).await);
-    assert_eq!(store.update_state(first, &cluster_state(3)).await, CommitResult::Stale);
-    assert_eq!(read(store).await, Versioned { version: second, value: cluster_state(2) });
+    assert_eq!(
+        store.update_state(first, &cluster_state(3)).await,
+        CommitResult::Stale
+    );
+    assert_eq!(
+        read(store).await,
+        Versioned {
+            version: second,
+            value: cluster_state(2)
+        }
+    );
     let third = committed(&store.update_state(second, &cluster_state(4)).await);
-    assert_eq!(read(store).await, Versioned { version: third, value: cluster_state(4) });
+    assert_eq!(
+        read(store).await,
+        Versioned {
+            version: third,
+            value: cluster_state(4)
+        }
+    );
 }
 
 /// An update does not create the cluster state.
 pub async fn update_before_creation_is_refused(world: &impl StoreWorld) {
     let store = world.store();
-    assert_eq!(store.update_state(StateVersion(1), &cluster_state(1)).await, CommitResult::Stale);
+    assert_eq!(
+        store.update_state(StateVersion(1), &cluster_state(1)).await,
+        CommitResult::Stale
+    );
     assert_eq!(store.cluster_state().await, Ok(None));
 }
 
@@ -100,10 +141,20 @@ pub async fn one_of_two_concurrent_updates_is_committed(world: &impl StoreWorld)
     let store = world.store();
     let first = committed(&store.create_state(&cluster_state(1)).await);
     let (two, three) = (cluster_state(2), cluster_state(3));
-    let (one, other) = join(store.update_state(first, &two), store.update_state(first, &three)).await;
+    let (one, other) = join(
+        store.update_state(first, &two),
+        store.update_state(first, &three),
+    )
+    .await;
     let expected = match (&one, &other) {
-        (CommitResult::Committed(version), CommitResult::Stale) => Versioned { version: *version, value: two },
-        (CommitResult::Stale, CommitResult::Committed(version)) => Versioned { version: *version, value: three },
+        (CommitResult::Committed(version), CommitResult::Stale) => Versioned {
+            version: *version,
+            value: two,
+        },
+        (CommitResult::Stale, CommitResult::Committed(version)) => Versioned {
+            version: *version,
+            value: three,
+        },
         both => panic!("expected one commit, found {both:?}"),
     };
     assert_eq!(read(store).await, expected);
@@ -116,8 +167,17 @@ pub async fn too_large_state_is_not_committed(world: &impl StoreWorld) {
     let mut large = cluster_state(2);
     large.paused = Some("x".repeat(MAX_STATE_BYTES));
     let result = store.update_state(version, &large).await;
-    assert!(!matches!(result, CommitResult::Committed(_)), "more than {MAX_STATE_BYTES} bytes: {result:?}");
-    assert_eq!(read(store).await, Versioned { version, value: cluster_state(1) });
+    assert!(
+        !matches!(result, CommitResult::Committed(_)),
+        "more than {MAX_STATE_BYTES} bytes: {result:?}"
+    );
+    assert_eq!(
+        read(store).await,
+        Versioned {
+            version,
+            value: cluster_state(1)
+        }
+    );
 }
 
 /// A revision has the same bytes. Storing it again succeeds.
@@ -128,7 +188,10 @@ pub async fn revision_is_read_back(world: &impl StoreWorld) {
         for _ in 0..2 {
             store.put_revision(&revision, bytes).await.expect("stored");
         }
-        assert_eq!(store.revision(&revision).await.expect("readable").as_ref(), bytes);
+        assert_eq!(
+            store.revision(&revision).await.expect("readable").as_ref(),
+            bytes
+        );
     }
 }
 
@@ -145,9 +208,15 @@ pub async fn missing_revision_is_named(world: &impl StoreWorld) {
 pub async fn stored_revision_never_changes(world: &impl StoreWorld) {
     let store = world.store();
     let revision = revision_of(b"first");
-    store.put_revision(&revision, b"first").await.expect("stored");
+    store
+        .put_revision(&revision, b"first")
+        .await
+        .expect("stored");
     let _refused_or_ignored = store.put_revision(&revision, b"second").await;
-    assert_eq!(store.revision(&revision).await.expect("readable").as_ref(), b"first");
+    assert_eq!(
+        store.revision(&revision).await.expect("readable").as_ref(),
+        b"first"
+    );
 }
 
 /// The error has the size and the limit.
@@ -156,10 +225,15 @@ pub async fn too_large_revision_is_refused(world: &impl StoreWorld) {
     let large = vec![b'x'; BEYOND_EVERY_LIMIT];
     let revision = revision_of(b"too large");
     match store.put_revision(&revision, &large).await {
-        Err(StoreError::TooLarge { bytes, limit }) => assert!(bytes == large.len() && limit < bytes),
+        Err(StoreError::TooLarge { bytes, limit }) => {
+            assert!(bytes == large.len() && limit < bytes)
+        }
         other => panic!("expected a refusal, found {other:?}"),
     }
-    assert!(matches!(store.revision(&revision).await, Err(StoreError::NoRevision(_))));
+    assert!(matches!(
+        store.revision(&revision).await,
+        Err(StoreError::NoRevision(_))
+    ));
 }
 
 /// Each revision is listed once, in order of ID.

@@ -2,8 +2,9 @@
 
 use async_trait::async_trait;
 use kit_model::{
-    Action, Address, Authority, Availability, Call, CallId, ClusterState, CommitResult, Epoch, LeaderDetector,
-    Leadership, Node, NodeRole, NodeState, Outcome, StateStore, SwarmControl, Versioned,
+    Action, Address, Authority, Availability, Call, CallId, ClusterState, CommitResult, Epoch,
+    LeaderDetector, Leadership, Node, NodeRole, NodeState, Outcome, StateStore, SwarmControl,
+    Versioned,
 };
 
 /// Swarm for one test: three managers and a worker, all ready, with a cluster state.
@@ -62,16 +63,29 @@ fn others(index: usize) -> Vec<usize> {
 }
 
 async fn nodes<W: SwarmWorld>(world: &W, via: usize) -> Vec<Node> {
-    world.managers()[via].1.nodes_with_tasks().await.expect("readable").nodes
+    world.managers()[via]
+        .1
+        .nodes_with_tasks()
+        .await
+        .expect("readable")
+        .nodes
 }
 
 async fn node_of<W: SwarmWorld>(world: &W, via: usize, address: &Address) -> Node {
-    let found = nodes(world, via).await.into_iter().find(|node| node.claims(address));
+    let found = nodes(world, via)
+        .await
+        .into_iter()
+        .find(|node| node.claims(address));
     found.expect("a node")
 }
 
 async fn cluster_state<W: SwarmWorld>(world: &W, via: usize) -> Versioned<ClusterState> {
-    world.managers()[via].1.cluster_state().await.expect("readable").expect("a cluster state")
+    world.managers()[via]
+        .1
+        .cluster_state()
+        .await
+        .expect("readable")
+        .expect("a cluster state")
 }
 
 async fn send<W: SwarmWorld>(world: &W, via: usize, action: Action) -> Outcome {
@@ -86,7 +100,11 @@ async fn send<W: SwarmWorld>(world: &W, via: usize, action: Action) -> Outcome {
 }
 
 async fn worker<W: SwarmWorld>(world: &W, via: usize) -> Node {
-    nodes(world, via).await.into_iter().find(|node| node.manager.is_none()).expect("a worker")
+    nodes(world, via)
+        .await
+        .into_iter()
+        .find(|node| node.manager.is_none())
+        .expect("a worker")
 }
 
 /// One manager reports itself as leader, and the others name it.
@@ -94,19 +112,37 @@ pub async fn followers_name_the_leader(world: &impl SwarmWorld) {
     let leader = leader(world).await;
     let address = world.managers()[leader].0.clone();
     for other in others(leader) {
-        assert_eq!(world.managers()[other].1.observe().await, Leadership::Follower(Some(address.clone())));
+        assert_eq!(
+            world.managers()[other].1.observe().await,
+            Leadership::Follower(Some(address.clone()))
+        );
     }
 }
 
 /// Three nodes vote, and one of them leads.
 pub async fn all_managers_list_the_same_voters(world: &impl SwarmWorld) {
     let leader = leader(world).await;
-    let expected: Vec<_> = nodes(world, leader).await.into_iter().map(|node| node.id).collect();
+    let expected: Vec<_> = nodes(world, leader)
+        .await
+        .into_iter()
+        .map(|node| node.id)
+        .collect();
     for via in 0..3 {
         let seen = nodes(world, via).await;
-        assert_eq!(seen.iter().filter(|node| node.is_healthy_voter()).count(), 3);
-        assert_eq!(seen.iter().filter(|node| node.manager.is_some_and(|status| status.leader)).count(), 1);
-        assert_eq!(seen.into_iter().map(|node| node.id).collect::<Vec<_>>(), expected);
+        assert_eq!(
+            seen.iter().filter(|node| node.is_healthy_voter()).count(),
+            3
+        );
+        assert_eq!(
+            seen.iter()
+                .filter(|node| node.manager.is_some_and(|status| status.leader))
+                .count(),
+            1
+        );
+        assert_eq!(
+            seen.into_iter().map(|node| node.id).collect::<Vec<_>>(),
+            expected
+        );
     }
 }
 
@@ -115,12 +151,21 @@ pub async fn committed_state_is_read_on_all_managers(world: &impl SwarmWorld) {
     let via = others(leader(world).await)[0];
     let mut changed = cluster_state(world, via).await;
     changed.value.epoch.0 += 1;
-    let CommitResult::Committed(version) = world.managers()[via].1.update_state(changed.version, &changed.value).await
+    let CommitResult::Committed(version) = world.managers()[via]
+        .1
+        .update_state(changed.version, &changed.value)
+        .await
     else {
         panic!("expected a commit")
     };
     for through in 0..3 {
-        assert_eq!(cluster_state(world, through).await, Versioned { version, value: changed.value.clone() });
+        assert_eq!(
+            cluster_state(world, through).await,
+            Versioned {
+                version,
+                value: changed.value.clone()
+            }
+        );
     }
 }
 
@@ -140,14 +185,27 @@ pub async fn only_the_lost_node_is_down_after_an_election(world: &impl SwarmWorl
     world.kill(&dead).await;
     let next = leader_among(world, &others(first)).await;
     let is_dead = |node: &Node| node.claims(&dead);
-    until(world, "state in which only the lost node is down", async || {
-        let seen = nodes(world, next).await;
-        let misreported = seen.iter().find(|node| !is_dead(node) && node.state == NodeState::Down);
-        assert_eq!(misreported, None, "a running node is down");
-        seen.iter()
-            .all(|node| node.state == if is_dead(node) { NodeState::Down } else { NodeState::Ready })
-            .then_some(())
-    })
+    until(
+        world,
+        "state in which only the lost node is down",
+        async || {
+            let seen = nodes(world, next).await;
+            let misreported = seen
+                .iter()
+                .find(|node| !is_dead(node) && node.state == NodeState::Down);
+            assert_eq!(misreported, None, "a running node is down");
+            seen.iter()
+                .all(|node| {
+                    node.state
+                        == if is_dead(node) {
+                            NodeState::Down
+                        } else {
+                            NodeState::Ready
+                        }
+                })
+                .then_some(())
+        },
+    )
     .await;
 }
 
@@ -168,7 +226,10 @@ pub async fn partitioned_leader_commits_nothing(world: &impl SwarmWorld) {
     let new = leader(world).await;
     let after = cluster_state(world, new).await;
     let late = matches!(result, CommitResult::Unknown(_)) && after.value == stale.value;
-    assert!(after == before || late, "{result:?}, and then {after:?} after {before:?}");
+    assert!(
+        after == before || late,
+        "{result:?}, and then {after:?} after {before:?}"
+    );
 }
 
 /// It reads what was committed since.
@@ -178,7 +239,10 @@ pub async fn reconnected_leader_follows(world: &impl SwarmWorld) {
     let new = leader_among(world, &others(old)).await;
     let mut changed = cluster_state(world, new).await;
     changed.value.epoch.0 += 1;
-    let result = world.managers()[new].1.update_state(changed.version, &changed.value).await;
+    let result = world.managers()[new]
+        .1
+        .update_state(changed.version, &changed.value)
+        .await;
     assert!(matches!(result, CommitResult::Committed(_)), "{result:?}");
     world.mend().await;
     until(world, "follower", async || {
@@ -215,7 +279,10 @@ pub async fn outdated_node_version_is_refused(world: &impl SwarmWorld) {
         labels: [("contract".to_owned(), text.to_owned())].into(),
     };
     assert_eq!(send(world, via, labels("one")).await, Outcome::Done);
-    assert!(matches!(send(world, via, labels("two")).await, Outcome::Refused(_)));
+    assert!(matches!(
+        send(world, via, labels("two")).await,
+        Outcome::Refused(_)
+    ));
     assert_eq!(worker(world, via).await.labels["contract"], "one");
 }
 
@@ -229,7 +296,10 @@ pub async fn voter_is_not_removed(world: &impl SwarmWorld) {
     })
     .await;
     let node = node_of(world, via, &dead).await;
-    assert!(matches!(send(world, via, Action::RemoveNode { node: node.id }).await, Outcome::Refused(_)));
+    assert!(matches!(
+        send(world, via, Action::RemoveNode { node: node.id }).await,
+        Outcome::Refused(_)
+    ));
     assert!(node_of(world, via, &dead).await.manager.is_some());
 }
 
@@ -237,7 +307,10 @@ pub async fn voter_is_not_removed(world: &impl SwarmWorld) {
 pub async fn ready_node_is_not_removed(world: &impl SwarmWorld) {
     let via = leader(world).await;
     let node = worker(world, via).await;
-    assert!(matches!(send(world, via, Action::RemoveNode { node: node.id }).await, Outcome::Refused(_)));
+    assert!(matches!(
+        send(world, via, Action::RemoveNode { node: node.id }).await,
+        Outcome::Refused(_)
+    ));
 }
 
 /// Then it can be removed if it is down.
@@ -250,29 +323,65 @@ pub async fn demoted_manager_loses_its_vote(world: &impl SwarmWorld) {
     })
     .await;
     let node = node_of(world, via, &dead).await;
-    let demote = Action::SetRole { node: node.id.clone(), version: node.version, role: NodeRole::Worker };
+    let demote = Action::SetRole {
+        node: node.id.clone(),
+        version: node.version,
+        role: NodeRole::Worker,
+    };
     assert_eq!(send(world, via, demote).await, Outcome::Done);
-    until(world, "demoted node", async || node_of(world, via, &dead).await.manager.is_none().then_some(())).await;
-    assert_eq!(send(world, via, Action::RemoveNode { node: node.id }).await, Outcome::Done);
-    assert!(nodes(world, via).await.iter().all(|node| !node.claims(&dead)));
+    until(world, "demoted node", async || {
+        node_of(world, via, &dead)
+            .await
+            .manager
+            .is_none()
+            .then_some(())
+    })
+    .await;
+    assert_eq!(
+        send(world, via, Action::RemoveNode { node: node.id }).await,
+        Outcome::Done
+    );
+    assert!(
+        nodes(world, via)
+            .await
+            .iter()
+            .all(|node| !node.claims(&dead))
+    );
 }
 
 /// It stays ready.
 pub async fn drained_node_loses_its_tasks(world: &impl SwarmWorld) {
     let via = leader(world).await;
     let node = worker(world, via).await;
-    let drain = Action::SetAvailability { node: node.id, version: node.version, availability: Availability::Drain };
+    let drain = Action::SetAvailability {
+        node: node.id,
+        version: node.version,
+        availability: Availability::Drain,
+    };
     assert_eq!(send(world, via, drain).await, Outcome::Done);
-    until(world, "node without tasks", async || (worker(world, via).await.running_tasks == 0).then_some(())).await;
+    until(world, "node without tasks", async || {
+        (worker(world, via).await.running_tasks == 0).then_some(())
+    })
+    .await;
     let node = worker(world, via).await;
-    assert_eq!((node.availability, node.state), (Availability::Drain, NodeState::Ready));
+    assert_eq!(
+        (node.availability, node.state),
+        (Availability::Drain, NodeState::Ready)
+    );
 }
 
 /// Another manager is elected.
 pub async fn stopped_docker_no_longer_leads(world: &impl SwarmWorld) {
     let first = leader(world).await;
-    world.managers()[first].1.stop_local_engine().await.expect("stopped");
-    assert_ne!(world.managers()[first].1.observe().await, Leadership::Leader);
+    world.managers()[first]
+        .1
+        .stop_local_engine()
+        .await
+        .expect("stopped");
+    assert_ne!(
+        world.managers()[first].1.observe().await,
+        Leadership::Leader
+    );
     let next = leader_among(world, &others(first)).await;
     assert_ne!(next, first);
 }

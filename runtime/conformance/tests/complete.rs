@@ -3,13 +3,22 @@
 #[test]
 fn every_test_is_in_a_list() {
     let lists = include_str!("../src/lists.rs");
-    let sources =
-        [include_str!("../src/store.rs"), include_str!("../src/provider.rs"), include_str!("../src/swarm.rs")];
+    let sources = [
+        include_str!("../src/store.rs"),
+        include_str!("../src/provider.rs"),
+        include_str!("../src/swarm.rs"),
+    ];
     let mut count = 0;
     for source in sources {
-        for line in source.lines().filter_map(|line| line.strip_prefix("pub async fn ")) {
+        for line in source
+            .lines()
+            .filter_map(|line| line.strip_prefix("pub async fn "))
+        {
             let name = line.split(['(', '<']).next().expect("a name");
-            assert!(lists.contains(&format!(" {name},\n")), "{name} is in no list");
+            assert!(
+                lists.contains(&format!(" {name},\n")),
+                "{name} is in no list"
+            );
             count += 1;
         }
     }

@@ -29,14 +29,27 @@ impl Simulated {
         let directory = tempfile::tempdir().expect("a directory");
         let clock = Arc::new(AtomicU64::new(cluster.now));
         let settings = cluster.cloud.settings().clone();
-        let file = SimFile::open_with(directory.path(), settings, 1, SimClock::Manual(Arc::clone(&clock)))
-            .expect("a fresh file");
+        let file = SimFile::open_with(
+            directory.path(),
+            settings,
+            1,
+            SimClock::Manual(Arc::clone(&clock)),
+        )
+        .expect("a fresh file");
         file.with(|cloud| {
             *cloud = cluster.cloud;
         })
         .expect("written");
-        let managers = (1..=3).map(|number| (member(number), file.on_member(member(number)))).collect();
-        Self { provider: file.provider(), file, clock, managers, _directory: directory }
+        let managers = (1..=3)
+            .map(|number| (member(number), file.on_member(member(number))))
+            .collect();
+        Self {
+            provider: file.provider(),
+            file,
+            clock,
+            managers,
+            _directory: directory,
+        }
     }
 
     fn cloud() -> Self {
@@ -52,13 +65,19 @@ impl Simulated {
         let mut cluster = TestCluster::with_managers(SimSettings::default(), 3);
         cluster.commit_creation(&"workers.1".into(), 60);
         let request = cluster.worker(1, 60);
-        cluster.call("workers.1", kit_model::Action::CreateMachine(request.into()));
+        cluster.call(
+            "workers.1",
+            kit_model::Action::CreateMachine(request.into()),
+        );
         cluster.pass(cluster::MINUTE);
         Self::new(cluster)
     }
 
     fn inject(&self, fault: &CloudFault) {
-        self.file.with(|cloud| cloud.inject(fault, cloud.now_ms())).expect("written").expect("possible");
+        self.file
+            .with(|cloud| cloud.inject(fault, cloud.now_ms()))
+            .expect("written")
+            .expect("possible");
     }
 
     fn advance(&self, ms: u64) {
@@ -87,7 +106,10 @@ impl CloudWorld for Simulated {
     }
 
     fn resource(&self) -> (Address, Arc<Instance>) {
-        ("other".into(), cluster::instance("sim.Network", &[("cidr", "10.0.0.0/16".into())]))
+        (
+            "other".into(),
+            cluster::instance("sim.Network", &[("cidr", "10.0.0.0/16".into())]),
+        )
     }
 
     fn machine(&self) -> Arc<Instance> {
@@ -95,7 +117,11 @@ impl CloudWorld for Simulated {
     }
 
     fn volume(&self) -> Arc<Properties> {
-        Arc::new([("size".to_owned(), Value::from("20GiB"))].into_iter().collect())
+        Arc::new(
+            [("size".to_owned(), Value::from("20GiB"))]
+                .into_iter()
+                .collect(),
+        )
     }
 
     fn ip(&self, number: u8) -> IpAddr {

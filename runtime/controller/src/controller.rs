@@ -1,5 +1,5 @@
-//! The controller of one member. It passes events to the reconciler and executes the effects, while its machine runs. Errors and panics do not
-//! end it.
+//! The controller of one member. It passes events to the reconciler and executes the effects, while
+//! its machine runs. Errors and panics do not end it.
 //!
 //! Each request is sent once. After a timeout, its result is unknown.
 
@@ -11,10 +11,11 @@ use std::time::Duration;
 
 use kit_graph::Graph;
 use kit_model::{
-    Action, Address, Authority, BootId, Call, ClusterClaim, ClusterState, ClusterUid, CommitResult, ControllerIdentity,
-    Effect, EffectId, Event, Host, HostState, Inventory, LeaderDetector, Leadership, Level, MachineRequest, Now,
-    Observation, Outcome, Policy, Provider, Report, RevisionId, Spec, StateError, StateStore, StateVersion, StoreError,
-    SwarmControl, SwarmView, Versioned,
+    Action, Address, Authority, BootId, Call, ClusterClaim, ClusterState, ClusterUid, CommitResult,
+    ControllerIdentity, Effect, EffectId, Event, Host, HostState, Inventory, LeaderDetector,
+    Leadership, Level, MachineRequest, Now, Observation, Outcome, Policy, Provider, Report,
+    RevisionId, Spec, StateError, StateStore, StateVersion, StoreError, SwarmControl, SwarmView,
+    Versioned,
 };
 use kit_planner::{LeaseGuard, Reconciler};
 use kit_swarm::failpoints::{Point, fail_point};
@@ -31,7 +32,8 @@ use crate::request_log::logged;
 use crate::state_directory::StateDirectory;
 use crate::status_file::{MemoryFile, StatusFile};
 
-/// Interval for checking the machine and the time while there is nothing to do. Shorter than all times of a policy.
+/// Interval for checking the machine and the time while there is nothing to do. Shorter than all
+/// times of a policy.
 const POLL_INTERVAL: Duration = Duration::from_millis(1000);
 
 /// Pause before a restart after a panic: the first one, and the maximum. Doubled with each panic.
@@ -82,12 +84,18 @@ impl Controller {
     ///
     /// # Errors
     /// If its lock file cannot be opened.
-    pub async fn run(self, if_running: IfRunning, mut stop: watch::Receiver<bool>) -> io::Result<ControllerExit> {
+    pub async fn run(
+        self,
+        if_running: IfRunning,
+        mut stop: watch::Receiver<bool>,
+    ) -> io::Result<ControllerExit> {
         let _lock = loop {
             match self.state.lock()? {
                 Some(lock) => break lock,
                 None if if_running == IfRunning::Exit => return Ok(ControllerExit::AlreadyRunning),
-                None if pause(POLL_INTERVAL, &mut stop).await.is_break() => return Ok(ControllerExit::Stopped),
+                None if pause(POLL_INTERVAL, &mut stop).await.is_break() => {
+                    return Ok(ControllerExit::Stopped);
+                }
                 None => {}
             }
         };
@@ -108,7 +116,14 @@ impl Controller {
                 HostState::Down(why) => {
                     if !reported_down {
                         reported_down = true;
-                        controller.emit(&log, report(Level::Info, "machine-down", format!("machine is down: {why}")));
+                        controller.emit(
+                            &log,
+                            report(
+                                Level::Info,
+                                "machine-down",
+                                format!("machine is down: {why}"),
+                            ),
+                        );
                     }
                     if pause(POLL_INTERVAL, &mut stop).await.is_break() {
                         return Ok(ControllerExit::Stopped);
@@ -141,34 +156,59 @@ impl Controller {
         }
     }
 
-    /// Returns the state of the machine. After a timeout, it counts as frozen: the controller then waits, and keeps its state.
+    /// Returns the state of the machine. After a timeout, it counts as frozen: the controller then
+    /// waits, and keeps its state.
     async fn machine(&self) -> HostState {
         let time_limit = Duration::from_millis(self.policy.call_timeout_ms);
-        timeout(time_limit, self.context.host.state()).await.unwrap_or(HostState::Frozen)
+        timeout(time_limit, self.context.host.state())
+            .await
+            .unwrap_or(HostState::Frozen)
     }
 
     /// The work of one boot of the machine, with a reconciler of its own.
-    async fn work(self: Arc<Self>, boot_id: BootId, log: Arc<EventLog>, mut stop: watch::Receiver<bool>) -> BootEnd {
+    async fn work(
+        self: Arc<Self>,
+        boot_id: BootId,
+        log: Arc<EventLog>,
+        mut stop: watch::Receiver<bool>,
+    ) -> BootEnd {
         let time_limit = Duration::from_millis(self.policy.call_timeout_ms);
         // After a timeout, the cluster's ID comes from the cluster state.
-        let document = timeout(time_limit, self.context.host.boot_document()).await.unwrap_or_default();
+        let document = timeout(time_limit, self.context.host.boot_document())
+            .await
+            .unwrap_or_default();
         // The cache may be that of an earlier cluster with the same name.
-        let ours = |uid: &ClusterUid| document.as_ref().is_none_or(|document| document.uid == *uid);
-        let is_restorable = |cluster_state: &ClusterState| {
-            document.as_ref().is_none_or(|document| kit_planner::may_restore(document, cluster_state))
+        let ours = |uid: &ClusterUid| {
+            document
+                .as_ref()
+                .is_none_or(|document| document.uid == *uid)
         };
-        let cached = self
-            .state
-            .cached_state()
-            .filter(|cluster_state| ours(&cluster_state.value.uid) && is_restorable(&cluster_state.value));
+        let is_restorable = |cluster_state: &ClusterState| {
+            document
+                .as_ref()
+                .is_none_or(|document| kit_planner::may_restore(document, cluster_state))
+        };
+        let cached = self.state.cached_state().filter(|cluster_state| {
+            ours(&cluster_state.value.uid) && is_restorable(&cluster_state.value)
+        });
         let uid = document
             .as_ref()
             .map(|document| &document.uid)
-            .or(cached.as_ref().map(|cluster_state| &cluster_state.value.uid))
+            .or(cached
+                .as_ref()
+                .map(|cluster_state| &cluster_state.value.uid))
             .cloned();
-        let executor =
-            Arc::new(Executor::new(self.context.clone(), Arc::clone(&self.state), self.policy.clone(), uid.clone()));
-        let identity = ControllerIdentity { member: self.member.clone(), boot_id: boot_id.clone(), uid };
+        let executor = Arc::new(Executor::new(
+            self.context.clone(),
+            Arc::clone(&self.state),
+            self.policy.clone(),
+            uid.clone(),
+        ));
+        let identity = ControllerIdentity {
+            member: self.member.clone(),
+            boot_id: boot_id.clone(),
+            uid,
+        };
         let mut reconciler = Reconciler::new(identity, self.policy.clone());
         if let Some(document) = document.filter(|document| document.seed) {
             reconciler = reconciler.with_first_revision(document.revision);
@@ -178,8 +218,16 @@ impl Controller {
         {
             reconciler.restore(cluster_state, spec, self.context.clock.now());
         }
-        let mut status_file = StatusFile::new(Arc::clone(&self.state), self.member.clone(), boot_id.clone());
-        let mut memory = MemoryFile::new(Arc::clone(&self.state), self.member.clone(), boot_id.clone());
+        let mut status_file = StatusFile::new(
+            Arc::clone(&self.state),
+            self.member.clone(),
+            boot_id.clone(),
+        );
+        let mut memory = MemoryFile::new(
+            Arc::clone(&self.state),
+            self.member.clone(),
+            boot_id.clone(),
+        );
         let mut effects_running = RunningEffects::default();
         let mut wake_ms = None;
         let mut next = Some(Event::Tick);
@@ -188,7 +236,8 @@ impl Controller {
                 Some(event) => Some(event),
                 None => {
                     let now = self.context.clock.now();
-                    let until_wake = wake_ms.map(|due: u64| Duration::from_millis(due.saturating_sub(now.boot_ms)));
+                    let until_wake = wake_ms
+                        .map(|due: u64| Duration::from_millis(due.saturating_sub(now.boot_ms)));
                     let nap = until_wake.map_or(POLL_INTERVAL, |left| left.min(POLL_INTERVAL));
                     tokio::select! {
                         biased;
@@ -233,7 +282,9 @@ impl Controller {
                 match effect {
                     Effect::Report(report) => self.emit(&log, report),
                     Effect::WakeAt { boot_ms } => wake_ms = Some(boot_ms),
-                    effect => reconcile.in_scope(|| effects_running.begin(&executor, self.hooks, effect)),
+                    effect => {
+                        reconcile.in_scope(|| effects_running.begin(&executor, self.hooks, effect))
+                    }
                 }
             }
             let now = self.context.clock.now();
@@ -243,8 +294,15 @@ impl Controller {
     }
 
     fn emit(&self, log: &EventLog, report: Report) {
-        let report = Report { message: self.context.provider.wording().translate(&report.message), ..report };
-        let record = EventRecord::new(self.context.clock.now().wall_ms, Some(self.member.clone()), report);
+        let report = Report {
+            message: self.context.provider.wording().translate(&report.message),
+            ..report
+        };
+        let record = EventRecord::new(
+            self.context.clock.now().wall_ms,
+            Some(self.member.clone()),
+            report,
+        );
         if record.report.level > Level::Debug {
             log.event(&record);
         }
@@ -268,31 +326,57 @@ impl RunningEffects {
             Effect::Observe { id, full, tasks } => {
                 let begun = executor.now();
                 (
-                    self.tasks.spawn(async move { executor.observe(id, full, tasks).await }),
-                    Event::Observed(id, Box::new(Executor::failed_observation(begun, full, &died()))),
+                    self.tasks
+                        .spawn(async move { executor.observe(id, full, tasks).await }),
+                    Event::Observed(
+                        id,
+                        Box::new(Executor::failed_observation(begun, full, &died())),
+                    ),
                 )
             }
             Effect::LoadRevision { id, revision } => {
                 let failed = Event::Revision(id, revision.clone(), Err(died()));
-                (self.tasks.spawn(async move { executor.load(id, revision).await }), failed)
+                (
+                    self.tasks
+                        .spawn(async move { executor.load(id, revision).await }),
+                    failed,
+                )
             }
-            Effect::CreateState { id, cluster_state, revision } => (
-                self.tasks.spawn(async move { executor.create_state(id, &cluster_state, &revision).await }),
+            Effect::CreateState {
+                id,
+                cluster_state,
+                revision,
+            } => (
+                self.tasks.spawn(async move {
+                    executor.create_state(id, &cluster_state, &revision).await
+                }),
                 Event::Committed(id, CommitResult::Unknown(died())),
             ),
-            Effect::CommitState { id, base, cluster_state } => (
-                self.tasks.spawn(async move { executor.commit(id, base, &cluster_state).await }),
+            Effect::CommitState {
+                id,
+                base,
+                cluster_state,
+            } => (
+                self.tasks
+                    .spawn(async move { executor.commit(id, base, &cluster_state).await }),
                 Event::Committed(id, CommitResult::Unknown(died())),
             ),
             Effect::Mutate(call) => {
                 let failed = Event::Called(call.id, Outcome::Unknown(died()));
-                (self.tasks.spawn(async move { executor.send(call).await }.in_current_span()), failed)
+                (
+                    self.tasks
+                        .spawn(async move { executor.send(call).await }.in_current_span()),
+                    failed,
+                )
             }
-            Effect::StopLocalEngine { id } => {
-                (self.tasks.spawn(async move { executor.stop_engine(id).await }), Event::EngineStopped(id, Err(died())))
-            }
+            Effect::StopLocalEngine { id } => (
+                self.tasks
+                    .spawn(async move { executor.stop_engine(id).await }),
+                Event::EngineStopped(id, Err(died())),
+            ),
             Effect::StartLocalEngine { id } => (
-                self.tasks.spawn(async move { executor.start_engine(id).await }),
+                self.tasks
+                    .spawn(async move { executor.start_engine(id).await }),
                 Event::EngineStarted(id, Err(died())),
             ),
             Effect::RunHook { id, run } => {
@@ -304,7 +388,10 @@ impl RunningEffects {
                     };
                     Event::HookAnswered(id, value)
                 };
-                (self.tasks.spawn(answer), Event::HookAnswered(id, Err(died())))
+                (
+                    self.tasks.spawn(answer),
+                    Event::HookAnswered(id, Err(died())),
+                )
             }
             // The caller executes these at once.
             Effect::Report(_) | Effect::WakeAt { .. } => return,
@@ -387,7 +474,8 @@ pub struct Context {
     pub clock: Arc<dyn Clock>,
 }
 
-/// Maximum number of simultaneous requests: within the limits of providers, and enough for a full batch during one lease.
+/// Maximum number of simultaneous requests: within the limits of providers, and enough for a full
+/// batch during one lease.
 const MAX_CALLS: usize = 10;
 
 /// Executor of one controller.
@@ -406,7 +494,12 @@ pub(crate) struct Executor {
 }
 
 impl Executor {
-    pub(crate) fn new(context: Context, state: Arc<StateDirectory>, policy: Policy, uid: Option<ClusterUid>) -> Self {
+    pub(crate) fn new(
+        context: Context,
+        state: Arc<StateDirectory>,
+        policy: Policy,
+        uid: Option<ClusterUid>,
+    ) -> Self {
         Self {
             context,
             state,
@@ -421,7 +514,10 @@ impl Executor {
 
     /// Replaces the lease guard that admits requests.
     pub(crate) fn publish(&self, lease_guard: LeaseGuard) {
-        *self.lease_guard.lock().unwrap_or_else(PoisonError::into_inner) = lease_guard;
+        *self
+            .lease_guard
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner) = lease_guard;
     }
 
     pub(crate) fn now(&self) -> Now {
@@ -446,21 +542,27 @@ impl Executor {
         Duration::from_millis(self.policy.call_timeout_ms)
     }
 
-    /// Observes the cluster. The cluster state is read before the machines are listed: otherwise, the listing could lack a machine that the state
-    /// already expects.
+    /// Observes the cluster. The cluster state is read before the machines are listed: otherwise,
+    /// the listing could lack a machine that the state already expects.
     pub(crate) async fn observe(&self, id: EffectId, full: bool, tasks: bool) -> Event {
         let begun = self.context.clock.now();
         let time_limit = self.time_limit();
         let leadership = timeout(time_limit, self.context.detector.observe())
             .await
             .unwrap_or_else(|_| Leadership::Unknown(timeout_message("Docker", time_limit)));
-        // Without a leader, the Swarm answers no request, and waiting for it would delay the next observation.
+        // Without a leader, the Swarm answers no request, and waiting for it would delay the next
+        // observation.
         let leaderless = leadership.why_no_leader().map(str::to_owned);
         let read = match &leaderless {
             Some(why) => Err(StoreError::Unavailable(why.clone())),
             None => timeout(time_limit, self.context.store.cluster_state())
                 .await
-                .unwrap_or_else(|_| Err(StoreError::Unavailable(timeout_message("the Swarm", time_limit)))),
+                .unwrap_or_else(|_| {
+                    Err(StoreError::Unavailable(timeout_message(
+                        "the Swarm",
+                        time_limit,
+                    )))
+                }),
         };
         let state_unreadable = match &read {
             Err(StoreError::TooNew { format }) => Some(StateError::TooNew { format: *format }),
@@ -469,7 +571,9 @@ impl Executor {
         if let Ok(Some(cluster_state)) = &read {
             self.remember(cluster_state);
         }
-        let boot_reports = timeout(time_limit, self.context.host.boot_reports()).await.unwrap_or_default();
+        let boot_reports = timeout(time_limit, self.context.host.boot_reports())
+            .await
+            .unwrap_or_default();
         let mut observation = Observation {
             begun,
             leadership,
@@ -484,12 +588,18 @@ impl Executor {
             let cluster_claim = self.cluster_claim().await;
             let unclaimed = match &cluster_claim {
                 Ok(_) => format!("cluster {} does not exist", self.context.cluster),
-                Err(why) => format!("cannot check if cluster {} exists: {why}", self.context.cluster),
+                Err(why) => format!(
+                    "cannot check if cluster {} exists: {why}",
+                    self.context.cluster
+                ),
             };
             observation.cluster_claim = cluster_claim.ok().flatten();
             let uid = match &observation.cluster_state {
                 Ok(Some(cluster_state)) => Some(cluster_state.value.uid.clone()),
-                _ => observation.cluster_claim.as_ref().map(|cluster_claim| cluster_claim.uid.clone()),
+                _ => observation
+                    .cluster_claim
+                    .as_ref()
+                    .map(|cluster_claim| cluster_claim.uid.clone()),
             };
             if uid.is_some() {
                 uid.clone_into(&mut self.uid.lock().unwrap_or_else(PoisonError::into_inner));
@@ -516,14 +626,25 @@ impl Executor {
 
     async fn cluster_claim(&self) -> Result<Option<ClusterClaim>, String> {
         let time_limit = self.time_limit();
-        match timeout(time_limit, self.context.provider.cluster_claim(&self.context.cluster)).await {
+        match timeout(
+            time_limit,
+            self.context.provider.cluster_claim(&self.context.cluster),
+        )
+        .await
+        {
             Ok(answer) => answer.map_err(|error| error.to_string()),
             Err(_) => Err(timeout_message("the provider", time_limit)),
         }
     }
 
     async fn list(&self, uid: &ClusterUid) -> Result<Arc<Inventory>, String> {
-        let ips: Vec<IpAddr> = self.ips.lock().unwrap_or_else(PoisonError::into_inner).iter().copied().collect();
+        let ips: Vec<IpAddr> = self
+            .ips
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .iter()
+            .copied()
+            .collect();
         let time_limit = self.time_limit();
         match timeout(time_limit, self.context.provider.list(uid, &ips)).await {
             Ok(Ok(inventory)) => Ok(Arc::new(inventory)),
@@ -534,10 +655,17 @@ impl Executor {
 
     async fn nodes(&self, with_tasks: bool) -> Result<Arc<SwarmView>, String> {
         let (time_limit, swarm) = (self.time_limit(), &self.context.swarm);
-        timeout(time_limit, if with_tasks { swarm.nodes_with_tasks() } else { swarm.nodes() })
-            .await
-            .unwrap_or_else(|_| Err(timeout_message("the Swarm", time_limit)))
-            .map(Arc::new)
+        timeout(
+            time_limit,
+            if with_tasks {
+                swarm.nodes_with_tasks()
+            } else {
+                swarm.nodes()
+            },
+        )
+        .await
+        .unwrap_or_else(|_| Err(timeout_message("the Swarm", time_limit)))
+        .map(Arc::new)
     }
 
     /// Caches each version of the cluster state once, for quorum recovery.
@@ -577,17 +705,26 @@ impl Executor {
 
     /// Returns the specification of a revision in the cache.
     pub(crate) async fn cached_spec(&self, revision: &RevisionId) -> Result<Arc<Spec>, String> {
-        let bytes = self.state.revisions().revision(revision).await.map_err(|error| error.to_string())?;
+        let bytes = self
+            .state
+            .revisions()
+            .revision(revision)
+            .await
+            .map_err(|error| error.to_string())?;
         Ok(self.track_member_ips(spec_of(&bytes, revision)?))
     }
 
     fn track_member_ips(&self, spec: Spec) -> Arc<Spec> {
         let ips = spec.members.values().filter_map(|member| member.ip);
-        self.ips.lock().unwrap_or_else(PoisonError::into_inner).extend(ips);
+        self.ips
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .extend(ips);
         Arc::new(spec)
     }
 
-    /// Writes the first revision, which is in the machine's boot files, and then the first cluster state.
+    /// Writes the first revision, which is in the machine's boot files, and then the first cluster
+    /// state.
     pub(crate) async fn create_state(
         &self,
         id: EffectId,
@@ -602,18 +739,29 @@ impl Executor {
                         fail_point(Point::FirstRevisionPut, "");
                         self.context.store.create_state(cluster_state).await
                     }
-                    Err(error) => CommitResult::Unknown(format!("cannot store the revision: {error}")),
+                    Err(error) => {
+                        CommitResult::Unknown(format!("cannot store the revision: {error}"))
+                    }
                 },
-                Err(error) => CommitResult::Unknown(format!("the first revision is missing on this machine: {error}")),
+                Err(error) => CommitResult::Unknown(format!(
+                    "the first revision is missing on this machine: {error}"
+                )),
             }
         };
         Event::Committed(id, self.committed(write).await)
     }
 
     /// Replaces the cluster state.
-    pub(crate) async fn commit(&self, id: EffectId, base: StateVersion, cluster_state: &ClusterState) -> Event {
+    pub(crate) async fn commit(
+        &self,
+        id: EffectId,
+        base: StateVersion,
+        cluster_state: &ClusterState,
+    ) -> Event {
         fail_point(Point::StateToWrite, cluster_state.lease.word());
-        let result = self.committed(self.context.store.update_state(base, cluster_state)).await;
+        let result = self
+            .committed(self.context.store.update_state(base, cluster_state))
+            .await;
         fail_point(Point::StateConfirmed, cluster_state.lease.word());
         Event::Committed(id, result)
     }
@@ -627,15 +775,28 @@ impl Executor {
 
     /// Sends a request once. The provider asks the lease guard right before that.
     pub(crate) async fn send(&self, call: Call) -> Event {
-        let uid = self.uid.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let uid = self
+            .uid
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .clone();
         let Some(uid) = uid else {
-            return Event::Called(call.id, Outcome::NotSent("the cluster's ID is not known yet".to_owned()));
+            return Event::Called(
+                call.id,
+                Outcome::NotSent("the cluster's ID is not known yet".to_owned()),
+            );
         };
         let Ok(_turn) = self.calls.acquire().await else {
-            return Event::Called(call.id, Outcome::NotSent("the controller is stopping".to_owned()));
+            return Event::Called(
+                call.id,
+                Outcome::NotSent("the controller is stopping".to_owned()),
+            );
         };
         let admission = || {
-            let lease_guard = *self.lease_guard.lock().unwrap_or_else(PoisonError::into_inner);
+            let lease_guard = *self
+                .lease_guard
+                .lock()
+                .unwrap_or_else(PoisonError::into_inner);
             let admitted = lease_guard.admit(&call, &self.policy, self.context.clock.now());
             if admitted.is_ok() {
                 fail_point(Point::CallAdmitted, call.action.verb());
@@ -667,22 +828,29 @@ impl Executor {
         Event::Called(call.id, outcome)
     }
 
-    /// Adds the join ticket to the request for a new machine. None if the request needs no change. During quorum recovery, a machine gets no ticket,
-    /// because it continues as the same node.
+    /// Adds the join ticket to the request for a new machine. None if the request needs no change.
+    /// During quorum recovery, a machine gets no ticket, because it continues as the same node.
     async fn with_join_ticket(&self, call: &Call) -> Result<Option<Call>, String> {
-        let (Action::CreateMachine(request), Authority::Lease(_)) = (&call.action, call.authority) else {
+        let (Action::CreateMachine(request), Authority::Lease(_)) = (&call.action, call.authority)
+        else {
             return Ok(None);
         };
         let time_limit = self.time_limit();
-        let entry = timeout(time_limit, self.context.swarm.join_credentials(&request.boot))
-            .await
-            .unwrap_or_else(|_| Err(timeout_message("the Swarm", time_limit)))
-            .map_err(|why| format!("cannot create its join ticket: {why}"))?;
+        let entry = timeout(
+            time_limit,
+            self.context.swarm.join_credentials(&request.boot),
+        )
+        .await
+        .unwrap_or_else(|_| Err(timeout_message("the Swarm", time_limit)))
+        .map_err(|why| format!("cannot create its join ticket: {why}"))?;
         fail_point(Point::TicketCreated, call.action.verb());
         Ok(entry.map(|entry| {
             let mut request = MachineRequest::clone(request);
             request.boot.join = Some(Box::new(entry));
-            Call { action: Action::CreateMachine(Arc::new(request)), ..call.clone() }
+            Call {
+                action: Action::CreateMachine(Arc::new(request)),
+                ..call.clone()
+            }
         }))
     }
 

@@ -1,4 +1,5 @@
-//! Autoscaling hooks: a command or a Prometheus query. Both return their value as text, and the planner reads it.
+//! Autoscaling hooks: a command or a Prometheus query. Both return their value as text, and the
+//! planner reads it.
 
 use std::error::Error;
 use std::time::Duration;
@@ -16,7 +17,8 @@ const MAX_BYTES: usize = 64 << 10;
 /// Maximum length of a quoted error of Prometheus.
 const MAX_ERROR_CHARS: usize = 300;
 
-/// Permission of a controller to run hooks. They are code of the file's author, who has no rights on the operator's computer.
+/// Permission of a controller to run hooks. They are code of the file's author, who has no rights
+/// on the operator's computer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Hooks {
     /// The controller is the service of a manager, or the operator allowed it.
@@ -26,21 +28,33 @@ pub enum Hooks {
 }
 
 /// Error of a hook with [`Hooks::Refuse`].
-pub(crate) const REFUSED: &str = "its hook would run on your computer; add --run-hooks to `kitc apply` to allow that";
+pub(crate) const REFUSED: &str =
+    "its hook would run on your computer; add --run-hooks to `kitc apply` to allow that";
 
 /// Runs a hook for at most `limit`. Returns its value, or the error for `kitc status`.
 pub(crate) async fn run(run: &HookRun, limit: Duration) -> Result<String, String> {
-    let too_long = |what: &str| Err(format!("{what} did not answer within {} s", limit.as_secs()));
+    let too_long = |what: &str| {
+        Err(format!(
+            "{what} did not answer within {} s",
+            limit.as_secs()
+        ))
+    };
     match &run.autoscale.hook {
-        Hook::Command(script) => timeout(limit, command(script, run)).await.unwrap_or_else(|_| too_long("the command")),
-        Hook::Prometheus { url, query } => {
-            timeout(limit, prometheus(url, query)).await.unwrap_or_else(|_| too_long(url))
-        }
+        Hook::Command(script) => timeout(limit, command(script, run))
+            .await
+            .unwrap_or_else(|_| too_long("the command")),
+        Hook::Prometheus { url, query } => timeout(limit, prometheus(url, query))
+            .await
+            .unwrap_or_else(|_| too_long(url)),
     }
 }
 
 async fn command(script: &Script, run: &HookRun) -> Result<String, String> {
-    let numbers = [("KIT_COUNT", run.count), ("KIT_MIN", run.autoscale.min), ("KIT_MAX", run.autoscale.max)];
+    let numbers = [
+        ("KIT_COUNT", run.count),
+        ("KIT_MIN", run.autoscale.min),
+        ("KIT_MAX", run.autoscale.max),
+    ];
     let mut variables = Vec::from(numbers.map(|(name, number)| (name, number.to_string())));
     variables.push(("KIT_GROUP", run.group.clone()));
     run_script(script, "the command", &variables, Output::Value).await
@@ -48,14 +62,19 @@ async fn command(script: &Script, run: &HookRun) -> Result<String, String> {
 
 async fn prometheus(server: &str, query: &str) -> Result<String, String> {
     let cannot = |error: &(dyn Error + 'static)| {
-        let cause = std::iter::successors(Some(error), |error| (*error).source()).last().unwrap_or(error);
+        let cause = std::iter::successors(Some(error), |error| (*error).source())
+            .last()
+            .unwrap_or(error);
         format!("cannot query {server}: {cause}")
     };
     let endpoint = format!("{}/api/v1/query", server.trim_end_matches('/'));
-    let url = Url::parse_with_params(&endpoint, [("query", query)]).map_err(|error| cannot(&error))?;
+    let url =
+        Url::parse_with_params(&endpoint, [("query", query)]).map_err(|error| cannot(&error))?;
     // Fails if a provider is already installed, which is then the same one.
     let _ = rustls::crypto::ring::default_provider().install_default();
-    let mut client = Client::builder().no_proxy().redirect(redirect::Policy::none());
+    let mut client = Client::builder()
+        .no_proxy()
+        .redirect(redirect::Policy::none());
     if url.scheme() == "http" {
         // The machine may have no certificate authorities.
         client = client.tls_certs_only([]);
@@ -66,29 +85,47 @@ async fn prometheus(server: &str, query: &str) -> Result<String, String> {
     while let Some(chunk) = response.chunk().await.map_err(|error| cannot(&error))? {
         body.extend_from_slice(&chunk);
         if body.len() > MAX_BYTES {
-            return Err(format!("the query returned more than {MAX_BYTES} bytes: expected one series"));
+            return Err(format!(
+                "the query returned more than {MAX_BYTES} bytes: expected one series"
+            ));
         }
     }
     let answer: Value = serde_json::from_slice(&body).unwrap_or_default();
     match (answer["status"].as_str(), answer["error"].as_str()) {
         (Some("success"), _) => only_value(&answer["data"]),
-        (_, Some(why)) => Err(format!("the query failed: {}", why.chars().take(MAX_ERROR_CHARS).collect::<String>())),
-        _ => Err(format!("{endpoint} is not the API of Prometheus: it answered {}", response.status())),
+        (_, Some(why)) => Err(format!(
+            "the query failed: {}",
+            why.chars().take(MAX_ERROR_CHARS).collect::<String>()
+        )),
+        _ => Err(format!(
+            "{endpoint} is not the API of Prometheus: it answered {}",
+            response.status()
+        )),
     }
 }
 
 /// Returns the value of a scalar, or of a vector with one series.
 fn only_value(data: &Value) -> Result<String, String> {
     let result = &data["result"];
-    let sample = match (data["resultType"].as_str(), result.as_array().map(Vec::as_slice)) {
+    let sample = match (
+        data["resultType"].as_str(),
+        result.as_array().map(Vec::as_slice),
+    ) {
         (Some("scalar"), _) => result,
         (Some("vector"), Some([series])) => &series["value"],
         (Some("vector"), Some([])) => return Err("the query returned no series".to_owned()),
-        (Some("vector"), Some(all)) => return Err(format!("the query returned {} series: expected one", all.len())),
+        (Some("vector"), Some(all)) => {
+            return Err(format!(
+                "the query returned {} series: expected one",
+                all.len()
+            ));
+        }
         _ => &Value::Null,
     };
     let value = sample[1].as_str().map(str::to_owned);
-    value.ok_or_else(|| "the query returned neither a scalar nor an instant vector of numbers".to_owned())
+    value.ok_or_else(|| {
+        "the query returned neither a scalar nor an instant vector of numbers".to_owned()
+    })
 }
 
 #[cfg(test)]

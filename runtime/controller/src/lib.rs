@@ -1,7 +1,9 @@
-//! The controller on each manager: it passes observations to the planner's reconciler, and executes the effects. It decides nothing.
+//! The controller on each manager: it passes observations to the planner's reconciler, and executes
+//! the effects. It decides nothing.
 //!
-//! A [`Controller`] needs a [`Context`] with the provider, the Swarm and the store. On a real manager, a [`JoinService`] runs with it. Its
-//! files are in a [`StateDirectory`], whose lock allows one controller of a member on a machine:
+//! A [`Controller`] needs a [`Context`] with the provider, the Swarm and the store. On a real
+//! manager, a [`JoinService`] runs with it. Its files are in a [`StateDirectory`], whose lock
+//! allows one controller of a member on a machine:
 //!
 //! ```
 //! let directory = tempfile::tempdir()?;

@@ -7,7 +7,11 @@ use tracing::{Instrument as _, debug, info_span};
 
 /// Sends a request, and logs its method, address, outcome and duration.
 pub async fn logged(call: &Call, send: impl Future<Output = Outcome>) -> Outcome {
-    let span = info_span!("request", method = call.action.verb(), address = call.address.as_str());
+    let span = info_span!(
+        "request",
+        method = call.action.verb(),
+        address = call.address.as_str()
+    );
     let request = async {
         let started = Instant::now();
         let outcome = send.await;

@@ -1,6 +1,6 @@
-//! Files of one controller on its machine. They are on the member's volume, so that the member's next machine has them,
-//! too. The cluster state is stored in the Swarm. These copies are used for quorum recovery, when the Swarm has no
-//! leader, and for display.
+//! Files of one controller on its machine. They are on the member's volume, so that the member's
+//! next machine has them, too. The cluster state is stored in the Swarm. These copies are used for
+//! quorum recovery, when the Swarm has no leader, and for display.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -13,7 +13,8 @@ use serde::de::DeserializeOwned;
 
 use crate::file_store::FileStore;
 
-/// Maximum size of a status or reconcile state when it is read, in bytes. That of 10,000 members has about 10 MB.
+/// Maximum size of a status or reconcile state when it is read, in bytes. That of 10,000 members
+/// has about 10 MB.
 const MAX_FILE_BYTES: usize = 64 << 20;
 
 /// Directory of one controller.
@@ -31,7 +32,10 @@ impl StateDirectory {
     pub fn open(path: impl Into<PathBuf>) -> io::Result<Self> {
         let path = path.into();
         private_directory::create(&path)?;
-        Ok(Self { revisions: FileStore::open(path.join("cache"))?, path })
+        Ok(Self {
+            revisions: FileStore::open(path.join("cache"))?,
+            path,
+        })
     }
 
     /// Returns its path.
@@ -57,7 +61,8 @@ impl StateDirectory {
     /// Returns the cached cluster state. None if there is none, or it cannot be read.
     #[must_use]
     pub fn cached_state(&self) -> Option<Versioned<ClusterState>> {
-        let bytes = atomic_file::read_limited(&self.path.join("head.json"), 2 * MAX_STATE_BYTES).ok()??;
+        let bytes =
+            atomic_file::read_limited(&self.path.join("head.json"), 2 * MAX_STATE_BYTES).ok()??;
         serde_json::from_slice(&bytes).ok()
     }
 
@@ -66,7 +71,10 @@ impl StateDirectory {
     /// # Errors
     /// If the file cannot be written.
     pub fn cache_state(&self, cluster_state: &Versioned<ClusterState>) -> io::Result<()> {
-        atomic_file::replace(&self.path.join("head.json"), &serde_json::to_vec(cluster_state)?)
+        atomic_file::replace(
+            &self.path.join("head.json"),
+            &serde_json::to_vec(cluster_state)?,
+        )
     }
 
     /// Writes a file for display, without a sync.

@@ -1,4 +1,5 @@
-//! Files in which a controller publishes its state: `status.json`, and `memory.json` while it has the lease.
+//! Files in which a controller publishes its state: `status.json`, and `memory.json` while it has
+//! the lease.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -21,7 +22,8 @@ const STATUS_EVERY_MS: u64 = 250;
 /// Maximum interval between writes of the status. Its age shows if the controller is alive.
 pub const STATUS_AT_LEAST_EVERY_MS: u64 = 5_000;
 
-/// Minimum interval between writes of the reconcile state, which is large. Only `kitc plan` reads it.
+/// Minimum interval between writes of the reconcile state, which is large. Only `kitc plan` reads
+/// it.
 const MEMORY_EVERY_MS: u64 = 5_000;
 
 /// Status file of a controller.
@@ -65,7 +67,8 @@ pub fn status_in(directory: &Path) -> std::io::Result<Option<PublishedStatus>> {
     StateDirectory::observe(directory, STATUS)
 }
 
-/// Returns the reconcile state of the controller with this directory. None if it has not published one.
+/// Returns the reconcile state of the controller with this directory. None if it has not published
+/// one.
 ///
 /// # Errors
 /// If the file cannot be read.
@@ -84,11 +87,21 @@ pub(crate) struct StatusFile {
 
 impl StatusFile {
     pub(crate) const fn new(state: Arc<StateDirectory>, member: Address, boot_id: BootId) -> Self {
-        Self { state, member, boot_id, last: None, written_ms: 0 }
+        Self {
+            state,
+            member,
+            boot_id,
+            last: None,
+            written_ms: 0,
+        }
     }
 
     pub(crate) fn show(&mut self, reconciler: &Reconciler, now: Now) {
-        if self.last.as_ref().is_some_and(|(at, _)| now.since(*at) < STATUS_EVERY_MS) {
+        if self
+            .last
+            .as_ref()
+            .is_some_and(|(at, _)| now.since(*at) < STATUS_EVERY_MS)
+        {
             return;
         }
         let status = reconciler.status();
@@ -124,12 +137,23 @@ pub(crate) struct MemoryFile {
 
 impl MemoryFile {
     pub(crate) const fn new(state: Arc<StateDirectory>, member: Address, boot_id: BootId) -> Self {
-        Self { state, member, boot_id, last: None }
+        Self {
+            state,
+            member,
+            boot_id,
+            last: None,
+        }
     }
 
     pub(crate) fn show(&mut self, reconciler: &Reconciler, now: Now) {
-        let Some(memory) = reconciler.reconcile_state() else { return };
-        if self.last.as_ref().is_some_and(|(at, last)| now.since(*at) < MEMORY_EVERY_MS || last == memory) {
+        let Some(memory) = reconciler.reconcile_state() else {
+            return;
+        };
+        if self
+            .last
+            .as_ref()
+            .is_some_and(|(at, last)| now.since(*at) < MEMORY_EVERY_MS || last == memory)
+        {
             return;
         }
         let published = PublishedState {

@@ -24,7 +24,10 @@ impl ThisMachine {
     /// Returns the machine on which this process runs, with its boot document at `document`.
     #[must_use]
     pub fn new(document: impl Into<PathBuf>) -> Self {
-        Self { document: document.into(), findings: BootReports::default() }
+        Self {
+            document: document.into(),
+            findings: BootReports::default(),
+        }
     }
 
     /// Returns the boot document.
@@ -52,7 +55,9 @@ impl Host for ThisMachine {
     async fn state(&self) -> HostState {
         match boot_of_machine() {
             Ok(boot) => HostState::Running(boot),
-            Err(error) => HostState::Down(format!("cannot read the boot ID of this machine: {error}")),
+            Err(error) => {
+                HostState::Down(format!("cannot read the boot ID of this machine: {error}"))
+            }
         }
     }
 
@@ -66,17 +71,21 @@ impl Host for ThisMachine {
     }
 }
 
-/// Returns an ID of this boot of this machine. Containers share the kernel's boot ID, also after a restart, so the start time of the first
-/// process is included.
+/// Returns an ID of this boot of this machine. Containers share the kernel's boot ID, also after a
+/// restart, so the start time of the first process is included.
 fn boot_of_machine() -> io::Result<BootId> {
     let stat = fs::read_to_string("/proc/1/stat")?;
-    let began = start_of(&stat).ok_or_else(|| io::Error::other("/proc/1/stat has no start time"))?;
-    let namespace = fs::read_link("/proc/self/ns/pid").map(|link| link.display().to_string()).unwrap_or_default();
+    let began =
+        start_of(&stat).ok_or_else(|| io::Error::other("/proc/1/stat has no start time"))?;
+    let namespace = fs::read_link("/proc/self/ns/pid")
+        .map(|link| link.display().to_string())
+        .unwrap_or_default();
     let whole = sha256_hex(format!("{} {began} {namespace}", boot_id()?).as_bytes());
     Ok(BootId::new(&whole["sha256:".len()..][..32]))
 }
 
-/// Returns the 22nd field, the start time. The name of the process before it is in parentheses and may have any characters.
+/// Returns the 22nd field, the start time. The name of the process before it is in parentheses and
+/// may have any characters.
 fn start_of(stat: &str) -> Option<u64> {
     let (_, after_name) = stat.rsplit_once(')')?;
     after_name.split_whitespace().nth(19)?.parse().ok()

@@ -13,7 +13,10 @@ struct InDirectory {
 impl InDirectory {
     fn fresh() -> Self {
         let directory = tempfile::tempdir().expect("a directory");
-        Self { store: FileStore::open(directory.path()).expect("a store"), _directory: directory }
+        Self {
+            store: FileStore::open(directory.path()).expect("a store"),
+            _directory: directory,
+        }
     }
 }
 

@@ -17,11 +17,13 @@ const CA: &str = "swarm-root-ca.crt";
 /// Maximum size of each file. Real ones have 2 KiB at most.
 const MAX_FILE_BYTES: u64 = 64 << 10;
 
-/// Maximum number of known CA certificates: two during a rotation, and earlier ones. Clients accept one more, that of the node.
+/// Maximum number of known CA certificates: two during a rotation, and earlier ones. Clients accept
+/// one more, that of the node.
 const MAX_CAS: usize = 4;
 
-/// Present and earlier CA certificates of the Swarm since this process started, the newest at the end. During a rotation, Docker cross-signs the node's
-/// certificate with the earlier CA, so a machine that was created before can still verify its managers.
+/// Present and earlier CA certificates of the Swarm since this process started, the newest at the
+/// end. During a rotation, Docker cross-signs the node's certificate with the earlier CA, so a
+/// machine that was created before can still verify its managers.
 #[derive(Default)]
 pub(crate) struct KnownCas(Mutex<VecDeque<CertificateDer<'static>>>);
 
@@ -54,10 +56,18 @@ impl NodeCertificate {
         let path = directory.join(KEY);
         let text = read(&path)?;
         // A manager stores other keys in the headers of this file.
-        let bare: Zeroizing<String> =
-            Zeroizing::new(text.lines().filter(|line| !line.contains(':')).flat_map(|line| [line, "\n"]).collect());
-        let key = PrivateKeyDer::from_pem_slice(bare.as_bytes())
-            .map_err(|error| format!("{}: not a key, or the Swarm is locked: {error}", path.display()))?;
+        let bare: Zeroizing<String> = Zeroizing::new(
+            text.lines()
+                .filter(|line| !line.contains(':'))
+                .flat_map(|line| [line, "\n"])
+                .collect(),
+        );
+        let key = PrivateKeyDer::from_pem_slice(bare.as_bytes()).map_err(|error| {
+            format!(
+                "{}: not a key, or the Swarm is locked: {error}",
+                path.display()
+            )
+        })?;
         Ok(Self { chain, key })
     }
 }
@@ -74,8 +84,11 @@ fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
 fn read(path: &Path) -> Result<Zeroizing<String>, String> {
     let failed = |error: std::io::Error| format!("{}: {error}", path.display());
     let mut text = Zeroizing::new(String::new());
-    let read =
-        fs::File::open(path).map_err(failed)?.take(MAX_FILE_BYTES + 1).read_to_string(&mut text).map_err(failed)?;
+    let read = fs::File::open(path)
+        .map_err(failed)?
+        .take(MAX_FILE_BYTES + 1)
+        .read_to_string(&mut text)
+        .map_err(failed)?;
     if read as u64 > MAX_FILE_BYTES {
         return Err(format!("{}: too large", path.display()));
     }

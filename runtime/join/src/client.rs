@@ -18,10 +18,12 @@ use tokio_rustls::TlsConnector;
 use super::pin::{MANAGER, PinnedManager};
 use super::wire::{Answer, Request, read_answer, write_request};
 
-/// Timeout for the connection. A running manager answers in milliseconds, and there are others to ask.
+/// Timeout for the connection. A running manager answers in milliseconds, and there are others to
+/// ask.
 const CONNECT_WITHIN: Duration = Duration::from_secs(3);
 
-/// Timeout for the answer. The manager lists machines and nodes, and writes the cluster state. It has a shorter timeout of its own.
+/// Timeout for the answer. The manager lists machines and nodes, and writes the cluster state. It
+/// has a shorter timeout of its own.
 const ANSWERED_WITHIN: Duration = Duration::from_secs(60);
 
 /// Reason why there is no answer.
@@ -38,8 +40,8 @@ pub enum JoinRequestError {
     Broken(String),
 }
 
-/// Sends one request to the manager at `manager`, from the address `from` if that is set. The manager must first prove that it belongs to the Swarm of
-/// `pin`.
+/// Sends one request to the manager at `manager`, from the address `from` if that is set. The
+/// manager must first prove that it belongs to the Swarm of `pin`.
 pub async fn ask(
     manager: SocketAddr,
     from: Option<IpAddr>,
@@ -49,26 +51,45 @@ pub async fn ask(
     let unreachable = |error: io::Error| JoinRequestError::Unreachable(error.to_string());
     let stream = match timeout(CONNECT_WITHIN, connect(manager, from)).await {
         Ok(connected) => connected.map_err(unreachable)?,
-        Err(_) => return Err(JoinRequestError::Unreachable(format!("timeout after {} s", CONNECT_WITHIN.as_secs()))),
+        Err(_) => {
+            return Err(JoinRequestError::Unreachable(format!(
+                "timeout after {} s",
+                CONNECT_WITHIN.as_secs()
+            )));
+        }
     };
     match timeout(ANSWERED_WITHIN, exchange(stream, pin, request)).await {
         Ok(answer) => answer,
-        Err(_) => Err(JoinRequestError::Broken(format!("timeout after {} s", ANSWERED_WITHIN.as_secs()))),
+        Err(_) => Err(JoinRequestError::Broken(format!(
+            "timeout after {} s",
+            ANSWERED_WITHIN.as_secs()
+        ))),
     }
 }
 
 async fn connect(manager: SocketAddr, from: Option<IpAddr>) -> io::Result<TcpStream> {
-    let socket = if manager.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
+    let socket = if manager.is_ipv4() {
+        TcpSocket::new_v4()
+    } else {
+        TcpSocket::new_v6()
+    }?;
     if let Some(from) = from {
         socket.bind(SocketAddr::new(from, 0))?;
     }
     socket.connect(manager).await
 }
 
-async fn exchange(stream: TcpStream, pin: &SwarmPin, request: &Request) -> Result<Answer, JoinRequestError> {
+async fn exchange(
+    stream: TcpStream,
+    pin: &SwarmPin,
+    request: &Request,
+) -> Result<Answer, JoinRequestError> {
     let broken = |why: String| JoinRequestError::Broken(why);
     let provider = Arc::new(ring::default_provider());
-    let verifier = PinnedManager { pin: pin.clone(), provider: Arc::clone(&provider) };
+    let verifier = PinnedManager {
+        pin: pin.clone(),
+        provider: Arc::clone(&provider),
+    };
     let config = ClientConfig::builder_with_provider(provider)
         .with_protocol_versions(&[&TLS13])
         .map_err(|error| broken(error.to_string()))?
@@ -77,12 +98,24 @@ async fn exchange(stream: TcpStream, pin: &SwarmPin, request: &Request) -> Resul
         .with_custom_certificate_verifier(Arc::new(verifier))
         .with_no_client_auth();
     let name = ServerName::try_from(MANAGER).map_err(|error| broken(error.to_string()))?;
-    let mut stream = TlsConnector::from(Arc::new(config)).connect(name, stream).await.map_err(|error| {
-        match error.get_ref().and_then(|error| error.downcast_ref::<rustls::Error>()) {
-            Some(rustls::Error::InvalidCertificate(why)) => JoinRequestError::NoManager(why.to_string()),
-            _ => JoinRequestError::Broken(error.to_string()),
-        }
-    })?;
-    write_request(&mut stream, request).await.map_err(|error| broken(error.to_string()))?;
-    read_answer(&mut stream).await.map_err(|error| broken(error.to_string()))
+    let mut stream = TlsConnector::from(Arc::new(config))
+        .connect(name, stream)
+        .await
+        .map_err(|error| {
+            match error
+                .get_ref()
+                .and_then(|error| error.downcast_ref::<rustls::Error>())
+            {
+                Some(rustls::Error::InvalidCertificate(why)) => {
+                    JoinRequestError::NoManager(why.to_string())
+                }
+                _ => JoinRequestError::Broken(error.to_string()),
+            }
+        })?;
+    write_request(&mut stream, request)
+        .await
+        .map_err(|error| broken(error.to_string()))?;
+    read_answer(&mut stream)
+        .await
+        .map_err(|error| broken(error.to_string()))
 }

@@ -1,7 +1,8 @@
 //! Protocol between new machines and managers: TLS 1.3 with the certificates of the Swarm's nodes.
 //!
-//! User data contains a join ticket and the digest of the Swarm's CA, but no Swarm token. The machine sends its ticket only to a server that
-//! proves three facts: its certificate comes from that CA, it is a manager, and it belongs to that Swarm. The [`JoinHandler`] decides about
+//! User data contains a join ticket and the digest of the Swarm's CA, but no Swarm token. The
+//! machine sends its ticket only to a server that proves three facts: its certificate comes from
+//! that CA, it is a manager, and it belongs to that Swarm. The [`JoinHandler`] decides about
 //! requests. This module stores nothing.
 
 mod certificate;

@@ -7,7 +7,9 @@ use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
-use rustls::{CertificateError, DigitallySignedStruct, Error, OtherError, RootCertStore, SignatureScheme};
+use rustls::{
+    CertificateError, DigitallySignedStruct, Error, OtherError, RootCertStore, SignatureScheme,
+};
 use x509_parser::prelude::{FromDer as _, X509Certificate};
 
 /// Name and organizational unit that the Swarm's CA only gives to managers.
@@ -29,7 +31,9 @@ pub(crate) struct PinnedManager {
 struct Untrusted(String);
 
 fn untrusted(why: impl Into<String>) -> Error {
-    Error::InvalidCertificate(CertificateError::Other(OtherError(Arc::new(Untrusted(why.into())))))
+    Error::InvalidCertificate(CertificateError::Other(OtherError(Arc::new(Untrusted(
+        why.into(),
+    )))))
 }
 
 impl ServerCertVerifier for PinnedManager {
@@ -45,7 +49,10 @@ impl ServerCertVerifier for PinnedManager {
             return Err(untrusted("it sent too many certificates"));
         }
         let mut roots = RootCertStore::empty();
-        for other in others.iter().filter(|other| self.pin.ca.contains(&CaDigest::of_der(other))) {
+        for other in others
+            .iter()
+            .filter(|other| self.pin.ca.contains(&CaDigest::of_der(other)))
+        {
             roots.add(other.clone().into_owned())?;
         }
         if roots.is_empty() {
@@ -54,12 +61,17 @@ impl ServerCertVerifier for PinnedManager {
                  case, the machine is replaced",
             ));
         }
-        let verifier = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), Arc::clone(&self.provider))
-            .build()
-            .map_err(|error| untrusted(error.to_string()))?;
-        let manager = ServerName::try_from(MANAGER).map_err(|error| untrusted(error.to_string()))?;
+        let verifier = WebPkiServerVerifier::builder_with_provider(
+            Arc::new(roots),
+            Arc::clone(&self.provider),
+        )
+        .build()
+        .map_err(|error| untrusted(error.to_string()))?;
+        let manager =
+            ServerName::try_from(MANAGER).map_err(|error| untrusted(error.to_string()))?;
         let verified = verifier.verify_server_cert(presented, others, &manager, ocsp, now)?;
-        let (_, certificate) = X509Certificate::from_der(presented).map_err(|error| untrusted(error.to_string()))?;
+        let (_, certificate) =
+            X509Certificate::from_der(presented).map_err(|error| untrusted(error.to_string()))?;
         let subject = certificate.subject();
         let mut units = subject.iter_organizational_unit().map(|unit| unit.as_str());
         if units.next() != Some(Ok(MANAGER)) || units.next().is_some() {
@@ -71,9 +83,15 @@ impl ServerCertVerifier for PinnedManager {
         }
         let mut names = subject.iter_common_name().map(|name| name.as_str());
         let name = names.next().and_then(Result::ok).unwrap_or_default();
-        let is_known = self.pin.managers.iter().any(|manager| manager.as_str() == name);
+        let is_known = self
+            .pin
+            .managers
+            .iter()
+            .any(|manager| manager.as_str() == name);
         if !self.pin.managers.is_empty() && (!is_known || names.next().is_some()) {
-            return Err(untrusted(format!("node {name} was not a manager when this machine was created")));
+            return Err(untrusted(format!(
+                "node {name} was not a manager when this machine was created"
+            )));
         }
         Ok(verified)
     }
@@ -98,6 +116,8 @@ impl ServerCertVerifier for PinnedManager {
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.provider.signature_verification_algorithms.supported_schemes()
+        self.provider
+            .signature_verification_algorithms
+            .supported_schemes()
     }
 }

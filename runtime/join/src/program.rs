@@ -1,4 +1,5 @@
-//! Download of `kitc` by new machines: plain HTTP on the port of the join service. The hash in a machine's user data protects the content.
+//! Download of `kitc` by new machines: plain HTTP on the port of the join service. The hash in a
+//! machine's user data protects the content.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -27,7 +28,8 @@ const REQUEST_WITHIN: Duration = Duration::from_secs(5);
 /// Timeout for a download, as in the prelude of user data.
 const SENT_WITHIN: Duration = Duration::from_secs(300);
 
-/// Size of one read. Each read waits for another thread: with the default of 4 KiB, a busy manager took minutes for one download.
+/// Size of one read. Each read waits for another thread: with the default of 4 KiB, a busy manager
+/// took minutes for one download.
 const CHUNK_BYTES: usize = 1 << 20;
 
 /// True if the connection begins with an HTTP request. TLS begins with another byte.
@@ -67,7 +69,11 @@ async fn opened(path: &std::path::Path) -> std::io::Result<Response<Body>> {
 }
 
 fn not_found() -> Response<Body> {
-    let mut response = Response::new(Empty::new().map_err(|never: Infallible| match never {}).boxed());
+    let mut response = Response::new(
+        Empty::new()
+            .map_err(|never: Infallible| match never {})
+            .boxed(),
+    );
     *response.status_mut() = StatusCode::NOT_FOUND;
     response
 }

@@ -22,10 +22,12 @@ use super::certificate::{KnownCas, NodeCertificate};
 use super::program;
 use super::wire::{Answer, ReadError, Request, read_request, write_answer};
 
-/// Maximum number of open connections, with those that wait for a place: half of the usual limit of file descriptors.
+/// Maximum number of open connections, with those that wait for a place: half of the usual limit of
+/// file descriptors.
 pub(super) const MAX_OPEN: usize = 512;
 
-/// Maximum number of requests that are answered at once: three times the number of machines that may join at once.
+/// Maximum number of requests that are answered at once: three times the number of machines that
+/// may join at once.
 pub(super) const MAX_REQUESTS: usize = 64;
 
 /// Maximum number of downloads at once. Each may take minutes, so they have places of their own.
@@ -34,7 +36,8 @@ pub(super) const MAX_DOWNLOADS: usize = 64;
 /// Time for which a connection waits for a place. Its client has given up by then.
 const PLACE_WITHIN: Duration = Duration::from_secs(300);
 
-/// Maximum number of connections from one IP address. A machine needs one, and a second after a timeout.
+/// Maximum number of connections from one IP address. A machine needs one, and a second after a
+/// timeout.
 pub(super) const MAX_PER_IP: usize = 4;
 
 /// Timeout for the TLS handshake and the request.
@@ -61,12 +64,14 @@ pub trait JoinHandler: Send + Sync {
     /// Reports a connection without a valid request.
     fn rejected(&self, from: IpAddr, why: Rejected);
 
-    /// True if connections from this IP address need none of the shared places, so that others cannot keep them out.
+    /// True if connections from this IP address need none of the shared places, so that others
+    /// cannot keep them out.
     fn is_reserved(&self, _from: IpAddr) -> bool {
         false
     }
 
-    /// Returns the path of the `kitc` with this SHA-256, which new machines download. None if this manager does not have it.
+    /// Returns the path of the `kitc` with this SHA-256, which new machines download. None if this
+    /// manager does not have it.
     fn program(&self, _sha256: &str) -> Option<PathBuf> {
         None
     }
@@ -113,9 +118,11 @@ impl Rejected {
     }
 }
 
-/// Serves requests on `listener` with the node's certificate in `certificates`. `handler` decides about them. Runs until it is dropped.
+/// Serves requests on `listener` with the node's certificate in `certificates`. `handler` decides
+/// about them. Runs until it is dropped.
 pub async fn serve(listener: TcpListener, certificates: PathBuf, handler: Arc<dyn JoinHandler>) {
-    let [open, requests, downloads] = [MAX_OPEN, MAX_REQUESTS, MAX_DOWNLOADS].map(|max| Arc::new(Semaphore::new(max)));
+    let [open, requests, downloads] =
+        [MAX_OPEN, MAX_REQUESTS, MAX_DOWNLOADS].map(|max| Arc::new(Semaphore::new(max)));
     let limits = Arc::new(ConnectionLimits::default());
     let certificates: Arc<Path> = certificates.into();
     let cas = Arc::new(KnownCas::default());
@@ -124,7 +131,9 @@ pub async fn serve(listener: TcpListener, certificates: PathBuf, handler: Arc<dy
         while answering.try_join_next().is_some() {}
         // The next request reports an error.
         let _ = cas.update(&certificates);
-        let Ok(accepted) = timeout(CA_EVERY, listener.accept()).await else { continue };
+        let Ok(accepted) = timeout(CA_EVERY, listener.accept()).await else {
+            continue;
+        };
         let Ok((stream, from)) = accepted else {
             sleep(AFTER_FAILURE).await;
             continue;
@@ -135,11 +144,18 @@ pub async fn serve(listener: TcpListener, certificates: PathBuf, handler: Arc<dy
             continue;
         };
         let is_reserved = handler.is_reserved(from);
-        let Ok(permit) = (!is_reserved).then(|| Arc::clone(&open).try_acquire_owned()).transpose() else {
+        let Ok(permit) = (!is_reserved)
+            .then(|| Arc::clone(&open).try_acquire_owned())
+            .transpose()
+        else {
             handler.rejected(from, Rejected::Full);
             continue;
         };
-        let (certificates, cas, handler) = (Arc::clone(&certificates), Arc::clone(&cas), Arc::clone(&handler));
+        let (certificates, cas, handler) = (
+            Arc::clone(&certificates),
+            Arc::clone(&cas),
+            Arc::clone(&handler),
+        );
         let (requests, downloads) = (Arc::clone(&requests), Arc::clone(&downloads));
         answering.spawn(async move {
             let _held: (Connection, Option<OwnedSemaphorePermit>) = (connection, permit);
@@ -148,7 +164,9 @@ pub async fn serve(listener: TcpListener, certificates: PathBuf, handler: Arc<dy
             let _place = if is_reserved {
                 None
             } else {
-                let Ok(place) = timeout(PLACE_WITHIN, places.acquire()).await else { return };
+                let Ok(place) = timeout(PLACE_WITHIN, places.acquire()).await else {
+                    return;
+                };
                 place.ok()
             };
             if is_download {
@@ -171,19 +189,26 @@ async fn answer(
     // Read for each connection, because Docker renews it.
     let acceptor = acceptor(certificates, cas).map_err(Rejected::NoCertificate)?;
     let received = timeout(REQUEST_WITHIN, async {
-        let mut stream = acceptor.accept(stream).await.map_err(|error| Rejected::NoTls(error.to_string()))?;
-        let request = read_request(&mut stream).await.map_err(|error| match error {
-            ReadError::TooLarge => Rejected::TooLarge,
-            error => Rejected::Invalid(error.to_string()),
-        })?;
+        let mut stream = acceptor
+            .accept(stream)
+            .await
+            .map_err(|error| Rejected::NoTls(error.to_string()))?;
+        let request = read_request(&mut stream)
+            .await
+            .map_err(|error| match error {
+                ReadError::TooLarge => Rejected::TooLarge,
+                error => Rejected::Invalid(error.to_string()),
+            })?;
         Ok((stream, request))
     });
     let (mut stream, request) = received.await.map_err(|_| Rejected::TooSlow)??;
-    let answer = timeout(ANSWER_WITHIN, handler.answer(request, from)).await.unwrap_or_else(|_| Answer::Refused {
-        code: "no-answer".to_owned(),
-        message: "the manager timed out".to_owned(),
-        passes: true,
-    });
+    let answer = timeout(ANSWER_WITHIN, handler.answer(request, from))
+        .await
+        .unwrap_or_else(|_| Answer::Refused {
+            code: "no-answer".to_owned(),
+            message: "the manager timed out".to_owned(),
+            passes: true,
+        });
     // If the machine is gone, it asks again.
     let _ = timeout(SENT_WITHIN, async {
         write_answer(&mut stream, answer).await?;
@@ -224,7 +249,10 @@ impl Connection {
             return None;
         }
         *count += 1;
-        Some(Self { limits: Arc::clone(limits), from })
+        Some(Self {
+            limits: Arc::clone(limits),
+            from,
+        })
     }
 }
 

@@ -81,9 +81,22 @@ impl Manager {
         let directory = tempfile::tempdir().unwrap();
         write(directory.path(), node, ca, shown);
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
-        let (at, handler) = (listener.local_addr().unwrap(), Arc::new(Recorder::default()));
-        let serving = tokio::spawn(serve(listener, directory.path().to_owned(), Arc::clone(&handler) as _));
-        Self { directory, handler, at, pin: pin(ca), serving }
+        let (at, handler) = (
+            listener.local_addr().unwrap(),
+            Arc::new(Recorder::default()),
+        );
+        let serving = tokio::spawn(serve(
+            listener,
+            directory.path().to_owned(),
+            Arc::clone(&handler) as _,
+        ));
+        Self {
+            directory,
+            handler,
+            at,
+            pin: pin(ca),
+            serving,
+        }
     }
 
     async fn ask(&self) -> Result<Answer, JoinRequestError> {
@@ -98,7 +111,10 @@ impl Manager {
             if codes.len() >= count {
                 return codes;
             }
-            assert!(begun.elapsed() < Duration::from_secs(20), "only {codes:?} were rejected");
+            assert!(
+                begun.elapsed() < Duration::from_secs(20),
+                "only {codes:?} were rejected"
+            );
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     }
@@ -116,25 +132,39 @@ async fn connect(manager: &Manager) -> tokio_rustls::client::TlsStream<TcpStream
     let root = <rustls::pki_types::CertificateDer<'_> as rustls::pki_types::pem::PemObject>::from_pem_slice(&pem);
     let mut roots = rustls::RootCertStore::empty();
     roots.add(root.unwrap()).unwrap();
-    let config = rustls::ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
-        .with_safe_default_protocol_versions()
-        .unwrap()
-        .with_root_certificates(roots)
-        .with_no_client_auth();
+    let config = rustls::ClientConfig::builder_with_provider(Arc::new(
+        rustls::crypto::ring::default_provider(),
+    ))
+    .with_safe_default_protocol_versions()
+    .unwrap()
+    .with_root_certificates(roots)
+    .with_no_client_auth();
     let stream = TcpStream::connect(manager.at).await.unwrap();
     let name = "swarm-manager".try_into().unwrap();
-    tokio_rustls::TlsConnector::from(Arc::new(config)).connect(name, stream).await.unwrap()
+    tokio_rustls::TlsConnector::from(Arc::new(config))
+        .connect(name, stream)
+        .await
+        .unwrap()
 }
 
 #[tokio::test]
 async fn manager_answers_a_join_request() {
     let manager = Manager::with(&ca(), &MANAGER).await;
     assert_eq!(manager.ask().await, Ok(granted()));
-    assert_eq!(*manager.handler.requests.lock().unwrap(), [(request(), IpAddr::from([127, 0, 0, 1]))]);
+    assert_eq!(
+        *manager.handler.requests.lock().unwrap(),
+        [(request(), IpAddr::from([127, 0, 0, 1]))]
+    );
     // Sent from the given address.
     let from = Some([127, 0, 0, 7].into());
-    assert_eq!(ask(manager.at, from, &manager.pin, &request()).await, Ok(granted()));
-    assert_eq!(manager.handler.requests.lock().unwrap()[1].1, IpAddr::from([127, 0, 0, 7]));
+    assert_eq!(
+        ask(manager.at, from, &manager.pin, &request()).await,
+        Ok(granted())
+    );
+    assert_eq!(
+        manager.handler.requests.lock().unwrap()[1].1,
+        IpAddr::from([127, 0, 0, 7])
+    );
 }
 
 #[tokio::test]
@@ -142,17 +172,27 @@ async fn manager_sends_kitc_by_its_hash() {
     let manager = Manager::with(&ca(), &MANAGER).await;
     let get = async |path: &str| {
         let mut stream = TcpStream::connect(manager.at).await.unwrap();
-        stream.write_all(format!("GET {path} HTTP/1.1\r\nHost: m1\r\n\r\n").as_bytes()).await.unwrap();
+        stream
+            .write_all(format!("GET {path} HTTP/1.1\r\nHost: m1\r\n\r\n").as_bytes())
+            .await
+            .unwrap();
         let mut answer = String::new();
         stream.read_to_string(&mut answer).await.unwrap();
         answer
     };
     let answer = get("/kitc/a0").await;
-    assert!(answer.starts_with("HTTP/1.1 200 OK\r\n") && answer.ends_with(include_str!("tests.rs")), "{answer}");
+    assert!(
+        answer.starts_with("HTTP/1.1 200 OK\r\n") && answer.ends_with(include_str!("tests.rs")),
+        "{answer}"
+    );
     for path in ["/kitc/a1", "/kitc/../a0", "/", "/a0"] {
         assert!(get(path).await.starts_with("HTTP/1.1 404 "), "{path}");
     }
-    assert_eq!(manager.ask().await, Ok(granted()), "join requests use the same port");
+    assert_eq!(
+        manager.ask().await,
+        Ok(granted()),
+        "join requests use the same port"
+    );
 }
 
 #[tokio::test]
@@ -161,12 +201,22 @@ async fn renewed_certificate_is_used() {
     let mut manager = Manager::with(&first, &MANAGER).await;
     assert_eq!(manager.ask().await, Ok(granted()));
     write(manager.directory.path(), &MANAGER, &second, &second.pem());
-    assert!(matches!(manager.ask().await, Err(JoinRequestError::NoManager(_))));
+    assert!(matches!(
+        manager.ask().await,
+        Err(JoinRequestError::NoManager(_))
+    ));
     manager.pin.ca.push(CaDigest::of_der(second.der()));
     assert_eq!(manager.ask().await, Ok(granted()));
     // An incomplete file rejects connections until the next renewal.
-    std::fs::write(manager.directory.path().join("swarm-node.key"), "-----BEGIN PRIVATE KEY-----\n").unwrap();
-    assert!(matches!(manager.ask().await, Err(JoinRequestError::Broken(_))));
+    std::fs::write(
+        manager.directory.path().join("swarm-node.key"),
+        "-----BEGIN PRIVATE KEY-----\n",
+    )
+    .unwrap();
+    assert!(matches!(
+        manager.ask().await,
+        Err(JoinRequestError::Broken(_))
+    ));
     assert_eq!(manager.rejected(2).await.last(), Some(&"no-certificate"));
     write(manager.directory.path(), &MANAGER, &second, &second.pem());
     assert_eq!(manager.ask().await, Ok(granted()));
@@ -189,34 +239,107 @@ async fn earlier_ca_is_accepted_after_a_rotation() {
     assert_eq!(manager.ask().await, Ok(granted()));
     // A manager that started after the rotation does not know the earlier CA.
     let answer = ask(restarted.at, None, &manager.pin, &request()).await;
-    assert!(matches!(answer, Err(JoinRequestError::NoManager(_))), "{answer:?}");
+    assert!(
+        matches!(answer, Err(JoinRequestError::NoManager(_))),
+        "{answer:?}"
+    );
 }
 
 #[tokio::test]
 async fn request_is_sent_only_to_managers_of_the_swarm() {
     let (own, other) = (ca(), ca());
     let valid = Manager::with(&own, &MANAGER).await;
-    let worker = Node { unit: "swarm-worker", names: &["swarm-worker", "n1"], ..MANAGER };
+    let worker = Node {
+        unit: "swarm-worker",
+        names: &["swarm-worker", "n1"],
+        ..MANAGER
+    };
     let too_many = Manager::with(&own, &MANAGER).await;
     let certificate = too_many.directory.path().join("swarm-node.crt");
-    std::fs::write(&certificate, std::fs::read_to_string(&certificate).unwrap() + &own.pem().repeat(9)).unwrap();
+    std::fs::write(
+        &certificate,
+        std::fs::read_to_string(&certificate).unwrap() + &own.pem().repeat(9),
+    )
+    .unwrap();
     let table = [
         ("of another CA", Manager::with(&other, &MANAGER).await),
-        ("of another CA that sends ours", Manager::showing(&other, &MANAGER, &own.pem()).await),
-        ("without its CA", Manager::showing(&own, &MANAGER, &other.pem()).await),
+        (
+            "of another CA that sends ours",
+            Manager::showing(&other, &MANAGER, &own.pem()).await,
+        ),
+        (
+            "without its CA",
+            Manager::showing(&own, &MANAGER, &other.pem()).await,
+        ),
         ("of a worker", Manager::with(&own, &worker).await),
-        ("of a worker with a manager's name", Manager::with(&own, &Node { unit: "swarm-worker", ..MANAGER }).await),
-        ("of a manager without the name", Manager::with(&own, &Node { names: &["n1"], ..MANAGER }).await),
-        ("of another Swarm with the same CA", Manager::with(&own, &Node { swarm: "another", ..MANAGER }).await),
-        ("of a removed node", Manager::with(&own, &Node { id: "n2", ..MANAGER }).await),
-        ("that expired", Manager::with(&own, &Node { until: 2021, ..MANAGER }).await),
+        (
+            "of a worker with a manager's name",
+            Manager::with(
+                &own,
+                &Node {
+                    unit: "swarm-worker",
+                    ..MANAGER
+                },
+            )
+            .await,
+        ),
+        (
+            "of a manager without the name",
+            Manager::with(
+                &own,
+                &Node {
+                    names: &["n1"],
+                    ..MANAGER
+                },
+            )
+            .await,
+        ),
+        (
+            "of another Swarm with the same CA",
+            Manager::with(
+                &own,
+                &Node {
+                    swarm: "another",
+                    ..MANAGER
+                },
+            )
+            .await,
+        ),
+        (
+            "of a removed node",
+            Manager::with(
+                &own,
+                &Node {
+                    id: "n2",
+                    ..MANAGER
+                },
+            )
+            .await,
+        ),
+        (
+            "that expired",
+            Manager::with(
+                &own,
+                &Node {
+                    until: 2021,
+                    ..MANAGER
+                },
+            )
+            .await,
+        ),
         ("with too many CAs", too_many),
     ];
     let pin = valid.pin.clone();
     for (what, manager) in &table {
         let answer = ask(manager.at, None, &pin, &request()).await;
-        assert!(matches!(answer, Err(JoinRequestError::NoManager(_))), "{what}: {answer:?}");
-        assert!(manager.handler.requests.lock().unwrap().is_empty(), "{what}");
+        assert!(
+            matches!(answer, Err(JoinRequestError::NoManager(_))),
+            "{what}: {answer:?}"
+        );
+        assert!(
+            manager.handler.requests.lock().unwrap().is_empty(),
+            "{what}"
+        );
     }
     assert_eq!(ask(valid.at, None, &pin, &request()).await, Ok(granted()));
 }
@@ -239,14 +362,22 @@ async fn invalid_requests_are_rejected_in_time() {
     let length = u32::try_from(MAX_REQUEST_BYTES).unwrap();
     garbage.write_all(&length.to_be_bytes()).await.unwrap();
     let _ = garbage.write_all(&vec![b'{'; MAX_REQUEST_BYTES]).await;
-    assert_eq!(garbage.read(&mut [0; 64]).await.unwrap_or(0), 0, "no answer");
+    assert_eq!(
+        garbage.read(&mut [0; 64]).await.unwrap_or(0),
+        0,
+        "no answer"
+    );
     assert_eq!(manager.rejected(3).await[2], "garbage");
     // Incomplete request.
     let mut slow = connect(&manager).await;
     let begun = Instant::now();
     slow.write_all(&[0, 0, 0]).await.unwrap();
     assert_eq!(manager.rejected(4).await[3], "too-slow");
-    assert!(begun.elapsed() < Duration::from_secs(8), "{:?}", begun.elapsed());
+    assert!(
+        begun.elapsed() < Duration::from_secs(8),
+        "{:?}",
+        begun.elapsed()
+    );
     assert!(manager.handler.requests.lock().unwrap().is_empty());
     assert_eq!(manager.ask().await, Ok(granted()));
 }
@@ -258,16 +389,23 @@ async fn open_connections_are_limited_by_address() {
     for _ in 0..4 {
         held.push(TcpStream::connect(manager.at).await.unwrap());
     }
-    assert!(matches!(manager.ask().await, Err(JoinRequestError::Broken(_))));
+    assert!(matches!(
+        manager.ask().await,
+        Err(JoinRequestError::Broken(_))
+    ));
     assert_eq!(manager.rejected(1).await, ["too-many-connections"]);
     let other = Some([127, 0, 0, 9].into());
-    assert_eq!(ask(manager.at, other, &manager.pin, &request()).await, Ok(granted()));
+    assert_eq!(
+        ask(manager.at, other, &manager.pin, &request()).await,
+        Ok(granted())
+    );
     drop(held);
     manager.rejected(5).await;
     assert_eq!(manager.ask().await, Ok(granted()));
 }
 
-/// Opens `count` connections from several addresses. Each asks for a file that is larger than the buffers of its socket, and reads nothing.
+/// Opens `count` connections from several addresses. Each asks for a file that is larger than the
+/// buffers of its socket, and reads nothing.
 async fn stalled_downloads(manager: &Manager, count: usize) -> Vec<TcpStream> {
     let mut streams = Vec::new();
     for number in 0..count {
@@ -275,7 +413,10 @@ async fn stalled_downloads(manager: &Manager, count: usize) -> Vec<TcpStream> {
         let socket = TcpSocket::new_v4().unwrap();
         socket.bind((from, 0).into()).unwrap();
         let mut stream = socket.connect(manager.at).await.unwrap();
-        stream.write_all(b"GET /kitc/large HTTP/1.1\r\nHost: m1\r\n\r\n").await.unwrap();
+        stream
+            .write_all(b"GET /kitc/large HTTP/1.1\r\nHost: m1\r\n\r\n")
+            .await
+            .unwrap();
         streams.push(stream);
     }
     streams
@@ -296,9 +437,15 @@ async fn reserved_address_is_answered_while_all_places_are_taken() {
     rustix::process::setrlimit(rustix::process::Resource::Nofile, files).unwrap();
     let manager = Manager::with(&ca(), &MANAGER).await;
     let _downloads = stalled_downloads(&manager, MAX_OPEN).await;
-    assert!(matches!(manager.ask().await, Err(JoinRequestError::Broken(_))));
+    assert!(matches!(
+        manager.ask().await,
+        Err(JoinRequestError::Broken(_))
+    ));
     assert_eq!(manager.rejected(1).await, ["full"]);
-    assert_eq!(ask(manager.at, Some(RESERVED), &manager.pin, &request()).await, Ok(granted()));
+    assert_eq!(
+        ask(manager.at, Some(RESERVED), &manager.pin, &request()).await,
+        Ok(granted())
+    );
 }
 
 #[tokio::test]
@@ -306,6 +453,14 @@ async fn refused_connection_is_unreachable() {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
     let at = listener.local_addr().unwrap();
     drop(listener);
-    let pin = SwarmPin { swarm: SWARM.to_owned(), ca: Vec::new(), managers: Vec::new(), ips: Vec::new() };
-    assert!(matches!(ask(at, None, &pin, &request()).await, Err(JoinRequestError::Unreachable(_))));
+    let pin = SwarmPin {
+        swarm: SWARM.to_owned(),
+        ca: Vec::new(),
+        managers: Vec::new(),
+        ips: Vec::new(),
+    };
+    assert!(matches!(
+        ask(at, None, &pin, &request()).await,
+        Err(JoinRequestError::Unreachable(_))
+    ));
 }

@@ -42,14 +42,21 @@ pub struct Request {
     /// True if it asks for the secrets that its `setup` reads, and does not join yet.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub secrets: bool,
-    /// Set if another manager asks for the events of this one after this time, in milliseconds since 1970.
+    /// Set if another manager asks for the events of this one after this time, in milliseconds
+    /// since 1970.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub events_after: Option<u64>,
 }
 
 impl Request {
     /// Returns a join request.
-    pub const fn new(uid: ClusterUid, address: Address, generation: Generation, ticket: Ticket, nonce: Nonce) -> Self {
+    pub const fn new(
+        uid: ClusterUid,
+        address: Address,
+        generation: Generation,
+        ticket: Ticket,
+        nonce: Nonce,
+    ) -> Self {
         Self {
             format: FORMAT,
             uid,
@@ -65,17 +72,26 @@ impl Request {
 
     /// Converts to a report of a boot error.
     pub fn reporting(self, found: BootReport) -> Self {
-        Self { found: Some(found), ..self }
+        Self {
+            found: Some(found),
+            ..self
+        }
     }
 
     /// Converts to a request for the events after a time.
     pub fn for_events(self, after_wall_ms: u64) -> Self {
-        Self { events_after: Some(after_wall_ms), ..self }
+        Self {
+            events_after: Some(after_wall_ms),
+            ..self
+        }
     }
 
     /// Converts to a request for the secrets that `setup` reads.
     pub fn for_secrets(self) -> Self {
-        Self { secrets: true, ..self }
+        Self {
+            secrets: true,
+            ..self
+        }
     }
 }
 
@@ -167,62 +183,118 @@ pub(crate) enum ReadError {
     Incomplete(io::Error),
 }
 
-pub(crate) async fn read_request(stream: &mut (impl AsyncRead + Unpin)) -> Result<Request, ReadError> {
+pub(crate) async fn read_request(
+    stream: &mut (impl AsyncRead + Unpin),
+) -> Result<Request, ReadError> {
     let bytes = read(stream, MAX_REQUEST_BYTES).await?;
     // The error must not repeat the data, which may be a ticket.
-    let request: Request = serde_json::from_slice(&bytes)
-        .map_err(|error| ReadError::Invalid(format!("JSON error at character {}", error.column())))?;
+    let request: Request = serde_json::from_slice(&bytes).map_err(|error| {
+        ReadError::Invalid(format!("JSON error at character {}", error.column()))
+    })?;
     if request.format != FORMAT {
-        return Err(ReadError::Invalid(format!("expected format {FORMAT}, found {}", request.format)));
+        return Err(ReadError::Invalid(format!(
+            "expected format {FORMAT}, found {}",
+            request.format
+        )));
     }
     Ok(request)
 }
 
-pub(crate) async fn write_request(stream: &mut (impl AsyncWrite + Unpin), request: &Request) -> io::Result<()> {
+pub(crate) async fn write_request(
+    stream: &mut (impl AsyncWrite + Unpin),
+    request: &Request,
+) -> io::Result<()> {
     write(stream, &Zeroizing::new(serde_json::to_vec(request)?)).await
 }
 
-pub(crate) async fn read_answer(stream: &mut (impl AsyncRead + Unpin)) -> Result<Answer, ReadError> {
+pub(crate) async fn read_answer(
+    stream: &mut (impl AsyncRead + Unpin),
+) -> Result<Answer, ReadError> {
     let bytes = read(stream, MAX_ANSWER_BYTES).await?;
-    let message = serde_json::from_slice(&bytes)
-        .map_err(|error| ReadError::Invalid(format!("JSON error at character {}", error.column())))?;
+    let message = serde_json::from_slice(&bytes).map_err(|error| {
+        ReadError::Invalid(format!("JSON error at character {}", error.column()))
+    })?;
     Ok(match message {
-        Message::Granted { token, managers, ip } => {
-            Answer::Granted(JoinGrant { token: SecretText::new(token), managers, ip })
-        }
+        Message::Granted {
+            token,
+            managers,
+            ip,
+        } => Answer::Granted(JoinGrant {
+            token: SecretText::new(token),
+            managers,
+            ip,
+        }),
         Message::NotLeader { leader } => Answer::NotLeader { leader },
-        Message::Secrets { secrets } => {
-            Answer::Secrets(secrets.into_iter().map(|(name, text)| (name, SecretText::new(text))).collect())
-        }
+        Message::Secrets { secrets } => Answer::Secrets(
+            secrets
+                .into_iter()
+                .map(|(name, text)| (name, SecretText::new(text)))
+                .collect(),
+        ),
         Message::Stored {} => Answer::Stored,
         Message::Orders { orders } => Answer::Orders(orders),
-        Message::Health { script: Value::Script(script) } => Answer::HealthScript(script),
+        Message::Health {
+            script: Value::Script(script),
+        } => Answer::HealthScript(script),
         Message::Health { .. } => return Err(ReadError::Invalid("expected a script".to_owned())),
         Message::Events { events } => Answer::Events(events),
-        Message::Refused { code, message, passes } => Answer::Refused { code, message, passes },
+        Message::Refused {
+            code,
+            message,
+            passes,
+        } => Answer::Refused {
+            code,
+            message,
+            passes,
+        },
     })
 }
 
-pub(crate) async fn write_answer(stream: &mut (impl AsyncWrite + Unpin), answer: Answer) -> io::Result<()> {
+pub(crate) async fn write_answer(
+    stream: &mut (impl AsyncWrite + Unpin),
+    answer: Answer,
+) -> io::Result<()> {
     let message = match answer {
-        Answer::Granted(JoinGrant { token, managers, ip }) => {
-            Message::Granted { token: token.expose().to_owned(), managers, ip }
-        }
+        Answer::Granted(JoinGrant {
+            token,
+            managers,
+            ip,
+        }) => Message::Granted {
+            token: token.expose().to_owned(),
+            managers,
+            ip,
+        },
         Answer::NotLeader { leader } => Message::NotLeader { leader },
         Answer::Secrets(secrets) => {
-            let exposed = secrets.iter().map(|(name, text)| (name.to_owned(), text.expose().to_owned()));
-            Message::Secrets { secrets: exposed.collect() }
+            let exposed = secrets
+                .iter()
+                .map(|(name, text)| (name.to_owned(), text.expose().to_owned()));
+            Message::Secrets {
+                secrets: exposed.collect(),
+            }
         }
         Answer::Stored => Message::Stored {},
         Answer::Orders(orders) => Message::Orders { orders },
-        Answer::HealthScript(script) => Message::Health { script: Value::Script(script) },
+        Answer::HealthScript(script) => Message::Health {
+            script: Value::Script(script),
+        },
         Answer::Events(events) => Message::Events { events },
-        Answer::Refused { code, message, passes } => Message::Refused { code, message, passes },
+        Answer::Refused {
+            code,
+            message,
+            passes,
+        } => Message::Refused {
+            code,
+            message,
+            passes,
+        },
     };
     let bytes = Zeroizing::new(serde_json::to_vec(&message)?);
     match message {
         Message::Granted { token, .. } => drop(Zeroizing::new(token)),
-        Message::Secrets { secrets } => secrets.into_values().for_each(|text| drop(Zeroizing::new(text))),
+        Message::Secrets { secrets } => secrets
+            .into_values()
+            .for_each(|text| drop(Zeroizing::new(text))),
         Message::NotLeader { .. }
         | Message::Stored {}
         | Message::Orders { .. }
@@ -233,12 +305,21 @@ pub(crate) async fn write_answer(stream: &mut (impl AsyncWrite + Unpin), answer:
     write(stream, &bytes).await
 }
 
-async fn read(stream: &mut (impl AsyncRead + Unpin), max: usize) -> Result<Zeroizing<Vec<u8>>, ReadError> {
+async fn read(
+    stream: &mut (impl AsyncRead + Unpin),
+    max: usize,
+) -> Result<Zeroizing<Vec<u8>>, ReadError> {
     let length = stream.read_u32().await.map_err(ReadError::Incomplete)?;
     // No memory is allocated for a message that is too large.
-    let length = usize::try_from(length).ok().filter(|length| *length <= max).ok_or(ReadError::TooLarge)?;
+    let length = usize::try_from(length)
+        .ok()
+        .filter(|length| *length <= max)
+        .ok_or(ReadError::TooLarge)?;
     let mut bytes = Zeroizing::new(vec![0; length]);
-    stream.read_exact(&mut bytes).await.map_err(ReadError::Incomplete)?;
+    stream
+        .read_exact(&mut bytes)
+        .await
+        .map_err(ReadError::Incomplete)?;
     Ok(bytes)
 }
 
@@ -271,9 +352,23 @@ mod tests {
             managers: vec![[10, 0, 0, 1].into()],
             ip: [10, 0, 0, 2].into(),
         };
-        let refused = Answer::Refused { code: "too-late".to_owned(), message: "why".to_owned(), passes: false };
-        let secrets = [("token".to_owned(), SecretText::new("SWMTKN \"\n".to_owned()))].into_iter().collect();
-        for answer in [Answer::Granted(grant), Answer::Secrets(secrets), Answer::NotLeader { leader: None }, refused] {
+        let refused = Answer::Refused {
+            code: "too-late".to_owned(),
+            message: "why".to_owned(),
+            passes: false,
+        };
+        let secrets = [(
+            "token".to_owned(),
+            SecretText::new("SWMTKN \"\n".to_owned()),
+        )]
+        .into_iter()
+        .collect();
+        for answer in [
+            Answer::Granted(grant),
+            Answer::Secrets(secrets),
+            Answer::NotLeader { leader: None },
+            refused,
+        ] {
             let mut wire = Vec::new();
             write_answer(&mut wire, answer.clone()).await.unwrap();
             assert_eq!(read_answer(&mut wire.as_slice()).await.unwrap(), answer);
@@ -307,8 +402,14 @@ mod tests {
             assert!(!why.contains("hunter2"), "{why}");
         }
         let endless = [&u32::MAX.to_be_bytes()[..], &[b'x'; 64]].concat();
-        assert!(matches!(read_request(&mut endless.as_slice()).await, Err(ReadError::TooLarge)));
+        assert!(matches!(
+            read_request(&mut endless.as_slice()).await,
+            Err(ReadError::TooLarge)
+        ));
         let torn = [&100u32.to_be_bytes()[..], b"{"].concat();
-        assert!(matches!(read_request(&mut torn.as_slice()).await, Err(ReadError::Incomplete(_))));
+        assert!(matches!(
+            read_request(&mut torn.as_slice()).await,
+            Err(ReadError::Incomplete(_))
+        ));
     }
 }

@@ -1,7 +1,8 @@
 //! Requests to the provider and the Swarm, and their results.
 //!
-//! Every request is harmless if it arrives late: creations have a token and an exclusive name, IP address or volume, and everything that
-//! removes or detaches something names exact IDs. No request deletes or formats a volume: a machine formats its own new disk at boot.
+//! Every request is harmless if it arrives late: creations have a token and an exclusive name, IP
+//! address or volume, and everything that removes or detaches something names exact IDs. No request
+//! deletes or formats a volume: a machine formats its own new disk at boot.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -13,7 +14,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::boot::BootDocument;
 use crate::identity::{
-    Address, ContentHash, Epoch, Generation, MachineId, NodeId, ResourceId, SnapshotId, Token, VolumeId,
+    Address, ContentHash, Epoch, Generation, MachineId, NodeId, ResourceId, SnapshotId, Token,
+    VolumeId,
 };
 use crate::swarm::{Availability, NodeRole};
 
@@ -56,7 +58,8 @@ pub enum Action {
     TakeSnapshot {
         /// The volume.
         volume: VolumeId,
-        /// Time in milliseconds since 1970. With a later snapshot, none is taken, so that the request may be repeated.
+        /// Time in milliseconds since 1970. With a later snapshot, none is taken, so that the
+        /// request may be repeated.
         since_wall_ms: u64,
         /// Number of complete snapshots that the volume keeps.
         keep: u32,
@@ -68,7 +71,8 @@ pub enum Action {
         /// The machine.
         machine: MachineId,
     },
-    /// Reboots a running machine with a node that is down. A provider may stop it instead; it is then started on another host.
+    /// Reboots a running machine with a node that is down. A provider may stop it instead; it is
+    /// then started on another host.
     RebootMachine {
         /// The machine.
         machine: MachineId,
@@ -104,12 +108,14 @@ pub enum Action {
         /// New fields of the volume.
         properties: Arc<Properties>,
     },
-    /// Removes a volume from its member, after an operator approved its loss. The volume keeps its data and gets a tag.
+    /// Removes a volume from its member, after an operator approved its loss. The volume keeps its
+    /// data and gets a tag.
     RetireVolume {
         /// The volume.
         volume: VolumeId,
     },
-    /// Gives a retired volume back to its member, which has no other one, after an operator ordered that.
+    /// Gives a retired volume back to its member, which has no other one, after an operator ordered
+    /// that.
     ReturnVolume {
         /// The volume.
         volume: VolumeId,
@@ -128,7 +134,8 @@ pub enum Action {
         /// The machines.
         machines: Vec<MachineId>,
     },
-    /// Removes machines from a load balancer. If it arrives late, the next plan registers those that stayed.
+    /// Removes machines from a load balancer. If it arrives late, the next plan registers those
+    /// that stayed.
     DeregisterTargets {
         /// The load balancer.
         load_balancer: ResourceId,
@@ -178,12 +185,13 @@ pub enum Action {
     },
 }
 
-/// Change of a service. A label of the service records its own settings until they are restored, and `docker stack deploy` replaces both.
+/// Change of a service. A label of the service records its own settings until they are restored,
+/// and `docker stack deploy` replaces both.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum ServiceChange {
-    /// Replaces its tasks on this node. Each one stops when its successor on another node is healthy. The node must be paused: Docker
-    /// stops the task at once when an active node changes.
+    /// Replaces its tasks on this node. Each one stops when its successor on another node is
+    /// healthy. The node must be paused: Docker stops the task at once when an active node changes.
     LeaveNode(NodeId),
     /// Replaces all its tasks, so that the scheduler spreads them again.
     Spread {
@@ -209,7 +217,8 @@ pub struct MachineRequest {
     pub machine: Arc<Instance>,
     /// Hash of type and fields.
     pub content: ContentHash,
-    /// Fixed private IP address. Without one, the machine gets any address that is not in `reserved_ips`.
+    /// Fixed private IP address. Without one, the machine gets any address that is not in
+    /// `reserved_ips`.
     pub ip: Option<IpAddr>,
     /// IP addresses of members, which no other machine may get. They are not part of the hash.
     #[serde(rename = "pinned", default, skip_serializing_if = "BTreeSet::is_empty")]
@@ -358,7 +367,10 @@ impl Action {
             Self::SetRole { .. } => "set role",
             Self::SetLabels { .. } => "set labels",
             Self::RemoveNode { .. } => "remove node",
-            Self::ChangeService { change: ServiceChange::Restore, .. } => "restore service",
+            Self::ChangeService {
+                change: ServiceChange::Restore,
+                ..
+            } => "restore service",
             Self::ChangeService { .. } => "move tasks",
         }
     }

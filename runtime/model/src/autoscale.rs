@@ -1,4 +1,5 @@
-//! Groups with a range as their count. The revision has the bounds, and the cluster state has the current count.
+//! Groups with a range as their count. The revision has the bounds, and the cluster state has the
+//! current count.
 
 use std::sync::Arc;
 
@@ -57,7 +58,8 @@ pub struct HookRun {
 pub struct Scaling {
     /// Number of machines.
     pub count: u32,
-    /// Time of the last change by the hook, in milliseconds since 1970 by the clock of the controller.
+    /// Time of the last change by the hook, in milliseconds since 1970 by the clock of the
+    /// controller.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub changed_wall_ms: Option<u64>,
 }
@@ -65,14 +67,31 @@ pub struct Scaling {
 impl Autoscale {
     /// Reads the field `autoscale` of a group with the range `min..=max`.
     pub(crate) fn of(min: u32, max: u32, fields: Option<&Value>) -> Result<Self, String> {
-        let fields = fields.filter(|_| min <= max).ok_or("its count must be a range of machines with `autoscale`")?;
-        let text = |name: &str| fields.get(name).and_then(Value::as_str).ok_or(format!("autoscale has no {name}"));
-        let duration = |name: &str| parse_duration_ms(text(name)?).map_err(|error| format!("{name}: {error}"));
+        let fields = fields
+            .filter(|_| min <= max)
+            .ok_or("its count must be a range of machines with `autoscale`")?;
+        let text = |name: &str| {
+            fields
+                .get(name)
+                .and_then(Value::as_str)
+                .ok_or(format!("autoscale has no {name}"))
+        };
+        let duration =
+            |name: &str| parse_duration_ms(text(name)?).map_err(|error| format!("{name}: {error}"));
         let hook = match fields.get("command") {
             Some(Value::Script(script)) => Hook::Command(Script::clone(script)),
-            _ => Hook::Prometheus { url: text("prometheus")?.to_owned(), query: text("query")?.to_owned() },
+            _ => Hook::Prometheus {
+                url: text("prometheus")?.to_owned(),
+                query: text("query")?.to_owned(),
+            },
         };
-        Ok(Self { min, max, hook, interval_ms: duration("interval")?, cooldown_ms: duration("cooldown")? })
+        Ok(Self {
+            min,
+            max,
+            hook,
+            interval_ms: duration("interval")?,
+            cooldown_ms: duration("cooldown")?,
+        })
     }
 
     /// Returns the number within the bounds that is nearest to `count`.
@@ -84,12 +103,16 @@ impl Autoscale {
     /// Returns the time until the count may change again.
     #[must_use]
     pub fn cooldown_left_ms(&self, scaling: &Scaling, now_wall_ms: u64) -> u64 {
-        scaling.changed_wall_ms.map_or(0, |at_ms| self.cooldown_ms.saturating_sub(now_wall_ms.saturating_sub(at_ms)))
+        scaling.changed_wall_ms.map_or(0, |at_ms| {
+            self.cooldown_ms
+                .saturating_sub(now_wall_ms.saturating_sub(at_ms))
+        })
     }
 }
 
 impl Spec {
-    /// Returns the revision with the current counts of its autoscaled groups. Only this function reads them from the cluster state.
+    /// Returns the revision with the current counts of its autoscaled groups. Only this function
+    /// reads them from the cluster state.
     #[must_use]
     pub fn scaled(self: &Arc<Self>, state: &ClusterState) -> Arc<Self> {
         self.with_counts(|group| state.scaling.get(group).map_or(0, |scaling| scaling.count))
@@ -104,9 +127,15 @@ impl Spec {
     fn with_counts(self: &Arc<Self>, count_of: impl Fn(&str) -> u32) -> Arc<Self> {
         let mut spec = Arc::clone(self);
         for (name, group) in &self.groups {
-            let count = group.autoscale.as_ref().map_or(group.count, |autoscale| autoscale.limit(count_of(name)));
+            let count = group
+                .autoscale
+                .as_ref()
+                .map_or(group.count, |autoscale| autoscale.limit(count_of(name)));
             if count != group.count {
-                Arc::make_mut(&mut spec).groups.entry(name.clone()).and_modify(|group| group.count = count);
+                Arc::make_mut(&mut spec)
+                    .groups
+                    .entry(name.clone())
+                    .and_modify(|group| group.count = count);
             }
         }
         spec

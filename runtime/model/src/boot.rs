@@ -29,27 +29,31 @@ pub struct BootDocument {
     pub seed: bool,
     /// True if its state is on a volume.
     pub has_volume: bool,
-    /// True if the Swarm has no node of the member any more. The machine discards the Swarm state on its volume, keeps all other data, and
-    /// joins as a new node.
+    /// True if the Swarm has no node of the member any more. The machine discards the Swarm state
+    /// on its volume, keeps all other data, and joins as a new node.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub new_node: bool,
-    /// True if its group has a `health` script. The machine then asks the Swarm leader for it, at the end of each boot.
+    /// True if its group has a `health` script. The machine then asks the Swarm leader for it, at
+    /// the end of each boot.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub health: bool,
-    /// Directory where the volume of a stateful service is mounted. `None` for Docker's data directory. Kit leaves Docker alone on these machines.
+    /// Directory where the volume of a stateful service is mounted. `None` for Docker's data
+    /// directory. Kit leaves Docker alone on these machines.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub data: Option<String>,
-    /// Disk with its state, if the provider only attaches it. The provider adds this field, and it is not part of the hash.
+    /// Disk with its state, if the provider only attaches it. The provider adds this field, and it
+    /// is not part of the hash.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub disk: Option<BootDisk>,
     /// Disk of its data volume. The provider adds this field, and it is not part of the hash.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub data_disk: Option<Box<DataDisk>>,
-    /// True for a spot instance, which reports rebalance recommendations. The provider adds this field, and it is not part of the hash.
+    /// True for a spot instance, which reports rebalance recommendations. The provider adds this
+    /// field, and it is not part of the hash.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub spot: bool,
-    /// Join ticket and pinned managers. Missing for the first manager, and for machines of a quorum recovery. The sender adds this field, and
-    /// it is not part of the hash.
+    /// Join ticket and pinned managers. Missing for the first manager, and for machines of a quorum
+    /// recovery. The sender adds this field, and it is not part of the hash.
     #[serde(rename = "entry", default, skip_serializing_if = "Option::is_none")]
     pub join: Option<Box<JoinCredentials>>,
 }
@@ -74,7 +78,8 @@ pub struct BootDisk {
     /// Size. A blank disk of another size does not belong to the member.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bytes: Option<u64>,
-    /// True if the volume was created for this member and never formed. Only then may it be formatted, if it is also blank.
+    /// True if the volume was created for this member and never formed. Only then may it be
+    /// formatted, if it is also blank.
     pub is_new: bool,
 }
 
@@ -105,9 +110,11 @@ pub enum BootReport {
     Service(ServiceReport),
     /// The provider recommends replacing this spot instance, because it may reclaim it soon.
     Rebalance(Generation),
-    /// Stage of the boot of the machine with this generation. It is only shown, and changes no step.
+    /// Stage of the boot of the machine with this generation. It is only shown, and changes no
+    /// step.
     Stage(Generation, BootStage),
-    /// Result of the group's `health` script on the machine with this generation: the failure, or `None` if it has passed.
+    /// Result of the group's `health` script on the machine with this generation: the failure, or
+    /// `None` if it has passed.
     Health(Generation, Option<String>),
 }
 
@@ -130,9 +137,11 @@ pub enum BootStage {
 pub struct ServiceReport {
     /// Generation of the machine.
     pub generation: Generation,
-    /// Reason why the service is not healthy, or has not joined completely. `None` if it is healthy.
+    /// Reason why the service is not healthy, or has not joined completely. `None` if it is
+    /// healthy.
     pub failure: Option<String>,
-    /// Member that this machine removed last from the service, and the generation with which it had joined.
+    /// Member that this machine removed last from the service, and the generation with which it had
+    /// joined.
     pub removed: Option<(Address, Generation)>,
 }
 
@@ -171,7 +180,8 @@ pub struct ManagerState {
     pub expires_s: u64,
     /// Clock of the machine, in seconds since 1970.
     pub clock_s: u64,
-    /// Last committed entry of the Raft log, or `None` if the log is lost. A Swarm that restarts from this log has no later entries.
+    /// Last committed entry of the Raft log, or `None` if the log is lost. A Swarm that restarts
+    /// from this log has no later entries.
     pub committed: Option<u64>,
     /// True if the machine belongs to a Swarm with a leader.
     pub has_leader: bool,

@@ -1,4 +1,5 @@
-//! Optional capabilities of a [`crate::Provider`]. Callers ask the provider for one, and never test its name.
+//! Optional capabilities of a [`crate::Provider`]. Callers ask the provider for one, and never test
+//! its name.
 
 use std::collections::BTreeMap;
 
@@ -26,30 +27,50 @@ pub trait Console: Send + Sync {
     async fn output(&self, machine: &MachineId) -> Result<String, ProviderError>;
 }
 
-/// Machines that exist without Kit. Kit installs itself on them, and can neither create nor delete one.
+/// Machines that exist without Kit. Kit installs itself on them, and can neither create nor delete
+/// one.
 #[async_trait]
 pub trait Hosts: Send + Sync {
     /// Checks the hosts of `spec`, and describes what Kit does to each new one. Changes nothing.
     async fn check_hosts(&self, spec: &Spec) -> Result<BTreeMap<Address, NewHost>, ProviderError>;
 
-    /// Prepares the hosts of `spec` before it is committed, so that the managers can reach them. Only operators call it. `step` gets a line
-    /// for each change. Returns the members with a host that was installed again, and has lost its Swarm state.
-    async fn prepare_hosts(&self, spec: &Spec, step: StepLog<'_>) -> Result<Vec<Address>, ProviderError>;
+    /// Prepares the hosts of `spec` before it is committed, so that the managers can reach them.
+    /// Only operators call it. `step` gets a line for each change. Returns the members with a host
+    /// that was installed again, and has lost its Swarm state.
+    async fn prepare_hosts(
+        &self,
+        spec: &Spec,
+        step: StepLog<'_>,
+    ) -> Result<Vec<Address>, ProviderError>;
 
-    /// Returns the members that still have a host, although the last call of [`Hosts::prepare_hosts`] did not have them. Sends no request.
+    /// Returns the members that still have a host, although the last call of
+    /// [`Hosts::prepare_hosts`] did not have them. Sends no request.
     fn removed_hosts(&self) -> Vec<Address>;
 
-    /// Ends the access between the cluster and the hosts of `members`, which have left the Swarm. `step` gets a line for each host.
-    async fn prune_hosts(&self, members: &[Address], step: StepLog<'_>) -> Result<(), ProviderError>;
+    /// Ends the access between the cluster and the hosts of `members`, which have left the Swarm.
+    /// `step` gets a line for each host.
+    async fn prune_hosts(
+        &self,
+        members: &[Address],
+        step: StepLog<'_>,
+    ) -> Result<(), ProviderError>;
 
-    /// Removes the host of a worker from the cluster without its help, and its nodes from the Swarm, although they may be ready. `nodes` are all
-    /// nodes of the Swarm. The committed revision does not have `address`.
-    async fn evict_host(&self, address: &Address, nodes: &[Node], step: StepLog<'_>) -> Result<(), ProviderError>;
+    /// Removes the host of a worker from the cluster without its help, and its nodes from the
+    /// Swarm, although they may be ready. `nodes` are all nodes of the Swarm. The committed
+    /// revision does not have `address`.
+    async fn evict_host(
+        &self,
+        address: &Address,
+        nodes: &[Node],
+        step: StepLog<'_>,
+    ) -> Result<(), ProviderError>;
 
-    /// Fails if a manager that does not answer this process answers another manager: it is not lost.
+    /// Fails if a manager that does not answer this process answers another manager: it is not
+    /// lost.
     async fn confirm_lost_managers(&self) -> Result<(), ProviderError>;
 
-    /// Stops these managers, now or as soon as they answer again, before the Swarm starts again without them.
+    /// Stops these managers, now or as soon as they answer again, before the Swarm starts again
+    /// without them.
     async fn fence_managers(&self, managers: &[Address]) -> Result<(), ProviderError>;
 }
 
@@ -57,14 +78,18 @@ pub trait Hosts: Send + Sync {
 #[async_trait]
 pub trait Snapshots: Send + Sync {
     /// Returns the snapshots of a member's volumes, the newest first.
-    async fn snapshots_of(&self, uid: &ClusterUid, address: &Address) -> Result<Vec<Snapshot>, ProviderError>;
+    async fn snapshots_of(
+        &self,
+        uid: &ClusterUid,
+        address: &Address,
+    ) -> Result<Vec<Snapshot>, ProviderError>;
 }
 
 /// Permissions of the managers at the provider, such as an IAM role.
 #[async_trait]
 pub trait Permissions: Send + Sync {
-    /// Adds the permissions that this version needs for the machines of `spec`. Only operators may call it. Returns the name of the changed
-    /// role for a message, or none if nothing was missing.
+    /// Adds the permissions that this version needs for the machines of `spec`. Only operators may
+    /// call it. Returns the name of the changed role for a message, or none if nothing was missing.
     async fn update_permissions(&self, spec: &Spec) -> Result<Option<String>, ProviderError>;
 }
 

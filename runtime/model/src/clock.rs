@@ -5,8 +5,8 @@ use serde::{Deserialize, Serialize};
 /// Current time of one machine.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize)]
 pub struct Now {
-    /// Milliseconds of CLOCK_BOOTTIME, which continues during sleep and never jumps. Leases and timeouts use it. It means nothing on another
-    /// machine or after a reboot.
+    /// Milliseconds of CLOCK_BOOTTIME, which continues during sleep and never jumps. Leases and
+    /// timeouts use it. It means nothing on another machine or after a reboot.
     pub boot_ms: u64,
     /// Milliseconds since 1970, for logs and for times that must survive a reboot. It may jump.
     pub wall_ms: u64,

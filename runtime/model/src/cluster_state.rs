@@ -1,4 +1,5 @@
-//! Cluster state: one versioned record with the current revision, the lease and all open operations.
+//! Cluster state: one versioned record with the current revision, the lease and all open
+//! operations.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -8,7 +9,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::autoscale::Scaling;
 use crate::identity::{
-    Address, BootId, ClusterUid, ContentHash, Epoch, Generation, MachineId, RevisionId, SnapshotId, VolumeId,
+    Address, BootId, ClusterUid, ContentHash, Epoch, Generation, MachineId, RevisionId, SnapshotId,
+    VolumeId,
 };
 use crate::inventory::{OwnershipTags, Volume};
 use crate::last_good::LastGood;
@@ -17,10 +19,12 @@ use crate::store::StateVersion;
 use crate::swarm::{Availability, NodeRole};
 use crate::ticket::Redemption;
 
-/// Newest format that this version reads. It writes the oldest one that has everything in the state: [`ClusterState::needed_format`].
+/// Newest format that this version reads. It writes the oldest one that has everything in the
+/// state: [`ClusterState::needed_format`].
 pub const STATE_FORMAT: u32 = 8;
 
-/// Maximum size in bytes. The cluster state is one label of a Swarm config, and Raft copies every write to each manager.
+/// Maximum size in bytes. The cluster state is one label of a Swarm config, and Raft copies every
+/// write to each manager.
 pub const MAX_STATE_BYTES: usize = 16 << 10;
 
 /// A value with the version that an update must name.
@@ -36,7 +40,10 @@ impl<T> Versioned<T> {
     /// Converts the value, and keeps the version.
     #[must_use]
     pub fn map<U>(self, convert: impl FnOnce(T) -> U) -> Versioned<U> {
-        Versioned { version: self.version, value: convert(self.value) }
+        Versioned {
+            version: self.version,
+            value: convert(self.value),
+        }
     }
 }
 
@@ -78,8 +85,13 @@ pub struct ClusterState {
     /// Roles with a Swarm join token that was used since its last rotation.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub tokens_used: BTreeSet<NodeRole>,
-    /// Rolling updates that stopped after a failure, by group. A resume or a new revision continues them.
-    #[serde(default, rename = "stopped_rolls", skip_serializing_if = "BTreeMap::is_empty")]
+    /// Rolling updates that stopped after a failure, by group. A resume or a new revision continues
+    /// them.
+    #[serde(
+        default,
+        rename = "stopped_rolls",
+        skip_serializing_if = "BTreeMap::is_empty"
+    )]
     pub stopped_updates: BTreeMap<String, StoppedUpdate>,
     /// Record of the Swarm's services during an update.
     #[serde(default, skip_serializing_if = "ServiceGuard::is_empty")]
@@ -90,7 +102,8 @@ pub struct ClusterState {
     /// Approvals of operators.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub approvals: BTreeSet<Approval>,
-    /// Members of each stateful service by ID. A member that is not here has to join the service first.
+    /// Members of each stateful service by ID. A member that is not here has to join the service
+    /// first.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub services: BTreeMap<String, BTreeMap<String, ServiceMember>>,
     /// Current counts of the groups with a range.
@@ -102,8 +115,9 @@ pub struct ClusterState {
     /// True after the start of a destruction. Nothing is repaired any more.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub destroying: bool,
-    /// Machines of the managers that a destruction terminates. If a manager leads on another machine, an operator restarted the cluster,
-    /// and the destruction is over. They stay here until all members are back.
+    /// Machines of the managers that a destruction terminates. If a manager leads on another
+    /// machine, an operator restarted the cluster, and the destruction is over. They stay here
+    /// until all members are back.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub ended: BTreeSet<MachineId>,
 }
@@ -117,9 +131,11 @@ pub struct ServiceMember {
     pub since: Generation,
     /// Progress.
     pub stage: ServiceStage,
-    /// Order to remove it from the service: the IP address of the member that does it. No other member's report counts.
+    /// Order to remove it from the service: the IP address of the member that does it. No other
+    /// member's report counts.
     ///
-    /// It needs no newer format. Earlier versions ignore it, and give the order without recording it.
+    /// It needs no newer format. Earlier versions ignore it, and give the order without recording
+    /// it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub removed_by: Option<IpAddr>,
 }
@@ -186,16 +202,22 @@ pub struct Operation {
     pub generation: Generation,
     /// Revision of the machine that it creates.
     pub revision: RevisionId,
-    /// Hash of the creation, once it is planned. A controller that renders another request does not send it.
+    /// Hash of the creation, once it is planned. A controller that renders another request does not
+    /// send it.
     #[serde(rename = "request", default, skip_serializing_if = "Option::is_none")]
     pub request_hash: Option<ContentHash>,
     /// Machines to terminate. No other machine is ever terminated or loses its volume.
-    #[serde(default, rename = "condemned", skip_serializing_if = "BTreeSet::is_empty")]
+    #[serde(
+        default,
+        rename = "condemned",
+        skip_serializing_if = "BTreeSet::is_empty"
+    )]
     pub pending_termination: BTreeSet<MachineId>,
     /// True after a reboot was planned. Its request may never have been sent.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub rebooted: bool,
-    /// True after the provider confirmed that reboot. A later leader then neither repeats it nor waits for a late request.
+    /// True after the provider confirmed that reboot. A later leader then neither repeats it nor
+    /// waits for a late request.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub reboot_confirmed: bool,
     /// Availability of the node before it was drained.
@@ -205,13 +227,15 @@ pub struct Operation {
     pub begun_wall_ms: u64,
 }
 
-/// Operations of many slots of one group. Thousands of workers are created or updated with one write of a few bytes.
+/// Operations of many slots of one group. Thousands of workers are created or updated with one
+/// write of a few bytes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Batch {
     /// Kind: creation, repair or update.
     pub kind: OperationKind,
-    /// Progress of an update, which is called a wave. A group has at most one. `None` for the other kinds.
+    /// Progress of an update, which is called a wave. A group has at most one. `None` for the other
+    /// kinds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stage: Option<WaveStage>,
     /// Group.
@@ -230,7 +254,8 @@ pub struct Batch {
     pub begun_wall_ms: u64,
 }
 
-/// Progress of a wave. The *successor* of a slot has the wave's generation, and its *former machine* has a lower one.
+/// Progress of a wave. The *successor* of a slot has the wave's generation, and its *former
+/// machine* has a lower one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum WaveStage {
@@ -238,7 +263,8 @@ pub enum WaveStage {
     Surge,
     /// The former nodes are drained. All of them were active before.
     Drain,
-    /// The former machines are pending termination. A missing successor is created once its former machine is gone. There is no way back.
+    /// The former machines are pending termination. A missing successor is created once its former
+    /// machine is gone. There is no way back.
     Terminate,
     /// The former machines stay, and their nodes become active again.
     Cancel,
@@ -303,8 +329,9 @@ pub enum Approval {
     ReplaceVolume(Address),
     /// The only manager may be replaced, although the Swarm has no leader until it is back.
     Outage(Address),
-    /// The member may join as a new node. Only the Swarm state on its volume is discarded. Kit records this itself after it removed the
-    /// node of a former member, and after it restored a volume.
+    /// The member may join as a new node. Only the Swarm state on its volume is discarded. Kit
+    /// records this itself after it removed the node of a former member, and after it restored a
+    /// volume.
     Rejoin(Address),
     /// The member must get a new machine, although it is not outdated.
     Replace {
@@ -343,7 +370,8 @@ pub enum VolumeSource {
 }
 
 impl VolumeSource {
-    /// True if `volume` is the result of an order with this source and the first generation `after`.
+    /// True if `volume` is the result of an order with this source and the first generation
+    /// `after`.
     #[must_use]
     pub fn is_restored(&self, volume: &Volume, after: Generation) -> bool {
         match self {
@@ -367,8 +395,12 @@ impl Approval {
     #[must_use]
     pub fn restoration(&self) -> Option<(VolumeSource, Generation)> {
         match self {
-            Self::Restore { snapshot, after, .. } => Some((VolumeSource::Snapshot(snapshot.clone()), *after)),
-            Self::ReturnVolume { volume, after, .. } => Some((VolumeSource::Retired(volume.clone()), *after)),
+            Self::Restore {
+                snapshot, after, ..
+            } => Some((VolumeSource::Snapshot(snapshot.clone()), *after)),
+            Self::ReturnVolume { volume, after, .. } => {
+                Some((VolumeSource::Retired(volume.clone()), *after))
+            }
             _ => None,
         }
     }
@@ -388,19 +420,30 @@ impl Approval {
     /// True for an order: it stays until it is carried out, or another one replaces it.
     #[must_use]
     pub const fn is_order(&self) -> bool {
-        matches!(self, Self::Replace { .. } | Self::Restore { .. } | Self::ReturnVolume { .. })
+        matches!(
+            self,
+            Self::Replace { .. } | Self::Restore { .. } | Self::ReturnVolume { .. }
+        )
     }
 
     /// True if the member gives up its Swarm state, so that it comes back as a new node.
     #[must_use]
     pub const fn discards_swarm_state(&self) -> bool {
-        matches!(self, Self::ReplaceVolume(_) | Self::Rejoin(_) | Self::Restore { .. } | Self::ReturnVolume { .. })
+        matches!(
+            self,
+            Self::ReplaceVolume(_)
+                | Self::Rejoin(_)
+                | Self::Restore { .. }
+                | Self::ReturnVolume { .. }
+        )
     }
 
-    /// True if an operator has looked at this member, and wants a new machine, volume or node for it.
+    /// True if an operator has looked at this member, and wants a new machine, volume or node for
+    /// it.
     #[must_use]
     pub fn asks_for_repair_of(&self, member: &Address) -> bool {
-        self.address() == member && (self.discards_swarm_state() || matches!(self, Self::Replace { .. }))
+        self.address() == member
+            && (self.discards_swarm_state() || matches!(self, Self::Replace { .. }))
     }
 }
 
@@ -430,7 +473,10 @@ impl fmt::Display for StateError {
             ),
             Self::Malformed(why) => write!(f, "cannot parse the cluster state: {why}"),
             Self::TooLarge { bytes } => {
-                write!(f, "the cluster state would have {bytes} bytes, and the limit is {MAX_STATE_BYTES}")
+                write!(
+                    f,
+                    "the cluster state would have {bytes} bytes, and the limit is {MAX_STATE_BYTES}"
+                )
             }
         }
     }
@@ -441,7 +487,12 @@ impl std::error::Error for StateError {}
 impl Operation {
     /// Creates an operation without requests.
     #[must_use]
-    pub const fn new(kind: OperationKind, generation: Generation, revision: RevisionId, begun_wall_ms: u64) -> Self {
+    pub const fn new(
+        kind: OperationKind,
+        generation: Generation,
+        revision: RevisionId,
+        begun_wall_ms: u64,
+    ) -> Self {
         Self {
             kind,
             generation,
@@ -455,7 +506,8 @@ impl Operation {
         }
     }
 
-    /// True if it reboots or terminates a machine, so that the member is unavailable while it is open.
+    /// True if it reboots or terminates a machine, so that the member is unavailable while it is
+    /// open.
     #[must_use]
     pub fn stops_machine(&self) -> bool {
         self.rebooted || !self.pending_termination.is_empty()
@@ -463,7 +515,8 @@ impl Operation {
 }
 
 impl Batch {
-    /// Returns the stage, if it is a wave and the machine with these tags is a former one. The machine is in one of its slots.
+    /// Returns the stage, if it is a wave and the machine with these tags is a former one. The
+    /// machine is in one of its slots.
     #[must_use]
     pub fn stage_of_former(&self, machine: &OwnershipTags) -> Option<WaveStage> {
         self.stage.filter(|_| machine.generation < self.generation)
@@ -471,7 +524,10 @@ impl Batch {
 
     /// Returns the addresses of its slots.
     pub fn addresses(&self) -> impl Iterator<Item = Address> + '_ {
-        self.slots.iter().flat_map(|&(first, last)| first..=last).map(|slot| Address::of_slot(&self.group, slot))
+        self.slots
+            .iter()
+            .flat_map(|&(first, last)| first..=last)
+            .map(|slot| Address::of_slot(&self.group, slot))
     }
 }
 
@@ -505,29 +561,55 @@ impl ClusterState {
         }
     }
 
-    /// Returns the oldest format that has everything in this state. Format 2 has the orders of operators, format 3 stateful services, format 4
-    /// the reason of a stopped update, format 5 autoscaling, format 6 confirmed reboots, format 7 the Swarm's services, format 8
-    /// waves, moves of services and many groups.
+    /// Returns the oldest format that has everything in this state. Format 2 has the orders of
+    /// operators, format 3 stateful services, format 4 the reason of a stopped update, format 5
+    /// autoscaling, format 6 confirmed reboots, format 7 the Swarm's services, format 8 waves,
+    /// moves of services and many groups.
     #[must_use]
     pub fn needed_format(&self) -> u32 {
         match () {
-            () if self.waves().next().is_some() || self.guard.moving || self.last_good.has_ranges() => 8,
+            () if self.waves().next().is_some()
+                || self.guard.moving
+                || self.last_good.has_ranges() =>
+            {
+                8
+            }
             () if !self.guard.is_empty() => 7,
-            () if self.approvals.iter().any(|approval| matches!(approval, Approval::ReturnVolume { .. })) => 6,
-            () if self.operations.values().any(|operation| operation.reboot_confirmed) => 6,
+            () if self
+                .approvals
+                .iter()
+                .any(|approval| matches!(approval, Approval::ReturnVolume { .. })) =>
+            {
+                6
+            }
+            () if self
+                .operations
+                .values()
+                .any(|operation| operation.reboot_confirmed) =>
+            {
+                6
+            }
             () if self.last_good.has_many_groups() => 6,
             () if !self.scaling.is_empty() => 5,
-            () if self.stopped_updates.values().any(|stopped| !stopped.why.is_empty()) => 4,
+            () if self
+                .stopped_updates
+                .values()
+                .any(|stopped| !stopped.why.is_empty()) =>
+            {
+                4
+            }
             () if !self.services.is_empty() => 3,
             () if self.approvals.iter().any(Approval::is_order) => 2,
             () => 1,
         }
     }
 
-    /// Adds the author of the current revision, and removes those of revisions that are no longer referenced.
+    /// Adds the author of the current revision, and removes those of revisions that are no longer
+    /// referenced.
     #[must_use]
     pub fn signed(mut self, commit: Commit) -> Self {
-        self.commits.retain(|revision, _| self.history.contains(revision));
+        self.commits
+            .retain(|revision, _| self.history.contains(revision));
         self.commits.insert(self.revision.clone(), commit);
         self
     }
@@ -538,9 +620,14 @@ impl ClusterState {
         let slot = address.slot().filter(|_| !self.batches.is_empty())?;
         let has_slot = |batch: &Batch| {
             let next = batch.slots.partition_point(|&(_, last)| last < slot);
-            batch.slots.get(next).is_some_and(|&(first, _)| first <= slot)
+            batch
+                .slots
+                .get(next)
+                .is_some_and(|&(first, _)| first <= slot)
         };
-        self.batches.iter().find(|batch| batch.group == address.group() && has_slot(batch))
+        self.batches
+            .iter()
+            .find(|batch| batch.group == address.group() && has_slot(batch))
     }
 
     /// Returns the batches that update slots.
@@ -551,24 +638,54 @@ impl ClusterState {
     /// Returns the wave of a slot, unless the slot has an operation of its own.
     #[must_use]
     pub fn wave_of(&self, address: &Address) -> Option<&Batch> {
-        self.batch_of(address).filter(|batch| batch.stage.is_some() && !self.operations.contains_key(address))
+        self.batch_of(address)
+            .filter(|batch| batch.stage.is_some() && !self.operations.contains_key(address))
     }
 
-    /// True if the machine may be terminated: its operation names it, or its wave has given up the former machines.
+    /// True if the machine may be terminated: its operation names it, or its wave has given up the
+    /// former machines.
     #[must_use]
     pub fn is_pending_termination(&self, machine: &MachineId, tags: &OwnershipTags) -> bool {
-        self.operations.get(&tags.address).is_some_and(|operation| operation.pending_termination.contains(machine))
-            || self.wave_of(&tags.address).and_then(|wave| wave.stage_of_former(tags)) == Some(WaveStage::Terminate)
+        self.operations
+            .get(&tags.address)
+            .is_some_and(|operation| operation.pending_termination.contains(machine))
+            || self
+                .wave_of(&tags.address)
+                .and_then(|wave| wave.stage_of_former(tags))
+                == Some(WaveStage::Terminate)
     }
 
     /// Returns the open operation of `address`, if any. Join tickets are valid only for these.
     #[must_use]
     pub fn intent(&self, address: &Address) -> Option<Intent<'_>> {
-        if let Some(Operation { kind, generation, revision, begun_wall_ms, .. }) = self.operations.get(address) {
-            return Some(Intent { kind: *kind, generation: *generation, revision, begun_wall_ms: *begun_wall_ms });
+        if let Some(Operation {
+            kind,
+            generation,
+            revision,
+            begun_wall_ms,
+            ..
+        }) = self.operations.get(address)
+        {
+            return Some(Intent {
+                kind: *kind,
+                generation: *generation,
+                revision,
+                begun_wall_ms: *begun_wall_ms,
+            });
         }
-        let Batch { kind, generation, revision, begun_wall_ms, .. } = self.batch_of(address)?;
-        Some(Intent { kind: *kind, generation: *generation, revision, begun_wall_ms: *begun_wall_ms })
+        let Batch {
+            kind,
+            generation,
+            revision,
+            begun_wall_ms,
+            ..
+        } = self.batch_of(address)?;
+        Some(Intent {
+            kind: *kind,
+            generation: *generation,
+            revision,
+            begun_wall_ms: *begun_wall_ms,
+        })
     }
 
     /// Returns the open operation of `address`, also if it is part of a batch.
@@ -578,15 +695,27 @@ impl ClusterState {
         operation.or_else(|| {
             let batch = self.batch_of(address)?;
             let may_be_drained = batch.stage.is_some_and(|stage| stage != WaveStage::Surge);
-            let operation = Operation::new(batch.kind, batch.generation, batch.revision.clone(), batch.begun_wall_ms);
-            Some(Operation { availability: may_be_drained.then_some(Availability::Active), ..operation })
+            let operation = Operation::new(
+                batch.kind,
+                batch.generation,
+                batch.revision.clone(),
+                batch.begun_wall_ms,
+            );
+            Some(Operation {
+                availability: may_be_drained.then_some(Availability::Active),
+                ..operation
+            })
         })
     }
 
     /// True if `other` differs only in join tickets and used join tokens.
     #[must_use]
     pub fn differs_only_in_tickets(&self, other: &Self) -> bool {
-        let without = |state: &Self| Self { redeemed: BTreeMap::new(), tokens_used: BTreeSet::new(), ..state.clone() };
+        let without = |state: &Self| Self {
+            redeemed: BTreeMap::new(),
+            tokens_used: BTreeSet::new(),
+            ..state.clone()
+        };
         self.epoch == other.epoch && without(self) == without(other)
     }
 
@@ -595,7 +724,11 @@ impl ClusterState {
         std::iter::once(&self.revision)
             .chain(&self.history)
             .chain(self.last_good.revisions())
-            .chain(self.operations.values().map(|operation| &operation.revision))
+            .chain(
+                self.operations
+                    .values()
+                    .map(|operation| &operation.revision),
+            )
             .chain(self.batches.iter().map(|batch| &batch.revision))
     }
 
@@ -613,9 +746,14 @@ impl ClusterState {
         // A state of an earlier version may need a newer format when it is written again.
         let format = self.needed_format();
         if format > self.format {
-            return Self { format, ..self.clone() }.to_bytes();
+            return Self {
+                format,
+                ..self.clone()
+            }
+            .to_bytes();
         }
-        let bytes = serde_json::to_vec(self).map_err(|error| StateError::Malformed(error.to_string()))?;
+        let bytes =
+            serde_json::to_vec(self).map_err(|error| StateError::Malformed(error.to_string()))?;
         if bytes.len() > MAX_STATE_BYTES {
             return Err(StateError::TooLarge { bytes: bytes.len() });
         }

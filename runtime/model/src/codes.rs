@@ -111,7 +111,9 @@ mod tests {
     fn pages_begin_with_code_and_title() {
         for reason in REASONS {
             assert!(
-                reason.page.starts_with(&format!("# {}: {}\n", reason.code, reason.title)),
+                reason
+                    .page
+                    .starts_with(&format!("# {}: {}\n", reason.code, reason.title)),
                 "wrong first line in the page of {}",
                 reason.code
             );
@@ -121,10 +123,16 @@ mod tests {
     #[test]
     fn every_condition_code_has_a_page() {
         let source = include_str!("plan.rs");
-        let given: Vec<&str> = source.split('"').filter(|part| part.len() == 7 && part.starts_with("KIT7")).collect();
+        let given: Vec<&str> = source
+            .split('"')
+            .filter(|part| part.len() == 7 && part.starts_with("KIT7"))
+            .collect();
         assert!(!given.is_empty());
         for code in given {
-            assert!(REASONS.iter().any(|reason| reason.code == code), "{code} has no page");
+            assert!(
+                REASONS.iter().any(|reason| reason.code == code),
+                "{code} has no page"
+            );
         }
     }
 }

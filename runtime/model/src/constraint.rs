@@ -1,4 +1,5 @@
-//! Placement constraints of services, as Docker's scheduler evaluates them (swarmkit, `manager/constraint`).
+//! Placement constraints of services, as Docker's scheduler evaluates them (swarmkit,
+//! `manager/constraint`).
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -15,7 +16,8 @@ pub struct Constraint<'a> {
     value: &'a str,
 }
 
-/// Attributes of a node by the key of a constraint. Keys are in lower case, except for the names of labels.
+/// Attributes of a node by the key of a constraint. Keys are in lower case, except for the names of
+/// labels.
 pub type NodeAttributes = BTreeMap<String, String>;
 
 /// Prefix of the keys of node labels.
@@ -25,15 +27,27 @@ pub const NODE_LABELS: &str = "node.labels.";
 pub const ENGINE_LABELS: &str = "engine.labels.";
 
 /// Keys other than labels. No node fits a constraint with an unknown key, also with `!=`.
-const KEYS: [&str; 6] = ["node.id", "node.hostname", "node.ip", "node.role", "node.platform.os", "node.platform.arch"];
+const KEYS: [&str; 6] = [
+    "node.id",
+    "node.hostname",
+    "node.ip",
+    "node.role",
+    "node.platform.os",
+    "node.platform.arch",
+];
 
 impl<'a> Constraint<'a> {
     /// Parses a constraint. `None` if it has no operator.
     #[must_use]
     pub fn parse(text: &'a str) -> Option<Self> {
         let equal = text.split_once("==").map(|sides| (sides, true));
-        let ((key, value), is_equal) = equal.or_else(|| text.split_once("!=").map(|sides| (sides, false)))?;
-        Some(Self { key: key.trim(), is_equal, value: value.trim() })
+        let ((key, value), is_equal) =
+            equal.or_else(|| text.split_once("!=").map(|sides| (sides, false)))?;
+        Some(Self {
+            key: key.trim(),
+            is_equal,
+            value: value.trim(),
+        })
     }
 
     /// Returns its key as [`NodeAttributes`] has it, or `None` if Docker does not know it.
@@ -41,19 +55,31 @@ impl<'a> Constraint<'a> {
     pub fn attribute(&self) -> Option<String> {
         let label = |prefix: &str| {
             let (start, name) = self.key.split_at_checked(prefix.len())?;
-            start.eq_ignore_ascii_case(prefix).then(|| format!("{prefix}{name}"))
+            start
+                .eq_ignore_ascii_case(prefix)
+                .then(|| format!("{prefix}{name}"))
         };
-        let fixed = KEYS.into_iter().find(|key| key.eq_ignore_ascii_case(self.key)).map(str::to_owned);
-        fixed.or_else(|| label(NODE_LABELS)).or_else(|| label(ENGINE_LABELS))
+        let fixed = KEYS
+            .into_iter()
+            .find(|key| key.eq_ignore_ascii_case(self.key))
+            .map(str::to_owned);
+        fixed
+            .or_else(|| label(NODE_LABELS))
+            .or_else(|| label(ENGINE_LABELS))
     }
 
-    /// True if a node fits. Values are compared without regard to case, and a missing label is empty.
+    /// True if a node fits. Values are compared without regard to case, and a missing label is
+    /// empty.
     #[must_use]
     pub fn allows(&self, node: &NodeAttributes) -> bool {
-        let Some(key) = self.attribute() else { return false };
+        let Some(key) = self.attribute() else {
+            return false;
+        };
         let actual = node.get(&key).map_or("", String::as_str);
         let is_same = match self.value.parse::<IpNet>() {
-            Ok(network) if key == "node.ip" => actual.parse::<IpAddr>().is_ok_and(|ip| network.contains(&ip)),
+            Ok(network) if key == "node.ip" => actual
+                .parse::<IpAddr>()
+                .is_ok_and(|ip| network.contains(&ip)),
             _ => actual.eq_ignore_ascii_case(self.value),
         };
         is_same == self.is_equal
@@ -66,8 +92,14 @@ mod tests {
 
     #[test]
     fn constraints_follow_the_rules_of_docker() {
-        let node = [("node.role", "worker"), ("node.ip", "10.0.1.7"), ("node.labels.Disk", "ssd")];
-        let node: NodeAttributes = node.map(|(key, value)| (key.to_owned(), value.to_owned())).into();
+        let node = [
+            ("node.role", "worker"),
+            ("node.ip", "10.0.1.7"),
+            ("node.labels.Disk", "ssd"),
+        ];
+        let node: NodeAttributes = node
+            .map(|(key, value)| (key.to_owned(), value.to_owned()))
+            .into();
         for (text, fits) in [
             ("node.role==worker", true),
             ("Node.Role == WORKER", true),
@@ -79,7 +111,11 @@ mod tests {
             ("node.ip != 10.0.1.7", false),
             ("node.colour != red", false),
         ] {
-            assert_eq!(Constraint::parse(text).unwrap().allows(&node), fits, "{text}");
+            assert_eq!(
+                Constraint::parse(text).unwrap().allows(&node),
+                fits,
+                "{text}"
+            );
         }
         assert_eq!(Constraint::parse("node.role"), None);
     }

@@ -112,7 +112,8 @@ pub enum Effect {
         /// Number.
         id: EffectId,
     },
-    /// Runs the autoscaling hook of a group. The driver always answers, at the latest after [`crate::HOOK_TIMEOUT_MS`].
+    /// Runs the autoscaling hook of a group. The driver always answers, at the latest after
+    /// [`crate::HOOK_TIMEOUT_MS`].
     RunHook {
         /// Number.
         id: EffectId,

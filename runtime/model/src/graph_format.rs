@@ -1,13 +1,20 @@
-//! Fields of a graph that older versions of `kitc` do not know. Their controllers would ignore such a field without an error.
+//! Fields of a graph that older versions of `kitc` do not know. Their controllers would ignore such
+//! a field without an error.
 
 use kit_graph::{Graph, Properties};
 
-/// Names of the fields that the standard library got after format 5, each with the [`crate::STATE_FORMAT`] of the first version that knows
-/// it. A new field must be optional, so that a graph without it stays the same.
-pub const NEWER_FIELDS: &[(&str, u32)] =
-    &[("start_timeout", 6), ("service_timeout", 7), ("max_surge", 8), ("health", 8)];
+/// Names of the fields that the standard library got after format 5, each with the
+/// [`crate::STATE_FORMAT`] of the first version that knows it. A new field must be optional, so
+/// that a graph without it stays the same.
+pub const NEWER_FIELDS: &[(&str, u32)] = &[
+    ("start_timeout", 6),
+    ("service_timeout", 7),
+    ("max_surge", 8),
+    ("health", 8),
+];
 
-/// Returns the field of `graph` that needs the newest format, with that format. `None` if it has none of [`NEWER_FIELDS`].
+/// Returns the field of `graph` that needs the newest format, with that format. `None` if it has
+/// none of [`NEWER_FIELDS`].
 #[must_use]
 pub fn newest_field(graph: &Graph) -> Option<(&'static str, u32)> {
     let mut records = vec![&graph.cluster.provider.properties];
@@ -15,17 +22,29 @@ pub fn newest_field(graph: &Graph) -> Option<(&'static str, u32)> {
     for group in &graph.groups {
         records.extend([&group.role.properties, &group.machine.properties]);
         records.extend(group.members().iter().map(|member| &member.machine));
-        records.extend(group.members().iter().filter_map(|member| member.volume.as_deref()));
+        records.extend(
+            group
+                .members()
+                .iter()
+                .filter_map(|member| member.volume.as_deref()),
+        );
     }
     // A stateful service, which has `run`, has always had its own `health`.
     let is_new = |record: &Properties, name: &str| name != "health" || !record.contains_key("run");
-    let is_used = |name: &str| records.iter().any(|record| has_field(record, name) && is_new(record, name));
+    let is_used = |name: &str| {
+        records
+            .iter()
+            .any(|record| has_field(record, name) && is_new(record, name))
+    };
     let used = NEWER_FIELDS.iter().filter(|(name, _)| is_used(name));
     used.max_by_key(|(_, format)| format).copied()
 }
 
 /// True if `record`, or a record in it, has the field. The keys of labels and tags are not fields.
 fn has_field(record: &Properties, name: &str) -> bool {
-    let mut nested = record.iter().filter(|(field, _)| !matches!(field.as_str(), "labels" | "tags"));
-    record.contains_key(name) || nested.any(|(_, value)| value.as_map().is_some_and(|inner| has_field(inner, name)))
+    let mut nested = record
+        .iter()
+        .filter(|(field, _)| !matches!(field.as_str(), "labels" | "tags"));
+    record.contains_key(name)
+        || nested.any(|(_, value)| value.as_map().is_some_and(|inner| has_field(inner, name)))
 }

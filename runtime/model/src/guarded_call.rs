@@ -2,7 +2,8 @@
 
 use crate::{Admission, Outcome};
 
-/// Admission of one call. If the lease guard refuses a request, the outcome depends on whether an earlier one was sent.
+/// Admission of one call. If the lease guard refuses a request, the outcome depends on whether an
+/// earlier one was sent.
 pub struct GuardedCall<'a> {
     admission: Admission<'a>,
     changed: bool,
@@ -12,19 +13,26 @@ impl<'a> GuardedCall<'a> {
     /// Starts a call that has sent nothing yet.
     #[must_use]
     pub const fn by(admission: Admission<'a>) -> Self {
-        Self { admission, changed: false }
+        Self {
+            admission,
+            changed: false,
+        }
     }
 
     /// Returns an admission for additional requests that leave nothing unfinished.
     #[must_use]
     pub const fn aside(&self) -> Self {
-        Self { admission: self.admission, changed: false }
+        Self {
+            admission: self.admission,
+            changed: false,
+        }
     }
 
     /// Asks the guard, right before a request is sent.
     ///
     /// # Errors
-    /// If the guard refuses: `NotSent` for the first request of the call, `Unknown` for a later one.
+    /// If the guard refuses: `NotSent` for the first request of the call, `Unknown` for a later
+    /// one.
     pub fn check_lease(&mut self) -> Result<(), Outcome> {
         match (self.admission)() {
             Ok(()) => {
@@ -39,7 +47,9 @@ impl<'a> GuardedCall<'a> {
     #[must_use]
     pub fn unsent(&self, outcome: Outcome) -> Outcome {
         match outcome {
-            Outcome::NotSent(why) if self.changed => Outcome::Unknown(format!("started, but not finished: {why}")),
+            Outcome::NotSent(why) if self.changed => {
+                Outcome::Unknown(format!("started, but not finished: {why}"))
+            }
             outcome => outcome,
         }
     }
@@ -54,12 +64,23 @@ mod tests {
     #[test]
     fn refusal_after_first_request_is_unknown() {
         let over = AtomicBool::new(true);
-        let guard = || if over.load(Ordering::SeqCst) { Err("it is over".to_owned()) } else { Ok(()) };
+        let guard = || {
+            if over.load(Ordering::SeqCst) {
+                Err("it is over".to_owned())
+            } else {
+                Ok(())
+            }
+        };
         let mut call = GuardedCall::by(&guard);
-        assert_eq!(call.check_lease(), Err(Outcome::NotSent("it is over".to_owned())));
+        assert_eq!(
+            call.check_lease(),
+            Err(Outcome::NotSent("it is over".to_owned()))
+        );
         over.store(false, Ordering::SeqCst);
         assert_eq!(call.check_lease(), Ok(()));
         over.store(true, Ordering::SeqCst);
-        assert!(matches!(call.check_lease(), Err(Outcome::Unknown(why)) if why.ends_with("it is over")));
+        assert!(
+            matches!(call.check_lease(), Err(Outcome::Unknown(why)) if why.ends_with("it is over"))
+        );
     }
 }

@@ -44,7 +44,8 @@ macro_rules! text_id {
 }
 
 text_id!(
-    /// Address of a member (`managers.m1`), a slot (`workers.7`, counted from 1) or a resource (`net`).
+    /// Address of a member (`managers.m1`), a slot (`workers.7`, counted from 1) or a resource
+    /// (`net`).
     Address
 );
 text_id!(
@@ -84,7 +85,10 @@ impl RevisionId {
     /// Returns the first digits, for messages.
     #[must_use]
     pub fn short(&self) -> &str {
-        let digits = self.as_str().strip_prefix("sha256:").unwrap_or(self.as_str());
+        let digits = self
+            .as_str()
+            .strip_prefix("sha256:")
+            .unwrap_or(self.as_str());
         digits.get(..12).unwrap_or(digits)
     }
 }
@@ -98,7 +102,9 @@ text_id!(
 );
 
 /// Fencing token: the number of the write that opened a lease. It only grows.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize,
+)]
 #[serde(transparent)]
 pub struct Epoch(pub u64);
 
@@ -108,8 +114,11 @@ impl fmt::Display for Epoch {
     }
 }
 
-/// Number of one creation of a machine or volume: the epoch of the write that started it, or 0 for the operator.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]
+/// Number of one creation of a machine or volume: the epoch of the write that started it, or 0 for
+/// the operator.
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize,
+)]
 #[serde(transparent)]
 pub struct Generation(pub u64);
 
@@ -126,7 +135,11 @@ fn digest(parts: &[&[u8]]) -> String {
         hasher.update((part.len() as u64).to_be_bytes());
         hasher.update(part);
     }
-    let first_half = hasher.finalize().iter().take(16).fold(0, |number, byte| number << 8 | u128::from(*byte));
+    let first_half = hasher
+        .finalize()
+        .iter()
+        .take(16)
+        .fold(0, |number, byte| number << 8 | u128::from(*byte));
     format!("{first_half:032x}")
 }
 
@@ -156,10 +169,15 @@ impl Token {
         ]))
     }
 
-    /// Returns the token for the machine that replaces `dead` without a committed write. Every process arrives at the same one for the same
-    /// `content`.
+    /// Returns the token for the machine that replaces `dead` without a committed write. Every
+    /// process arrives at the same one for the same `content`.
     #[must_use]
-    pub fn of_recovery(uid: &ClusterUid, address: &Address, dead: &MachineId, content: &ContentHash) -> Self {
+    pub fn of_recovery(
+        uid: &ClusterUid,
+        address: &Address,
+        dead: &MachineId,
+        content: &ContentHash,
+    ) -> Self {
         Self::new(digest(&[
             b"kit rescue",
             uid.as_str().as_bytes(),
@@ -169,15 +187,16 @@ impl Token {
         ]))
     }
 
-    /// Returns this token for the request of one revision. The requests of two revisions differ even if their machines do not, and a
-    /// provider refuses a token with other parameters.
+    /// Returns this token for the request of one revision. The requests of two revisions differ
+    /// even if their machines do not, and a provider refuses a token with other parameters.
     #[must_use]
     pub fn in_revision(&self, revision: &RevisionId) -> Self {
         let end = digest(&[b"kit revision", revision.as_str().as_bytes()]);
         Self::new(format!("{}{}", self.stem(), &end[STEM_DIGITS..]))
     }
 
-    /// True if two tokens are equal apart from [`Self::in_revision`]. Earlier versions of Kit did not use that.
+    /// True if two tokens are equal apart from [`Self::in_revision`]. Earlier versions of Kit did
+    /// not use that.
     #[must_use]
     pub fn has_stem_of(&self, other: &Self) -> bool {
         self.stem() == other.stem()

@@ -7,7 +7,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::clock::Now;
 use crate::identity::{
-    Address, ClusterUid, ContentHash, Generation, MachineId, ResourceId, SnapshotId, Token, VolumeId,
+    Address, ClusterUid, ContentHash, Generation, MachineId, ResourceId, SnapshotId, Token,
+    VolumeId,
 };
 
 /// Claim of a cluster name. The provider accepts only one.
@@ -24,14 +25,16 @@ pub struct Inventory {
     pub machines: Vec<Machine>,
     /// Volumes in order of ID.
     pub volumes: Vec<Volume>,
-    /// Volumes that no longer belong to a member, in order of ID. Kit keeps them until an operator deletes them by name.
+    /// Volumes that no longer belong to a member, in order of ID. Kit keeps them until an operator
+    /// deletes them by name.
     pub retired: Vec<Volume>,
     /// Other resources in order of address.
     pub resources: Vec<LiveResource>,
     /// Unmanaged resources at IP addresses of the cluster.
     #[serde(rename = "strangers")]
     pub unmanaged: Vec<UnmanagedResource>,
-    /// True if the listing is complete. Anything missing in an incomplete one is unknown, never absent.
+    /// True if the listing is complete. Anything missing in an incomplete one is unknown, never
+    /// absent.
     pub complete: bool,
     /// IDs of resources with incomplete tags. As long as there is one, the listing is not complete.
     pub unclear: Vec<String>,
@@ -43,8 +46,9 @@ pub struct Inventory {
     /// Machines that the provider will end within minutes, such as interrupted spot instances.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub ending: BTreeSet<MachineId>,
-    /// Time of the last snapshot of each volume, or else of its creation, in milliseconds since 1970. So a volume that was lost and starts empty has
-    /// no snapshot for a while, and the last one is that of the former volume.
+    /// Time of the last snapshot of each volume, or else of its creation, in milliseconds since 1970.
+    /// So a volume that was lost and starts empty has no snapshot for a while, and the last one is
+    /// that of the former volume.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub snapshots: BTreeMap<VolumeId, u64>,
     /// Load balancers that are ready, by address.
@@ -67,11 +71,13 @@ pub struct Inventory {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum HostProblem {
-    /// It does not answer. Its machine and volume are listed in an unknown state, and only the cluster and the member in their tags are true.
+    /// It does not answer. Its machine and volume are listed in an unknown state, and only the
+    /// cluster and the member in their tags are true.
     Unreachable {
         /// Error of the connection.
         why: String,
-        /// True if it has a power command that may help, so that [`crate::Action::RebootMachine`] works.
+        /// True if it has a power command that may help, so that [`crate::Action::RebootMachine`]
+        /// works.
         has_power: bool,
     },
     /// Its last boot failed, with this error.
@@ -80,7 +86,8 @@ pub enum HostProblem {
     DockerDown,
 }
 
-/// Work on a host that Kit does not interrupt. A host is not replaced, so a half-installed package would stay.
+/// Work on a host that Kit does not interrupt. A host is not replaced, so a half-installed package
+/// would stay.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum HostWork {
@@ -246,7 +253,8 @@ pub struct LoadBalancer {
     pub dns_name: String,
     /// Registered machines.
     pub targets: BTreeMap<MachineId, TargetState>,
-    /// Reason why the targets are unknown. It does not make the listing incomplete, so repairs continue.
+    /// Reason why the targets are unknown. It does not make the listing incomplete, so repairs
+    /// continue.
     pub error: Option<String>,
 }
 
@@ -278,13 +286,18 @@ pub struct UnmanagedResource {
 impl Inventory {
     /// Returns the machines of `address`, including terminated ones.
     pub fn machines_of<'a>(&'a self, address: &'a Address) -> impl Iterator<Item = &'a Machine> {
-        self.machines.iter().filter(move |machine| machine.ownership.address == *address)
+        self.machines
+            .iter()
+            .filter(move |machine| machine.ownership.address == *address)
     }
 
     /// True if the machine is a host that does not answer.
     #[must_use]
     pub fn is_unreachable(&self, machine: &MachineId) -> bool {
-        matches!(self.problems.get(machine), Some(HostProblem::Unreachable { .. }))
+        matches!(
+            self.problems.get(machine),
+            Some(HostProblem::Unreachable { .. })
+        )
     }
 
     /// Returns the problem of the host of `address`, if it has one.
@@ -292,19 +305,26 @@ impl Inventory {
     pub fn problem_of(&self, address: &Address) -> Option<&HostProblem> {
         // Saves a search in clusters with thousands of machines.
         self.problems.first_key_value()?;
-        self.machines_of(address).find_map(|machine| self.problems.get(&machine.id))
+        self.machines_of(address)
+            .find_map(|machine| self.problems.get(&machine.id))
     }
 
     /// True if `address` has a host that does not answer.
     #[must_use]
     pub fn has_unreachable_host(&self, address: &Address) -> bool {
-        matches!(self.problem_of(address), Some(HostProblem::Unreachable { .. }))
+        matches!(
+            self.problem_of(address),
+            Some(HostProblem::Unreachable { .. })
+        )
     }
 
     /// Returns why the provider terminated a machine without a request, as `CODE: message`.
     #[must_use]
     pub fn termination_reason(&self, machine: &Machine) -> Option<&str> {
-        self.details.get(machine.id.as_str())?.termination_reason.as_deref()
+        self.details
+            .get(machine.id.as_str())?
+            .termination_reason
+            .as_deref()
     }
 
     /// Returns all volumes, including those without a member.
@@ -315,7 +335,9 @@ impl Inventory {
     /// Returns the volume of `address`.
     #[must_use]
     pub fn volume_of(&self, address: &Address) -> Option<&Volume> {
-        self.volumes.iter().find(|volume| volume.ownership.address == *address)
+        self.volumes
+            .iter()
+            .find(|volume| volume.ownership.address == *address)
     }
 }
 
@@ -323,13 +345,19 @@ impl LoadBalancer {
     /// True if a machine is a target for all ports.
     #[must_use]
     pub fn is_registered(&self, machine: &MachineId) -> bool {
-        !matches!(self.targets.get(machine), None | Some(TargetState::Partial | TargetState::Draining))
+        !matches!(
+            self.targets.get(machine),
+            None | Some(TargetState::Partial | TargetState::Draining)
+        )
     }
 
     /// Returns the number of targets that get connections.
     #[must_use]
     pub fn healthy(&self) -> usize {
-        self.targets.values().filter(|state| **state == TargetState::Healthy).count()
+        self.targets
+            .values()
+            .filter(|state| **state == TargetState::Healthy)
+            .count()
     }
 }
 

@@ -31,19 +31,20 @@ mod wording;
 mod workload;
 
 pub use action::{
-    Action, Authority, Call, CallError, CallId, ErrorClass, Lease, MachineRequest, Outcome, ServiceChange,
+    Action, Authority, Call, CallError, CallId, ErrorClass, Lease, MachineRequest, Outcome,
+    ServiceChange,
 };
 pub use autoscale::{Autoscale, HOOK_TIMEOUT_MS, Hook, HookRun, Scaling};
 pub use boot::{
-    BootDisk, BootDocument, BootReport, BootStage, DataDisk, ManagerState, Membership, NewNodeReason, ServiceOrders,
-    ServiceReport,
+    BootDisk, BootDocument, BootReport, BootStage, DataDisk, ManagerState, Membership,
+    NewNodeReason, ServiceOrders, ServiceReport,
 };
 pub use capabilities::{Console, Hosts, NewHost, Permissions, SecretStore, Snapshots, StepLog};
 pub use clock::Now;
 pub use cluster_state::{
-    Approval, Batch, ClusterState, Commit, Failures, Intent, LeaseHolder, LeaseState, MAX_STATE_BYTES, Operation,
-    OperationKind, STATE_FORMAT, ServiceMember, ServiceStage, StateError, StoppedUpdate, Versioned, VolumeSource,
-    WaveStage,
+    Approval, Batch, ClusterState, Commit, Failures, Intent, LeaseHolder, LeaseState,
+    MAX_STATE_BYTES, Operation, OperationKind, STATE_FORMAT, ServiceMember, ServiceStage,
+    StateError, StoppedUpdate, Versioned, VolumeSource, WaveStage,
 };
 pub use codes::{ConditionPage, REASONS};
 pub use constraint::{Constraint, ENGINE_LABELS, NODE_LABELS, NodeAttributes};
@@ -52,12 +53,13 @@ pub use event::{ControllerIdentity, Effect, EffectId, Event, Level, Observation,
 pub use graph_format::{NEWER_FIELDS, newest_field};
 pub use guarded_call::GuardedCall;
 pub use identity::{
-    Address, BootId, ClusterUid, ContentHash, Epoch, Generation, MachineId, NodeId, ResourceId, RevisionId, SnapshotId,
-    Token, VolumeId,
+    Address, BootId, ClusterUid, ContentHash, Epoch, Generation, MachineId, NodeId, ResourceId,
+    RevisionId, SnapshotId, Token, VolumeId,
 };
 pub use inventory::{
-    Attachment, ClusterClaim, Details, HostProblem, HostWork, Inventory, LiveResource, LoadBalancer, Machine,
-    MachineState, OwnershipTags, Snapshot, TargetState, UnmanagedResource, Volume, VolumeState,
+    Attachment, ClusterClaim, Details, HostProblem, HostWork, Inventory, LiveResource,
+    LoadBalancer, Machine, MachineState, OwnershipTags, Snapshot, TargetState, UnmanagedResource,
+    Volume, VolumeState,
 };
 pub use ipnet::IpNet;
 pub use last_good::LastGood;
@@ -66,18 +68,23 @@ pub use plan::{BlockedCondition, Condition, Plan, Risk, Step, short_duration};
 pub use policy::Policy;
 pub use service_guard::{ServiceGuard, ServiceHarm, ServiceShortage};
 pub use spec::{
-    Amount, DOCKER_POOL, GroupSpec, MemberSpec, ResourceSpec, Role, SERVICE_TIMEOUT_MS, ServiceScripts, ServiceSpec,
-    SnapshotPolicy, Spec, SpecError, VolumeSpec, overlap,
+    Amount, DOCKER_POOL, GroupSpec, MemberSpec, ResourceSpec, Role, SERVICE_TIMEOUT_MS,
+    ServiceScripts, ServiceSpec, SnapshotPolicy, Spec, SpecError, VolumeSpec, overlap,
 };
 pub use store::{CommitResult, StateVersion, StoreError};
 pub use swarm::{
-    Availability, Claim, Leadership, MEMBER_LABEL, ManagerStatus, Node, NodeRole, NodeState, Reachability, SwarmView,
+    Availability, Claim, Leadership, MEMBER_LABEL, ManagerStatus, Node, NodeRole, NodeState,
+    Reachability, SwarmView,
 };
-pub use ticket::{CaDigest, JoinCredentials, Nonce, NonceHash, Redemption, SwarmPin, Ticket, TicketKey};
+pub use ticket::{
+    CaDigest, JoinCredentials, Nonce, NonceHash, Redemption, SwarmPin, Ticket, TicketKey,
+};
 pub use traits::{
-    Admission, Host, HostState, LeaderDetector, Provider, ProviderError, StateStore, SwarmControl, TRACE_TARGET, VOLUME,
+    Admission, Host, HostState, LeaderDetector, Provider, ProviderError, StateStore, SwarmControl,
+    TRACE_TARGET, VOLUME,
 };
 pub use wording::Wording;
 pub use workload::{
-    BUDGET_LABEL, DrainHazard, ORDER_LABEL, START_FIRST, ServiceMode, SwarmService, Task, TaskState, Workload,
+    BUDGET_LABEL, DrainHazard, ORDER_LABEL, START_FIRST, ServiceMode, SwarmService, Task,
+    TaskState, Workload,
 };

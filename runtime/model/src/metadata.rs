@@ -43,19 +43,28 @@ impl MetadataAnswer {
     /// Creates an answer with text.
     #[must_use]
     pub fn text(text: impl Into<String>, by: impl Into<String>) -> Self {
-        Self { value: MetadataValue::Text(text.into()), by: by.into() }
+        Self {
+            value: MetadataValue::Text(text.into()),
+            by: by.into(),
+        }
     }
 
     /// Creates an answer with structured data.
     #[must_use]
     pub fn data(value: Value, by: impl Into<String>) -> Self {
-        Self { value: MetadataValue::Data(value), by: by.into() }
+        Self {
+            value: MetadataValue::Data(value),
+            by: by.into(),
+        }
     }
 
     /// Creates an answer without a value.
     #[must_use]
     pub fn absent(why: impl Into<String>) -> Self {
-        Self { value: MetadataValue::Absent(why.into()), by: String::new() }
+        Self {
+            value: MetadataValue::Absent(why.into()),
+            by: String::new(),
+        }
     }
 }
 
@@ -72,13 +81,19 @@ impl MetadataError {
     /// Creates an error without a suggestion.
     #[must_use]
     pub fn new(why: impl Into<String>) -> Self {
-        Self { why: why.into(), help: None }
+        Self {
+            why: why.into(),
+            help: None,
+        }
     }
 
     /// Adds a suggestion.
     #[must_use]
     pub fn with_help(self, help: impl Into<String>) -> Self {
-        Self { help: Some(help.into()), ..self }
+        Self {
+            help: Some(help.into()),
+            ..self
+        }
     }
 }
 
@@ -90,7 +105,8 @@ impl fmt::Display for MetadataError {
 
 impl std::error::Error for MetadataError {}
 
-/// Data source, such as `meta.sim`. A query changes nothing. It may block, but the caller enforces a timeout.
+/// Data source, such as `meta.sim`. A query changes nothing. It may block, but the caller enforces
+/// a timeout.
 pub trait MetadataSource: Send + Sync {
     /// Name of the source, such as `sim`.
     fn name(&self) -> &'static str;

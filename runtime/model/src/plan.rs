@@ -24,9 +24,11 @@ pub struct Plan {
     pub transfer_leadership: Option<Address>,
     /// Voters before, during and after the plan.
     pub risk: Risk,
-    /// Milliseconds until the first timer ends that the plan depends on. Until then, the same observation leads to the same decisions.
+    /// Milliseconds until the first timer ends that the plan depends on. Until then, the same
+    /// observation leads to the same decisions.
     pub next_timer_ms: Option<u64>,
-    /// True if a decision depends on the Swarm's tasks, so that the next observation must read them.
+    /// True if a decision depends on the Swarm's tasks, so that the next observation must read
+    /// them.
     pub reads_tasks: bool,
 }
 
@@ -68,7 +70,10 @@ pub struct Risk {
 /// Condition that a change waits for. `kitc explain` describes each code.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-#[allow(missing_docs, reason = "the message of each variant explains its fields")]
+#[allow(
+    missing_docs,
+    reason = "the message of each variant explains its fields"
+)]
 pub enum Condition {
     Paused {
         why: String,
@@ -257,7 +262,8 @@ pub enum Condition {
         /// `None` while a new member starts.
         grace_left_ms: Option<u64>,
     },
-    /// The service of a new member has not become healthy in the time that a machine may need to join.
+    /// The service of a new member has not become healthy in the time that a machine may need to
+    /// join.
     ServiceNotStarted {
         why: String,
     },
@@ -309,7 +315,8 @@ pub enum Condition {
         actual: IpAddr,
         wanted: IpAddr,
     },
-    /// A new machine runs its `setup` script. The attempt fails if its node has not joined in `left_ms`.
+    /// A new machine runs its `setup` script. The attempt fails if its node has not joined in
+    /// `left_ms`.
     SetupRunning {
         left_ms: u64,
     },
@@ -325,7 +332,8 @@ pub enum Condition {
         bytes: usize,
         limit: usize,
     },
-    /// A machine that the revision removes still runs, because a new one of the revision is not ready.
+    /// A machine that the revision removes still runs, because a new one of the revision is not
+    /// ready.
     WaitingForSuccessor {
         successor: Address,
     },
@@ -344,7 +352,8 @@ pub enum Condition {
         left_ms: u64,
     },
     ServiceHarmed(ServiceHarm),
-    /// A service with [`crate::ORDER_LABEL`] still runs on a paused node. In `left_ms`, the update stops.
+    /// A service with [`crate::ORDER_LABEL`] still runs on a paused node. In `left_ms`, the update
+    /// stops.
     MovingTasks {
         service: String,
         left_ms: u64,
@@ -353,7 +362,8 @@ pub enum Condition {
     RestoringService {
         service: String,
     },
-    /// The group's `health` script has not passed on a new machine yet. In `left_ms`, the update stops.
+    /// The group's `health` script has not passed on a new machine yet. In `left_ms`, the update
+    /// stops.
     HealthCheck {
         why: String,
         left_ms: u64,
@@ -402,16 +412,24 @@ impl Condition {
         )
     }
 
-    /// Returns the command that resolves it for `address`, if there is one. `FILE` is the cluster's file.
+    /// Returns the command that resolves it for `address`, if there is one. `FILE` is the cluster's
+    /// file.
     #[must_use]
     pub fn command(&self, address: Option<&Address>) -> Option<String> {
-        let address = address.map(|address| format!(" {address}")).unwrap_or_default();
+        let address = address
+            .map(|address| format!(" {address}"))
+            .unwrap_or_default();
         Some(match self {
-            Self::Paused { .. } | Self::PausedAfterFailures { failures: 0, .. } | Self::StateFull { .. } => {
-                "kitc resume".to_owned()
-            }
-            Self::VolumeDeleted { has_snapshots: true } => format!("kitc restore{address}"),
-            Self::VolumeDeleted { .. } | Self::NewNode { keeps_disk: false, .. } => {
+            Self::Paused { .. }
+            | Self::PausedAfterFailures { failures: 0, .. }
+            | Self::StateFull { .. } => "kitc resume".to_owned(),
+            Self::VolumeDeleted {
+                has_snapshots: true,
+            } => format!("kitc restore{address}"),
+            Self::VolumeDeleted { .. }
+            | Self::NewNode {
+                keeps_disk: false, ..
+            } => {
                 format!("kitc resume --replace-volume{address}")
             }
             Self::NewNode { .. } => format!("kitc resume --rejoin{address}"),
@@ -422,7 +440,9 @@ impl Condition {
             Self::RecoveryFailed { .. } | Self::NeedsRecovery { .. } => "kitc recover".to_owned(),
             Self::PromotedByHand { node } => format!("docker node demote {node}"),
             Self::MassFailure { .. } | Self::WrongIp { .. } => format!("kitc replace{address}"),
-            Self::NeedsOutage | Self::OperatorTerminates { .. } => "kitc apply FILE --allow-outage".to_owned(),
+            Self::NeedsOutage | Self::OperatorTerminates { .. } => {
+                "kitc apply FILE --allow-outage".to_owned()
+            }
             Self::PairingChanged { .. } => "kitc rollback".to_owned(),
             _ => return None,
         })
@@ -529,7 +549,11 @@ pub fn short_duration(milliseconds: u64) -> String {
 }
 
 fn joined(items: &[impl fmt::Display]) -> String {
-    items.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
+    items
+        .iter()
+        .map(ToString::to_string)
+        .collect::<Vec<_>>()
+        .join(", ")
 }
 
 impl fmt::Display for Condition {
@@ -552,33 +576,60 @@ impl fmt::Display for Condition {
             Self::PreviousLease { .. } => {
                 write!(f, "taking over from the previous controller")
             }
-            Self::PartialListing => write!(f, "the provider returned an incomplete list of machines and volumes"),
+            Self::PartialListing => write!(
+                f,
+                "the provider returned an incomplete list of machines and volumes"
+            ),
             Self::ListingFailed { why } => write!(f, "cannot list machines and volumes: {why}"),
             Self::SwarmUnreadable { why } => write!(f, "cannot list the Swarm's nodes: {why}"),
-            Self::RevisionUnreadable { why } => write!(f, "cannot read the committed revision: {why}"),
-            Self::ConfirmingAbsence { .. } => {
-                write!(f, "machine or volume not found; it is replaced if a second check confirms that")
+            Self::RevisionUnreadable { why } => {
+                write!(f, "cannot read the committed revision: {why}")
             }
-            Self::StateUnknown { machine } => write!(f, "the provider does not report the state of machine {machine}"),
+            Self::ConfirmingAbsence { .. } => {
+                write!(
+                    f,
+                    "machine or volume not found; it is replaced if a second check confirms that"
+                )
+            }
+            Self::StateUnknown { machine } => write!(
+                f,
+                "the provider does not report the state of machine {machine}"
+            ),
             Self::MachinePending { .. } => write!(f, "machine is starting"),
             Self::MachineStopping { .. } => write!(f, "machine is stopping"),
             Self::ShuttingDown { .. } => write!(f, "the former machine is terminating"),
             Self::VolumeCreating => write!(f, "volume is being created"),
             Self::VolumeBusy { volume, machine } => {
-                write!(f, "volume {volume} is being attached to or detached from machine {machine}")
+                write!(
+                    f,
+                    "volume {volume} is being attached to or detached from machine {machine}"
+                )
             }
             Self::VolumeInUse { volume, machine } => {
-                write!(f, "volume {volume} is attached to machine {machine}, which belongs to another member")
+                write!(
+                    f,
+                    "volume {volume} is attached to machine {machine}, which belongs to another member"
+                )
             }
-            Self::VolumeUnknown { volume } => write!(f, "the provider does not report the state of volume {volume}"),
-            Self::VolumeDeleted { has_snapshots: true } => {
-                write!(f, "volume was deleted. It can be restored from its last snapshot")
+            Self::VolumeUnknown { volume } => write!(
+                f,
+                "the provider does not report the state of volume {volume}"
+            ),
+            Self::VolumeDeleted {
+                has_snapshots: true,
+            } => {
+                write!(
+                    f,
+                    "volume was deleted. It can be restored from its last snapshot"
+                )
             }
             Self::VolumeDeleted { .. } => write!(
                 f,
                 "volume was deleted. Its replacement starts with an empty volume; managers, and members of a service that can join again, get their data from the others"
             ),
-            Self::IpHeldByMachine { machine } => write!(f, "IP address is in use by machine {machine}"),
+            Self::IpHeldByMachine { machine } => {
+                write!(f, "IP address is in use by machine {machine}")
+            }
             Self::IpHeldByUnmanaged { what } => {
                 write!(
                     f,
@@ -586,23 +637,60 @@ impl fmt::Display for Condition {
                 )
             }
             Self::TwoMachines { machines } => {
-                write!(f, "{} machines are running: {}", machines.len(), joined(machines))
+                write!(
+                    f,
+                    "{} machines are running: {}",
+                    machines.len(),
+                    joined(machines)
+                )
             }
-            Self::NewNode { why, keeps_disk: true, .. } => {
+            Self::NewNode {
+                why,
+                keeps_disk: true,
+                ..
+            } => {
                 write!(f, "node cannot rejoin the Swarm with its old state: {why}")
             }
             Self::NewNode { why, .. } => write!(f, "machine does not use its volume: {why}"),
-            Self::Joining { .. } => write!(f, "machine is running; its node has not joined the Swarm yet"),
-            Self::NodeDown { grace_left_ms } => write!(f, "node is down; repair starts in {}", after(grace_left_ms)),
-            Self::ServiceDown { why, grace_left_ms: Some(left_ms) } => {
-                write!(f, "service is not healthy: {why}; repair starts in {}", after(left_ms))
+            Self::Joining { .. } => write!(
+                f,
+                "machine is running; its node has not joined the Swarm yet"
+            ),
+            Self::NodeDown { grace_left_ms } => {
+                write!(f, "node is down; repair starts in {}", after(grace_left_ms))
             }
-            Self::ServiceDown { why, grace_left_ms: None } => write!(f, "service is not healthy yet: {why}"),
-            Self::ServiceNotStarted { why } => write!(f, "service of this new member does not become healthy: {why}"),
-            Self::LeavingLoadBalancer { load_balancer, left_ms } => {
-                write!(f, "load balancer {load_balancer} drains its connections, at most {} left", after(left_ms))
+            Self::ServiceDown {
+                why,
+                grace_left_ms: Some(left_ms),
+            } => {
+                write!(
+                    f,
+                    "service is not healthy: {why}; repair starts in {}",
+                    after(left_ms)
+                )
             }
-            Self::JoiningLoadBalancer { load_balancer, left_ms } => {
+            Self::ServiceDown {
+                why,
+                grace_left_ms: None,
+            } => write!(f, "service is not healthy yet: {why}"),
+            Self::ServiceNotStarted { why } => write!(
+                f,
+                "service of this new member does not become healthy: {why}"
+            ),
+            Self::LeavingLoadBalancer {
+                load_balancer,
+                left_ms,
+            } => {
+                write!(
+                    f,
+                    "load balancer {load_balancer} drains its connections, at most {} left",
+                    after(left_ms)
+                )
+            }
+            Self::JoiningLoadBalancer {
+                load_balancer,
+                left_ms,
+            } => {
                 write!(
                     f,
                     "not healthy in load balancer {load_balancer} yet; the update waits at most {}",
@@ -610,20 +698,43 @@ impl fmt::Display for Condition {
                 )
             }
             Self::HookFailed { why } => write!(f, "autoscaling is on hold: {why}"),
-            Self::LeavingService { by: Some(by) } => write!(f, "leaving the service: {by} removes it"),
-            Self::HostRestarts { why, is_restarted: false, left_ms: 0 } => {
+            Self::LeavingService { by: Some(by) } => {
+                write!(f, "leaving the service: {by} removes it")
+            }
+            Self::HostRestarts {
+                why,
+                is_restarted: false,
+                left_ms: 0,
+            } => {
                 write!(f, "host does not answer ({why}); its power command is next")
             }
-            Self::HostRestarts { why, is_restarted: false, left_ms } => {
-                write!(f, "host does not answer ({why}); its power command runs in {}", after(left_ms))
+            Self::HostRestarts {
+                why,
+                is_restarted: false,
+                left_ms,
+            } => {
+                write!(
+                    f,
+                    "host does not answer ({why}); its power command runs in {}",
+                    after(left_ms)
+                )
             }
             Self::HostRestarts { why, left_ms, .. } => {
-                write!(f, "host was restarted and does not answer yet ({why}); waiting at most {}", after(left_ms))
+                write!(
+                    f,
+                    "host was restarted and does not answer yet ({why}); waiting at most {}",
+                    after(left_ms)
+                )
             }
-            Self::HostUnreachable { why, because } => write!(f, "host does not answer ({why}); {because}"),
+            Self::HostUnreachable { why, because } => {
+                write!(f, "host does not answer ({why}); {because}")
+            }
             Self::BootFailed { why } => write!(f, "boot failed, and is repeated: {why}"),
             Self::NeedsRecovery { why } => {
-                write!(f, "{why}; without a Swarm leader, the cluster cannot recover by itself")
+                write!(
+                    f,
+                    "{why}; without a Swarm leader, the cluster cannot recover by itself"
+                )
             }
             Self::PromotedByHand { .. } => write!(
                 f,
@@ -631,50 +742,100 @@ impl fmt::Display for Condition {
             ),
             Self::UnmanagedNode { node, ip } => {
                 let at = ip.map(|ip| format!(" at {ip}")).unwrap_or_default();
-                let removal = "Kit removes it only if it goes down and ran on a machine of the cluster";
-                write!(f, "node {node}{at} belongs to no member of the file; {removal}")
+                let removal =
+                    "Kit removes it only if it goes down and ran on a machine of the cluster";
+                write!(
+                    f,
+                    "node {node}{at} belongs to no member of the file; {removal}"
+                )
             }
             Self::WrongIp { actual, wanted } => {
-                write!(f, "its machine has the IP address {actual}, but the file gives it {wanted}")
+                write!(
+                    f,
+                    "its machine has the IP address {actual}, but the file gives it {wanted}"
+                )
             }
             Self::SetupRunning { left_ms } => {
-                write!(f, "the setup script is running; {} of the group's `start_timeout` left", after(left_ms))
+                write!(
+                    f,
+                    "the setup script is running; {} of the group's `start_timeout` left",
+                    after(left_ms)
+                )
             }
             Self::HostBusy { work } => write!(f, "{work}"),
             Self::LeavingService { by: None } => {
-                write!(f, "leaves the service once all members that stay are healthy")
+                write!(
+                    f,
+                    "leaves the service once all members that stay are healthy"
+                )
             }
             Self::AfterElection { left_ms } => {
-                write!(f, "a new Swarm leader was elected; nodes are checked in {}", after(left_ms))
+                write!(
+                    f,
+                    "a new Swarm leader was elected; nodes are checked in {}",
+                    after(left_ms)
+                )
             }
             Self::Rebooting { left_ms } => {
-                write!(f, "machine was rebooted; it is replaced if it is not healthy in {}", after(left_ms))
+                write!(
+                    f,
+                    "machine was rebooted; it is replaced if it is not healthy in {}",
+                    after(left_ms)
+                )
             }
-            Self::Stabilizing { left_ms } => write!(f, "ready, stabilizing, {} left", after(left_ms)),
+            Self::Stabilizing { left_ms } => {
+                write!(f, "ready, stabilizing, {} left", after(left_ms))
+            }
             Self::OutcomeUnknown { what, left_ms } => {
-                write!(f, "the provider did not confirm \"{what}\"; checking the result for {}", after(left_ms))
+                write!(
+                    f,
+                    "the provider did not confirm \"{what}\"; checking the result for {}",
+                    after(left_ms)
+                )
             }
             Self::WouldLoseQuorum { healthy, needed } => {
-                write!(f, "the Swarm would lose its quorum: {healthy} managers left, {needed} needed")
+                write!(
+                    f,
+                    "the Swarm would lose its quorum: {healthy} managers left, {needed} needed"
+                )
             }
             Self::StaleVoter { nodes } => {
-                write!(f, "two voting nodes have the same IP address; demoting {} first", joined(nodes))
+                write!(
+                    f,
+                    "two voting nodes have the same IP address; demoting {} first",
+                    joined(nodes)
+                )
             }
             Self::AnotherDisrupted { address } => write!(f, "one at a time: waiting for {address}"),
             Self::NextAfter { after } => write!(f, "one manager at a time: next after {after}"),
-            Self::Budget { unavailable, allowed } => {
-                write!(f, "waiting: unavailable nodes of the group: {unavailable}, allowed: {allowed}")
+            Self::Budget {
+                unavailable,
+                allowed,
+            } => {
+                write!(
+                    f,
+                    "waiting: unavailable nodes of the group: {unavailable}, allowed: {allowed}"
+                )
             }
             Self::Draining { tasks, left_ms } => {
-                write!(f, "draining: {tasks} tasks left, {} at most", after(left_ms))
+                write!(
+                    f,
+                    "draining: {tasks} tasks left, {} at most",
+                    after(left_ms)
+                )
             }
             Self::MassFailure { unhealthy, total } => write!(
                 f,
                 "{unhealthy} of {total} nodes are down at once: automatic replacement is on hold until fewer are. If the network is not the cause, order the repair"
             ),
-            Self::PausedAfterFailures { failures: 0, last } => write!(f, "replacement is on hold: {last}"),
+            Self::PausedAfterFailures { failures: 0, last } => {
+                write!(f, "replacement is on hold: {last}")
+            }
             Self::PausedAfterFailures { failures, last } => {
-                write!(f, "replacement failed {failures} times and is on hold; last error: {last}")
+                write!(
+                    f,
+                    "replacement failed {failures} times and is on hold; last error: {last}"
+                )
             }
             Self::RecoveryFailed { made, last } => write!(
                 f,
@@ -688,42 +849,74 @@ impl fmt::Display for Condition {
                 "update stopped because {because} failed: {why}; correct the file and apply it, or try the same again"
             ),
             Self::Backoff { why, left_ms } => write!(f, "{why}; retry in {}", after(left_ms)),
-            Self::NeedsOutage => write!(f, "the only manager must be replaced, which stops the Swarm for some minutes"),
-            Self::OperatorTerminates { machine } => write!(f, "machine {machine} of the only manager must be replaced"),
+            Self::NeedsOutage => write!(
+                f,
+                "the only manager must be replaced, which stops the Swarm for some minutes"
+            ),
+            Self::OperatorTerminates { machine } => {
+                write!(f, "machine {machine} of the only manager must be replaced")
+            }
             Self::CannotReproduce => {
-                write!(f, "another version of kitc started this operation; this one only checks its result")
+                write!(
+                    f,
+                    "another version of kitc started this operation; this one only checks its result"
+                )
             }
             Self::TooManyOperations => write!(f, "queued: too many operations are running"),
-            Self::PairingChanged { what } => write!(f, "the revision changes {what}, which a member keeps for life"),
+            Self::PairingChanged { what } => write!(
+                f,
+                "the revision changes {what}, which a member keeps for life"
+            ),
             Self::NoQuorum { why } if why.contains("leader") => write!(f, "{why}"),
             Self::NoQuorum { why } => write!(f, "this controller sees no Swarm leader: {why}"),
             Self::RecoveryPending { left_ms, why } => {
                 write!(f, "{why}; automatic recovery starts in {}", after(left_ms))
             }
             Self::DependsOn { address } => write!(f, "waiting for {address}"),
-            Self::TransferringLeadership => write!(f, "the Swarm leader is next: another manager takes over first"),
-            Self::NodeUnknown { .. } => write!(f, "the Swarm does not report the state of its node yet"),
+            Self::TransferringLeadership => write!(
+                f,
+                "the Swarm leader is next: another manager takes over first"
+            ),
+            Self::NodeUnknown { .. } => {
+                write!(f, "the Swarm does not report the state of its node yet")
+            }
             Self::Demoting { node } => write!(f, "node {node} is being demoted"),
-            Self::CreatingNodes { healthy, of } => write!(f, "{healthy} of {of} nodes are ready; creating the others"),
+            Self::CreatingNodes { healthy, of } => {
+                write!(f, "{healthy} of {of} nodes are ready; creating the others")
+            }
             Self::StateFull { bytes, limit } => write!(
                 f,
                 "the cluster state would have {bytes} bytes, and the limit is {limit}: changes of workers are on hold"
             ),
-            Self::WaitingForSuccessor { successor } => write!(f, "keeps running until {successor} is Ready"),
+            Self::WaitingForSuccessor { successor } => {
+                write!(f, "keeps running until {successor} is Ready")
+            }
             Self::TasksUnknown { why: None } => write!(f, "reading the tasks of services"),
-            Self::TasksUnknown { why: Some(why) } => write!(f, "waiting until the tasks of services are known: {why}"),
+            Self::TasksUnknown { why: Some(why) } => {
+                write!(f, "waiting until the tasks of services are known: {why}")
+            }
             Self::ServiceBudget { shortage, budget } => {
-                write!(f, "waiting for its turn: {shortage}, and may lose {budget} at a time")
+                write!(
+                    f,
+                    "waiting for its turn: {shortage}, and may lose {budget} at a time"
+                )
             }
             Self::WaitingForTasks { shortage, left_ms } => {
-                write!(f, "{shortage}; the update stops if it does not recover in {}", after(left_ms))
+                write!(
+                    f,
+                    "{shortage}; the update stops if it does not recover in {}",
+                    after(left_ms)
+                )
             }
             Self::ServiceHarmed(ServiceHarm { address, shortage }) => write!(
                 f,
                 "updates and removals stopped at {address} with this problem: {shortage}. The remaining machines stay. Go back with `kitc rollback`, or remove the cause and continue"
             ),
             Self::ServiceWouldEnd { service, why } => {
-                write!(f, "its drain may end service {service} permanently: {why}. Change the service, or allow that")
+                write!(
+                    f,
+                    "its drain may end service {service} permanently: {why}. Change the service, or allow that"
+                )
             }
             Self::MovingTasks { service, left_ms } => write!(
                 f,
@@ -731,13 +924,23 @@ impl fmt::Display for Condition {
                 after(left_ms)
             ),
             Self::RestoringService { service } => {
-                write!(f, "stays paused until service {service} has its own settings again")
+                write!(
+                    f,
+                    "stays paused until service {service} has its own settings again"
+                )
             }
             Self::HealthCheck { why, left_ms } => {
-                write!(f, "{why}; the update stops if it does not pass in {}", after(left_ms))
+                write!(
+                    f,
+                    "{why}; the update stops if it does not pass in {}",
+                    after(left_ms)
+                )
             }
             Self::NoSurge { why } => {
-                write!(f, "no capacity for additional machines ({why}), so Kit removes the old ones first")
+                write!(
+                    f,
+                    "no capacity for additional machines ({why}), so Kit removes the old ones first"
+                )
             }
             Self::WaveCancelled { left_ms } => {
                 write!(
@@ -747,7 +950,9 @@ impl fmt::Display for Condition {
                 )
             }
             Self::WaitingForRemoval { surplus } => write!(f, "waiting until {surplus} is removed"),
-            Self::NodeStillReady { node } => write!(f, "waiting until the Swarm reports node {node} as down"),
+            Self::NodeStillReady { node } => {
+                write!(f, "waiting until the Swarm reports node {node} as down")
+            }
         }
     }
 }

@@ -7,9 +7,11 @@ use crate::spec::{GroupSpec, START_TIMEOUT_MS};
 pub struct Policy {
     /// Duration of a lease, from the start of its write: enough for a batch of requests.
     pub lease_ms: u64,
-    /// Part of the lease that must be left when a request is sent, because the request needs time to leave the machine.
+    /// Part of the lease that must be left when a request is sent, because the request needs time
+    /// to leave the machine.
     pub lease_margin_ms: u64,
-    /// Waiting time of a new leader from when it first saw the previous lease: the lease and a reserve for clocks of different speeds.
+    /// Waiting time of a new leader from when it first saw the previous lease: the lease and a
+    /// reserve for clocks of different speeds.
     pub takeover_ms: u64,
     /// Interval at which a standby reads the cluster state.
     pub standby_every_ms: u64,
@@ -17,9 +19,11 @@ pub struct Policy {
     pub observe_every_ms: u64,
     /// Interval of observations while there is none.
     pub idle_every_ms: u64,
-    /// Interval between two complete listings that together prove that a machine is gone. EC2 listings lag by up to a minute.
+    /// Interval between two complete listings that together prove that a machine is gone. EC2
+    /// listings lag by up to a minute.
     pub absence_ms: u64,
-    /// Time in which a request without an answer may still take effect. Signed requests expire after 5 minutes.
+    /// Time in which a request without an answer may still take effect. Signed requests expire
+    /// after 5 minutes.
     pub settle_ms: u64,
     /// Time until a request counts as unanswered.
     pub call_timeout_ms: u64,
@@ -49,7 +53,8 @@ pub struct Policy {
     pub max_open_operations: usize,
     /// Maximum number of open batches, so that they fit into the cluster state.
     pub max_batches: usize,
-    /// Maximum number of requests in one lease. At 100 ms each and ten at a time, they need half of it.
+    /// Maximum number of requests in one lease. At 100 ms each and ten at a time, they need half of
+    /// it.
     pub max_requests: usize,
     /// First pause after a temporary error.
     pub backoff_ms: u64,

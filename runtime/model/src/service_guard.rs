@@ -7,26 +7,32 @@ use serde::{Deserialize, Serialize};
 
 use crate::identity::{Address, ContentHash};
 
-/// Maximum number of services that are recorded as broken. Each has 13 bytes. An update waits for further ones, and then stops.
+/// Maximum number of services that are recorded as broken. Each has 13 bytes. An update waits for
+/// further ones, and then stops.
 const MAX_EXCUSED: usize = 100;
 
 /// Length of the hash that replaces the name of a service.
 const KEY_CHARS: usize = 8;
 
-/// Record of the running update or scale-down. Its size depends on neither nodes nor healthy services.
+/// Record of the running update or scale-down. Its size depends on neither nodes nor healthy
+/// services.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ServiceGuard {
-    /// Number of tasks that each service may lack, because it did before the current wave. The keys are hashes of names.
+    /// Number of tasks that each service may lack, because it did before the current wave. The keys
+    /// are hashes of names.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub excused: BTreeMap<String, u32>,
-    /// True if an operator has allowed drains that may end a service permanently. It lasts until the cluster is up to date.
+    /// True if an operator has allowed drains that may end a service permanently. It lasts until
+    /// the cluster is up to date.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub may_end: bool,
-    /// True while a service may have Kit's temporary settings for a move, so that each leader looks for them and restores the service.
+    /// True while a service may have Kit's temporary settings for a move, so that each leader looks
+    /// for them and restores the service.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub moving: bool,
-    /// The harm that has stopped all voluntary disruptions. A resume or a new revision continues them.
+    /// The harm that has stopped all voluntary disruptions. A resume or a new revision continues
+    /// them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stopped: Option<ServiceHarm>,
 }
@@ -61,10 +67,15 @@ impl ServiceGuard {
         *self == Self::default()
     }
 
-    /// Returns the number of tasks that a service may lack. `None` if it was healthy before the wave.
+    /// Returns the number of tasks that a service may lack. `None` if it was healthy before the
+    /// wave.
     #[must_use]
     pub fn excused(&self, service: &str) -> Option<u32> {
-        if self.excused.is_empty() { None } else { self.excused.get(&key_of(service)).copied() }
+        if self.excused.is_empty() {
+            None
+        } else {
+            self.excused.get(&key_of(service)).copied()
+        }
     }
 
     /// Records that a service may lack `tasks`, if there is space for it.
@@ -77,7 +88,12 @@ impl ServiceGuard {
 }
 
 fn key_of(service: &str) -> String {
-    ContentHash::of(&[service.as_bytes()]).as_str().chars().rev().take(KEY_CHARS).collect()
+    ContentHash::of(&[service.as_bytes()])
+        .as_str()
+        .chars()
+        .rev()
+        .take(KEY_CHARS)
+        .collect()
 }
 
 impl fmt::Display for ServiceShortage {
@@ -85,7 +101,13 @@ impl fmt::Display for ServiceShortage {
         if let Some(why) = self.why.as_ref().filter(|_| self.running >= self.wanted) {
             return write!(f, "service {} runs, but {why}", self.service);
         }
-        write!(f, "service {} has {} of {} tasks", self.service, self.running, self.wanted)?;
-        self.why.as_ref().map_or(Ok(()), |why| write!(f, " ({why})"))
+        write!(
+            f,
+            "service {} has {} of {} tasks",
+            self.service, self.running, self.wanted
+        )?;
+        self.why
+            .as_ref()
+            .map_or(Ok(()), |why| write!(f, " ({why})"))
     }
 }

@@ -7,7 +7,9 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
 use ipnet::{IpNet, Ipv4Net};
-use kit_graph::{Graph, Instance, Population, Properties, Script, Value, parse_duration_ms, parse_percent};
+use kit_graph::{
+    Graph, Instance, Population, Properties, Script, Value, parse_duration_ms, parse_percent,
+};
 use serde::{Deserialize, Serialize};
 
 use crate::autoscale::Autoscale;
@@ -33,7 +35,8 @@ pub struct Spec {
     pub groups: BTreeMap<String, GroupSpec>,
     /// Members by address.
     pub members: BTreeMap<Address, MemberSpec>,
-    /// Address pool of overlay networks. `None` in revisions of earlier versions, which used [`DOCKER_POOL`].
+    /// Address pool of overlay networks. `None` in revisions of earlier versions, which used
+    /// [`DOCKER_POOL`].
     pub overlay_pool: Option<IpNet>,
     /// Fingerprints of secrets by name.
     pub fingerprints: BTreeMap<String, String>,
@@ -102,23 +105,27 @@ pub struct GroupSpec {
     pub machine: Arc<Instance>,
     /// Hash of the configuration of a machine without own fields.
     pub content: ContentHash,
-    /// Number of machines. For a range, it is the minimum until [`Spec::scaled`] sets the current one.
+    /// Number of machines. For a range, it is the minimum until [`Spec::scaled`] sets the current
+    /// one.
     pub count: u32,
     /// Members in the order of the file. Empty for a group with a count.
     pub members: Vec<Address>,
     /// Maximum number of unavailable members in a rolling update.
     pub max_unavailable: Amount,
-    /// Maximum number of additional machines in a rolling update. Only workers with a count can have any.
+    /// Maximum number of additional machines in a rolling update. Only workers with a count can
+    /// have any.
     pub max_surge: Amount,
     /// Script that must pass on each new machine of a rolling update.
     pub health: Option<Arc<Script>>,
     /// Time for the tasks of a drained node to move.
     pub drain_ms: u64,
-    /// Time for services to have their tasks again after a drain, and after an update. Then the update stops.
+    /// Time for services to have their tasks again after a drain, and after an update. Then the
+    /// update stops.
     pub service_timeout_ms: u64,
     /// Time that a node may be down before it is repaired.
     pub grace_ms: u64,
-    /// Time that a machine may need to start and join. `None` for the default, [`crate::Policy::join_ms`].
+    /// Time that a machine may need to start and join. `None` for the default,
+    /// [`crate::Policy::join_ms`].
     pub start_timeout_ms: Option<u64>,
     /// Node labels.
     pub labels: BTreeMap<String, String>,
@@ -130,7 +137,8 @@ pub struct GroupSpec {
     pub autoscale: Option<Arc<Autoscale>>,
 }
 
-/// Stateful service of a group. Its members know each other, and each keeps its data on its own volume.
+/// Stateful service of a group. Its members know each other, and each keeps its data on its own
+/// volume.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ServiceSpec {
     /// Directory where each member's volume is mounted.
@@ -207,7 +215,12 @@ pub struct VolumeSpec<'s> {
 impl MemberSpec {
     fn own_volume(&self) -> Option<VolumeSpec<'_>> {
         let properties = self.volume.as_deref()?;
-        Some(VolumeSpec { address: self.address.clone(), member: self, properties, snapshots: self.snapshots })
+        Some(VolumeSpec {
+            address: self.address.clone(),
+            member: self,
+            properties,
+            snapshots: self.snapshots,
+        })
     }
 
     /// Returns its second volume, from the field `data_volume` of its machine.
@@ -215,7 +228,12 @@ impl MemberSpec {
     pub fn data_volume(&self) -> Option<VolumeSpec<'_>> {
         let properties = self.machine.properties.get("data_volume")?.as_map()?;
         let snapshots = properties.get("snapshots").and_then(snapshot_policy);
-        Some(VolumeSpec { address: self.address.data_volume(), member: self, properties, snapshots })
+        Some(VolumeSpec {
+            address: self.address.data_volume(),
+            member: self,
+            properties,
+            snapshots,
+        })
     }
 }
 
@@ -245,13 +263,16 @@ impl fmt::Display for SpecError {
 
 impl std::error::Error for SpecError {}
 
-/// Default time for the tasks of a drained node to move. It exceeds the usual stop grace period of services.
+/// Default time for the tasks of a drained node to move. It exceeds the usual stop grace period of
+/// services.
 const DRAIN_MS: u64 = 300_000;
-/// Default time for services to have their tasks again. It covers the pull of a large image and a slow start.
+/// Default time for services to have their tasks again. It covers the pull of a large image and a
+/// slow start.
 pub const SERVICE_TIMEOUT_MS: u64 = 300_000;
 /// Default time that a machine may need to start and join.
 pub(crate) const START_TIMEOUT_MS: u64 = 300_000;
-/// Default time before a manager that is down is repaired: until then, the quorum has one voter less.
+/// Default time before a manager that is down is repaired: until then, the quorum has one voter
+/// less.
 const MANAGER_GRACE_MS: u64 = 60_000;
 /// Default time before a worker that is down is repaired. Its tasks run elsewhere.
 const WORKER_GRACE_MS: u64 = 300_000;
@@ -264,7 +285,9 @@ impl Amount {
             Self::Count(count) => count.min(total),
             Self::Percent(percent) => {
                 let share = u64::from(total) * u64::from(percent) / 100;
-                u32::try_from(share).unwrap_or(u32::MAX).max(u32::from(percent > 0))
+                u32::try_from(share)
+                    .unwrap_or(u32::MAX)
+                    .max(u32::from(percent > 0))
             }
         }
     }
@@ -279,8 +302,15 @@ impl GroupSpec {
 
     /// Returns the addresses of all members or slots.
     pub fn addresses(&self) -> impl Iterator<Item = Address> + '_ {
-        let slots = 1..=if self.members.is_empty() { self.count } else { 0 };
-        self.members.iter().cloned().chain(slots.map(|slot| Address::of_slot(&self.name, slot)))
+        let slots = 1..=if self.members.is_empty() {
+            self.count
+        } else {
+            0
+        };
+        self.members
+            .iter()
+            .cloned()
+            .chain(slots.map(|slot| Address::of_slot(&self.name, slot)))
     }
 }
 
@@ -294,12 +324,19 @@ impl Spec {
             .resources
             .iter()
             .map(|resource| {
-                let instance = Instance { kind: resource.kind.clone(), properties: resource.properties.clone() };
+                let instance = Instance {
+                    kind: resource.kind.clone(),
+                    properties: resource.properties.clone(),
+                };
                 Ok(ResourceSpec {
                     address: Address::from(resource.address.as_str()),
                     content: content_of(&instance, &graph.fingerprints, &resource.address)?,
                     instance: Arc::new(instance),
-                    depends_on: resource.depends_on.iter().map(|address| Address::from(address.as_str())).collect(),
+                    depends_on: resource
+                        .depends_on
+                        .iter()
+                        .map(|address| Address::from(address.as_str()))
+                        .collect(),
                 })
             })
             .collect::<Result<_, SpecError>>()?;
@@ -307,18 +344,31 @@ impl Spec {
         let mut members = BTreeMap::new();
         for group in &graph.groups {
             let spec = group_of(group, &graph.fingerprints, &mut members)?;
-            if spec.role == Role::Manager && graph.cluster.leader.as_deref() != Some(group.name.as_str()) {
-                // A manager without a controller could become the leader, and nothing would be repaired.
+            if spec.role == Role::Manager
+                && graph.cluster.leader.as_deref() != Some(group.name.as_str())
+            {
+                // A manager without a controller could become the leader, and nothing would be
+                // repaired.
                 let why = "the cluster already has another group of managers".to_owned();
-                return Err(SpecError { address: group.name.clone(), why });
+                return Err(SpecError {
+                    address: group.name.clone(),
+                    why,
+                });
             }
             groups.insert(group.name.clone(), spec);
         }
-        let leader = graph.groups.iter().find(|group| graph.cluster.leader.as_ref() == Some(&group.name));
-        let overlay_pool = leader.and_then(|group| group.role.properties.get("overlay_pool")?.as_str());
+        let leader = graph
+            .groups
+            .iter()
+            .find(|group| graph.cluster.leader.as_ref() == Some(&group.name));
+        let overlay_pool =
+            leader.and_then(|group| group.role.properties.get("overlay_pool")?.as_str());
         let overlay_pool = overlay_pool.map(|text| {
             let why = format!("overlay_pool: \"{text}\" is not a network");
-            text.parse().map_err(|_| SpecError { address: graph.cluster.leader.clone().unwrap_or_default(), why })
+            text.parse().map_err(|_| SpecError {
+                address: graph.cluster.leader.clone().unwrap_or_default(),
+                why,
+            })
         });
         Ok(Self {
             overlay_pool: overlay_pool.transpose()?,
@@ -339,23 +389,32 @@ impl Spec {
         self.leader.as_ref().and_then(|name| self.groups.get(name))
     }
 
-    /// Returns the limit of a wait for several starts of machines. `default_ms` is enough with the default `start_timeout`, and grows in
-    /// proportion to the longest one.
+    /// Returns the limit of a wait for several starts of machines. `default_ms` is enough with the
+    /// default `start_timeout`, and grows in proportion to the longest one.
     #[must_use]
     pub fn time_for_starts_ms(&self, default_ms: u64) -> u64 {
-        let longest_ms =
-            self.groups.values().filter_map(|group| group.start_timeout_ms).fold(START_TIMEOUT_MS, u64::max);
+        let longest_ms = self
+            .groups
+            .values()
+            .filter_map(|group| group.start_timeout_ms)
+            .fold(START_TIMEOUT_MS, u64::max);
         default_ms.saturating_mul(longest_ms) / START_TIMEOUT_MS
     }
 
-    /// Returns the lifetime of join tickets. It begins with the operation, so it includes the drain of the former machine. `default_ms` is
-    /// enough with the default `start_timeout` and `drain`, and grows by what a group needs beyond them.
+    /// Returns the lifetime of join tickets. It begins with the operation, so it includes the drain
+    /// of the former machine. `default_ms` is enough with the default `start_timeout` and `drain`,
+    /// and grows by what a group needs beyond them.
     #[must_use]
     pub fn ticket_lifetime_ms(&self, default_ms: u64) -> u64 {
         let extra_ms = |group: &GroupSpec| {
-            let start_ms = group.start_timeout_ms.unwrap_or(0).saturating_sub(START_TIMEOUT_MS);
+            let start_ms = group
+                .start_timeout_ms
+                .unwrap_or(0)
+                .saturating_sub(START_TIMEOUT_MS);
             let service_ms = group.service_timeout_ms.saturating_sub(SERVICE_TIMEOUT_MS);
-            start_ms.saturating_add(service_ms).saturating_add(group.drain_ms.saturating_sub(DRAIN_MS))
+            start_ms
+                .saturating_add(service_ms)
+                .saturating_add(group.drain_ms.saturating_sub(DRAIN_MS))
         };
         default_ms.saturating_add(self.groups.values().map(extra_ms).max().unwrap_or(0))
     }
@@ -364,40 +423,64 @@ impl Spec {
     #[must_use]
     pub fn manager_ips(&self) -> Vec<IpAddr> {
         self.manager_group()
-            .map(|group| group.members.iter().filter_map(|address| self.members.get(address)?.ip).collect())
+            .map(|group| {
+                group
+                    .members
+                    .iter()
+                    .filter_map(|address| self.members.get(address)?.ip)
+                    .collect()
+            })
             .unwrap_or_default()
     }
 
     /// Returns the fixed IP addresses of all members.
     #[must_use]
     pub fn pinned_ips(&self) -> Arc<BTreeSet<IpAddr>> {
-        Arc::new(self.members.values().filter_map(|member| member.ip).collect())
+        Arc::new(
+            self.members
+                .values()
+                .filter_map(|member| member.ip)
+                .collect(),
+        )
     }
 
-    /// Returns the network of the Swarm: the largest range of a declared resource with the IP address of the first manager.
+    /// Returns the network of the Swarm: the largest range of a declared resource with the IP
+    /// address of the first manager.
     #[must_use]
     pub fn network(&self) -> Option<IpNet> {
         let ip = self.seed()?.ip?;
-        let ranges = self.resources.iter().filter_map(|resource| resource.instance.properties.get("cidr")?.as_str());
-        let around = ranges.filter_map(|text| text.parse::<IpNet>().ok()).filter(|range| range.contains(&ip));
+        let ranges = self
+            .resources
+            .iter()
+            .filter_map(|resource| resource.instance.properties.get("cidr")?.as_str());
+        let around = ranges
+            .filter_map(|text| text.parse::<IpNet>().ok())
+            .filter(|range| range.contains(&ip));
         around.min_by_key(IpNet::prefix_len)
     }
 
     /// Returns the first manager, which initializes the Swarm.
     #[must_use]
     pub fn seed(&self) -> Option<&MemberSpec> {
-        self.manager_group().and_then(|group| group.members.first()).and_then(|address| self.members.get(address))
+        self.manager_group()
+            .and_then(|group| group.members.first())
+            .and_then(|address| self.members.get(address))
     }
 
     /// Returns true if the member has a volume.
     #[must_use]
     pub fn has_volume(&self, address: &Address) -> bool {
-        self.members.get(address).is_some_and(|member| member.volume.is_some())
+        self.members
+            .get(address)
+            .is_some_and(|member| member.volume.is_some())
     }
 
     /// Returns all volumes, with data volumes.
     pub fn volumes(&self) -> impl Iterator<Item = VolumeSpec<'_>> {
-        self.members.values().flat_map(|member| [member.own_volume(), member.data_volume()]).flatten()
+        self.members
+            .values()
+            .flat_map(|member| [member.own_volume(), member.data_volume()])
+            .flatten()
     }
 
     /// Returns the volume of a member, or the data volume with this address.
@@ -409,19 +492,25 @@ impl Spec {
         }
     }
 
-    /// Returns the machine configuration of a member or slot. `None` if the revision does not have its group.
+    /// Returns the machine configuration of a member or slot. `None` if the revision does not have
+    /// its group.
     #[must_use]
     pub fn machine_of(&self, address: &Address) -> Option<&Arc<Instance>> {
         let own = self.members.get(address).map(|member| &member.machine);
         own.or_else(|| self.group_of(address).map(|group| &group.machine))
     }
 
-    /// Returns true if the machine of a member or slot lists a load balancer in its field `load_balancers`.
+    /// Returns true if the machine of a member or slot lists a load balancer in its field
+    /// `load_balancers`.
     #[must_use]
     pub fn is_target_of(&self, address: &Address, load_balancer: &Address) -> bool {
-        let listed = self.machine_of(address).and_then(|machine| machine.properties.get("load_balancers"));
-        let is_it = |value: &Value| matches!(value, Value::Ref(name) if name == load_balancer.as_str());
-        self.content_of(address).is_some() && matches!(listed, Some(Value::List(all)) if all.iter().any(is_it))
+        let listed = self
+            .machine_of(address)
+            .and_then(|machine| machine.properties.get("load_balancers"));
+        let is_it =
+            |value: &Value| matches!(value, Value::Ref(name) if name == load_balancer.as_str());
+        self.content_of(address).is_some()
+            && matches!(listed, Some(Value::List(all)) if all.iter().any(is_it))
     }
 
     /// Returns the group of a member or slot.
@@ -433,7 +522,9 @@ impl Spec {
     /// Returns the names of the secrets that the `setup` of a machine reads.
     #[must_use]
     pub fn secrets_of(&self, address: &Address) -> BTreeSet<&str> {
-        self.machine_of(address).map(|machine| secrets_of_setup(&machine.properties)).unwrap_or_default()
+        self.machine_of(address)
+            .map(|machine| secrets_of_setup(&machine.properties))
+            .unwrap_or_default()
     }
 
     /// Returns the names of the secrets that any `setup` reads.
@@ -441,10 +532,13 @@ impl Spec {
     pub fn secrets(&self) -> BTreeSet<&str> {
         let machines = self.groups.values().map(|group| &group.machine);
         let machines = machines.chain(self.members.values().map(|member| &member.machine));
-        machines.flat_map(|machine| secrets_of_setup(&machine.properties)).collect()
+        machines
+            .flat_map(|machine| secrets_of_setup(&machine.properties))
+            .collect()
     }
 
-    /// Returns the hash of the configuration of a machine, or `None` if the revision has no such member or slot.
+    /// Returns the hash of the configuration of a machine, or `None` if the revision has no such
+    /// member or slot.
     #[must_use]
     pub fn content_of(&self, address: &Address) -> Option<&ContentHash> {
         if let Some(member) = self.members.get(address) {
@@ -467,21 +561,34 @@ fn secrets_of_setup(machine: &Properties) -> BTreeSet<&str> {
 /// Returns the hash of a configuration. Machines with another hash are replaced.
 ///
 /// Fields that cannot be serialized are an error. Otherwise all such machines would seem equal.
-fn content_of(instance: &Instance, fingerprints: &Fingerprints, address: &str) -> Result<ContentHash, SpecError> {
+fn content_of(
+    instance: &Instance,
+    fingerprints: &Fingerprints,
+    address: &str,
+) -> Result<ContentHash, SpecError> {
     let properties = fields_requiring_replacement(&instance.properties);
-    let fields = serde_json::to_vec(&properties)
-        .map_err(|error| SpecError { address: address.to_owned(), why: format!("cannot hash its fields: {error}") })?;
+    let fields = serde_json::to_vec(&properties).map_err(|error| SpecError {
+        address: address.to_owned(),
+        why: format!("cannot hash its fields: {error}"),
+    })?;
     // Without secrets, the hash must be the same as in earlier versions.
     let secrets = secrets_of(&properties, fingerprints);
-    Ok(ContentHash::of(&[instance.kind.as_bytes(), &fields, secrets.as_bytes()]))
+    Ok(ContentHash::of(&[
+        instance.kind.as_bytes(),
+        &fields,
+        secrets.as_bytes(),
+    ]))
 }
 
-/// Returns the fields that a running machine cannot change. It can change its tags, its load balancers, the size and speed of its data volume, the
-/// subnets of its network, the login and the power command of a host, and a `setup` that is only for new machines.
+/// Returns the fields that a running machine cannot change. It can change its tags, its load
+/// balancers, the size and speed of its data volume, the subnets of its network, the login and the
+/// power command of a host, and a `setup` that is only for new machines.
 fn fields_requiring_replacement(properties: &Properties) -> Cow<'_, Properties> {
     let mut properties = Cow::Borrowed(properties);
     for subnets in ["subnets", "public_subnets"] {
-        if properties.get("network").is_some_and(|network| network.get(subnets).is_some())
+        if properties
+            .get("network")
+            .is_some_and(|network| network.get(subnets).is_some())
             && let Some(Value::Map(network)) = properties.to_mut().get_mut("network")
         {
             network.remove(subnets);
@@ -492,7 +599,11 @@ fn fields_requiring_replacement(properties: &Properties) -> Cow<'_, Properties> 
             properties.to_mut().remove(field);
         }
     }
-    if let Some(mount) = properties.get("data_volume").and_then(|volume| volume.get("mount")).cloned() {
+    if let Some(mount) = properties
+        .get("data_volume")
+        .and_then(|volume| volume.get("mount"))
+        .cloned()
+    {
         properties.to_mut().insert("data_volume".to_owned(), mount);
     }
     if let Some(machines) = properties.get("setup_for").cloned() {
@@ -519,8 +630,13 @@ fn secrets_of(properties: &Properties, fingerprints: &Fingerprints) -> String {
 /// Reads the field `snapshots` of a volume.
 fn snapshot_policy(fields: &Value) -> Option<SnapshotPolicy> {
     let every_ms = parse_duration_ms(fields.get("every")?.as_str()?).ok()?;
-    let Some(Value::Int(keep)) = fields.get("keep") else { return None };
-    Some(SnapshotPolicy { every_ms, keep: u32::try_from(*keep).ok()? })
+    let Some(Value::Int(keep)) = fields.get("keep") else {
+        return None;
+    };
+    Some(SnapshotPolicy {
+        every_ms,
+        keep: u32::try_from(*keep).ok()?,
+    })
 }
 
 fn group_of(
@@ -528,7 +644,10 @@ fn group_of(
     fingerprints: &Fingerprints,
     members: &mut BTreeMap<Address, MemberSpec>,
 ) -> Result<GroupSpec, SpecError> {
-    let error = |why: String| SpecError { address: group.name.clone(), why };
+    let error = |why: String| SpecError {
+        address: group.name.clone(),
+        why,
+    };
     let role = match group.role.kind.as_str() {
         "swarm.Manager" => Role::Manager,
         "swarm.Worker" => Role::Worker,
@@ -537,7 +656,10 @@ fn group_of(
         other => return Err(error(format!("unknown role \"{other}\""))),
     };
     let own = group.members().iter().map(|member| &member.machine);
-    let secret = own.chain([&group.machine.properties]).flat_map(secrets_of_setup).next();
+    let secret = own
+        .chain([&group.machine.properties])
+        .flat_map(secrets_of_setup)
+        .next();
     if let Some(secret) = secret.filter(|_| role == Role::Plain) {
         // Only machines with a join ticket can get secrets.
         return Err(error(format!(
@@ -548,18 +670,28 @@ fn group_of(
     let update = fields.get("update");
     let amount = |name: &str, default: Amount| match update.and_then(|update| update.get(name)) {
         None | Some(Value::Null) => Ok(default),
-        Some(Value::Int(count)) => {
-            u32::try_from(*count).map(Amount::Count).map_err(|_| error(format!("{name} is out of range")))
-        }
-        Some(Value::String(text)) => {
-            parse_percent(text).map(Amount::Percent).map_err(|cause| error(format!("{name}: {cause}")))
-        }
+        Some(Value::Int(count)) => u32::try_from(*count)
+            .map(Amount::Count)
+            .map_err(|_| error(format!("{name} is out of range"))),
+        Some(Value::String(text)) => parse_percent(text)
+            .map(Amount::Percent)
+            .map_err(|cause| error(format!("{name}: {cause}"))),
         Some(_) => Err(error(format!("{name}: expected a number or a percentage"))),
     };
-    let max_unavailable =
-        amount("max_unavailable", if role == Role::Stateful { Amount::Count(1) } else { Amount::Percent(25) })?;
+    let max_unavailable = amount(
+        "max_unavailable",
+        if role == Role::Stateful {
+            Amount::Count(1)
+        } else {
+            Amount::Percent(25)
+        },
+    )?;
     let can_surge = role == Role::Worker && !matches!(group.population, Population::Members(_));
-    let max_surge = if can_surge { amount("max_surge", max_unavailable)? } else { Amount::Count(0) };
+    let max_surge = if can_surge {
+        amount("max_surge", max_unavailable)?
+    } else {
+        Amount::Count(0)
+    };
     let health = match fields.get("health") {
         Some(Value::Script(script)) if role != Role::Stateful => {
             check_script("health", script).map_err(error)?;
@@ -572,21 +704,39 @@ fn group_of(
         Some(value) => value
             .as_str()
             .ok_or_else(|| error(format!("{name} is not a duration")))
-            .and_then(|text| parse_duration_ms(text).map_err(|cause| error(format!("{name}: {cause}")))),
+            .and_then(|text| {
+                parse_duration_ms(text).map_err(|cause| error(format!("{name}: {cause}")))
+            }),
     };
-    let default_grace = if role == Role::Manager { MANAGER_GRACE_MS } else { WORKER_GRACE_MS };
-    let start_timeout = fields.get("start_timeout").filter(|value| **value != Value::Null);
+    let default_grace = if role == Role::Manager {
+        MANAGER_GRACE_MS
+    } else {
+        WORKER_GRACE_MS
+    };
+    let start_timeout = fields
+        .get("start_timeout")
+        .filter(|value| **value != Value::Null);
     let mut addresses = Vec::with_capacity(group.members().len());
     // Members without own fields share one configuration.
     let shared = Arc::new(group.machine.clone());
-    let service = if role == Role::Stateful { Some(Arc::new(service_of(fields).map_err(error)?)) } else { None };
+    let service = if role == Role::Stateful {
+        Some(Arc::new(service_of(fields).map_err(error)?))
+    } else {
+        None
+    };
     // A changed service restarts one member after another, each on a new machine.
     let content_of = |machine: &Instance, address: &str| {
         let content = content_of(machine, fingerprints, address)?;
-        let Some(service) = &service else { return Ok(content) };
+        let Some(service) = &service else {
+            return Ok(content);
+        };
         let scripts = ["run", "health"].map(|name| service.scripts.get(name));
         let scripts = serde_json::to_vec(&scripts).map_err(|cause| error(cause.to_string()))?;
-        Ok(ContentHash::of(&[content.as_str().as_bytes(), service.data.as_bytes(), &scripts]))
+        Ok(ContentHash::of(&[
+            content.as_str().as_bytes(),
+            service.data.as_bytes(),
+            &scripts,
+        ]))
     };
     let shared_content = content_of(&shared, &group.name)?;
     for member in group.members() {
@@ -595,14 +745,28 @@ fn group_of(
             (Arc::clone(&shared), shared_content.clone())
         } else {
             let mut machine = group.machine.clone();
-            machine.properties.extend(member.machine.iter().map(|(name, value)| (name.clone(), value.clone())));
+            machine.properties.extend(
+                member
+                    .machine
+                    .iter()
+                    .map(|(name, value)| (name.clone(), value.clone())),
+            );
             let content = content_of(&machine, address.as_str())?;
             (Arc::new(machine), content)
         };
-        let snapshots = member.volume.as_ref().and_then(|volume| volume.get("snapshots"));
-        let snapshots = snapshots.filter(|fields| **fields != Value::Null).map(|fields| {
-            snapshot_policy(fields).ok_or_else(|| error(format!("{address}: the snapshots of its volume are invalid")))
-        });
+        let snapshots = member
+            .volume
+            .as_ref()
+            .and_then(|volume| volume.get("snapshots"));
+        let snapshots = snapshots
+            .filter(|fields| **fields != Value::Null)
+            .map(|fields| {
+                snapshot_policy(fields).ok_or_else(|| {
+                    error(format!(
+                        "{address}: the snapshots of its volume are invalid"
+                    ))
+                })
+            });
         let snapshots = snapshots.transpose()?;
         addresses.push(address.clone());
         members.insert(
@@ -634,7 +798,9 @@ fn group_of(
         Population::Count(count) | Population::Range { min: count, .. } => *count,
     };
     let autoscale = match group.population {
-        Population::Range { min, max } => Some(Autoscale::of(min, max, fields.get("autoscale")).map_err(error)?),
+        Population::Range { min, max } => {
+            Some(Autoscale::of(min, max, fields.get("autoscale")).map_err(error)?)
+        }
         Population::Members(_) | Population::Count(_) => None,
     };
     Ok(GroupSpec {
@@ -647,14 +813,20 @@ fn group_of(
         max_unavailable,
         max_surge,
         health,
-        drain_ms: duration(update.and_then(|update| update.get("drain")), "drain", DRAIN_MS)?,
+        drain_ms: duration(
+            update.and_then(|update| update.get("drain")),
+            "drain",
+            DRAIN_MS,
+        )?,
         service_timeout_ms: duration(
             update.and_then(|update| update.get("service_timeout")),
             "service_timeout",
             SERVICE_TIMEOUT_MS,
         )?,
         grace_ms: duration(fields.get("grace"), "grace", default_grace)?,
-        start_timeout_ms: start_timeout.map(|value| duration(Some(value), "start_timeout", 0)).transpose()?,
+        start_timeout_ms: start_timeout
+            .map(|value| duration(Some(value), "start_timeout", 0))
+            .transpose()?,
         labels,
         tasks: fields.get("tasks").and_then(Value::as_bool).unwrap_or(true),
         service,
@@ -664,16 +836,25 @@ fn group_of(
 
 /// Reads the fields of a stateful service.
 fn service_of(fields: &Properties) -> Result<ServiceSpec, String> {
-    let scripts =
-        ServiceScripts::NAMES.into_iter().filter_map(|name| Some((name.to_owned(), fields.get(name)?.clone())));
+    let scripts = ServiceScripts::NAMES
+        .into_iter()
+        .filter_map(|name| Some((name.to_owned(), fields.get(name)?.clone())));
     let scripts = ServiceScripts(scripts.collect());
     for name in ["run", "health"] {
-        scripts.get(name).ok_or_else(|| format!("the script {name} is missing"))?;
+        scripts
+            .get(name)
+            .ok_or_else(|| format!("the script {name} is missing"))?;
     }
     for name in ServiceScripts::NAMES {
-        scripts.get(name).map_or(Ok(()), |script| check_script(name, script))?;
+        scripts
+            .get(name)
+            .map_or(Ok(()), |script| check_script(name, script))?;
     }
-    let data = fields.get("data").and_then(Value::as_str).ok_or("data is missing")?.to_owned();
+    let data = fields
+        .get("data")
+        .and_then(Value::as_str)
+        .ok_or("data is missing")?
+        .to_owned();
     Ok(ServiceSpec { data, scripts })
 }
 
@@ -685,8 +866,15 @@ fn check_script(name: &str, script: &Script) -> Result<(), String> {
         ));
     }
     let mut runtime_field = None;
-    script.variables.values().for_each(|value| value.each_ref(&mut |name| runtime_field = Some(name.to_owned())));
-    runtime_field.map_or(Ok(()), |field| Err(format!("the script {name} reads {field}, which only `setup` can do")))
+    script
+        .variables
+        .values()
+        .for_each(|value| value.each_ref(&mut |name| runtime_field = Some(name.to_owned())));
+    runtime_field.map_or(Ok(()), |field| {
+        Err(format!(
+            "the script {name} reads {field}, which only `setup` can do"
+        ))
+    })
 }
 
 #[cfg(test)]
@@ -700,8 +888,14 @@ mod tests {
         properties.insert("labels".to_owned(), labels);
         let group = Group {
             name: "workers".to_owned(),
-            role: Instance { kind: "swarm.Worker".to_owned(), properties },
-            machine: Instance { kind: "sim.Machine".to_owned(), properties: Properties::new() },
+            role: Instance {
+                kind: "swarm.Worker".to_owned(),
+                properties,
+            },
+            machine: Instance {
+                kind: "sim.Machine".to_owned(),
+                properties: Properties::new(),
+            },
             population: Population::Count(1),
             depends_on: Vec::new(),
         };
@@ -712,29 +906,54 @@ mod tests {
     fn label_must_be_a_string() {
         let with = |value: Value| Value::Map([("rack".to_owned(), value)].into_iter().collect());
         let good = workers(with(Value::String("a".to_owned()))).map(|group| group.labels);
-        assert_eq!(good, Ok([("rack".to_owned(), "a".to_owned())].into_iter().collect()));
+        assert_eq!(
+            good,
+            Ok([("rack".to_owned(), "a".to_owned())].into_iter().collect())
+        );
         let number = workers(with(Value::Int(3))).map_err(|error| error.to_string());
-        assert!(number.as_ref().is_err_and(|why| why.contains("\"rack\" is not a string")), "{number:?}");
+        assert!(
+            number
+                .as_ref()
+                .is_err_and(|why| why.contains("\"rack\" is not a string")),
+            "{number:?}"
+        );
         assert!(workers(Value::Int(3)).is_err());
     }
 
     #[test]
     fn hash_without_secrets_is_stable() {
-        let machine = Instance { kind: "sim.Machine".to_owned(), properties: Properties::new() };
+        let machine = Instance {
+            kind: "sim.Machine".to_owned(),
+            properties: Properties::new(),
+        };
         let content = |fingerprints: &Fingerprints| content_of(&machine, fingerprints, "workers");
         let before = Ok(ContentHash::of(&[b"sim.Machine", b"{}", b""]));
         assert_eq!(content(&Fingerprints::new()), before);
         // Other secrets change nothing.
-        assert_eq!(content(&Fingerprints::from([("token".to_owned(), "01".to_owned())])), before);
+        assert_eq!(
+            content(&Fingerprints::from([("token".to_owned(), "01".to_owned())])),
+            before
+        );
     }
 
     #[test]
     fn setup_for_new_machines_replaces_none() {
         let content = |setup: &str, machines: Option<&str>| {
-            let setup = Value::Script(Box::new(Script { text: setup.to_owned(), variables: Properties::new() }));
+            let setup = Value::Script(Box::new(Script {
+                text: setup.to_owned(),
+                variables: Properties::new(),
+            }));
             let mut properties = Properties::from_iter([("setup".to_owned(), setup)]);
-            properties.extend(machines.map(|machines| ("setup_for".to_owned(), Value::from(machines))));
-            content_of(&Instance { kind: "sim.Machine".to_owned(), properties }, &Fingerprints::new(), "workers")
+            properties
+                .extend(machines.map(|machines| ("setup_for".to_owned(), Value::from(machines))));
+            content_of(
+                &Instance {
+                    kind: "sim.Machine".to_owned(),
+                    properties,
+                },
+                &Fingerprints::new(),
+                "workers",
+            )
         };
         assert_eq!(content("a", Some("new")), content("b", Some("new")));
         assert_ne!(content("a", Some("all")), content("b", Some("all")));
@@ -744,11 +963,14 @@ mod tests {
     #[test]
     fn changes_in_place_replace_no_machine() {
         let content = |fields: &str| {
-            let machine =
-                Instance { kind: "aws.Machine".to_owned(), properties: serde_json::from_str(fields).unwrap() };
+            let machine = Instance {
+                kind: "aws.Machine".to_owned(),
+                properties: serde_json::from_str(fields).unwrap(),
+            };
             content_of(&machine, &Fingerprints::new(), "workers")
         };
-        let before = content(r#"{"data_volume": {"mount": "/data", "size": "1GiB"}, "network": {}}"#);
+        let before =
+            content(r#"{"data_volume": {"mount": "/data", "size": "1GiB"}, "network": {}}"#);
         let after = r#"{"data_volume": {"mount": "/data", "size": "2GiB"}, "load_balancers": [{"$ref": "web"}],
             "network": {"public_subnets": ["subnet-1"]}, "tags": {"team": "shop"}}"#;
         assert_eq!(content(after), before);
@@ -757,11 +979,19 @@ mod tests {
 
     #[test]
     fn only_swarm_machines_may_read_secrets() {
-        let variables = [("TOKEN".to_owned(), Value::Secret("token".to_owned()))].into_iter().collect();
-        let setup = Value::Script(Box::new(Script { text: "login".to_owned(), variables }));
+        let variables = [("TOKEN".to_owned(), Value::Secret("token".to_owned()))]
+            .into_iter()
+            .collect();
+        let setup = Value::Script(Box::new(Script {
+            text: "login".to_owned(),
+            variables,
+        }));
         let group = |role: &str| Group {
             name: "db".to_owned(),
-            role: Instance { kind: role.to_owned(), properties: Properties::new() },
+            role: Instance {
+                kind: role.to_owned(),
+                properties: Properties::new(),
+            },
             machine: Instance {
                 kind: "sim.Machine".to_owned(),
                 properties: [("setup".to_owned(), setup.clone())].into_iter().collect(),
@@ -771,16 +1001,25 @@ mod tests {
         };
         let read = |role: &str| group_of(&group(role), &Fingerprints::new(), &mut BTreeMap::new());
         assert!(read("swarm.Worker").is_ok());
-        assert!(read("plain.Node").is_err_and(|error| error.why.contains("reads the secret token")));
+        assert!(
+            read("plain.Node").is_err_and(|error| error.why.contains("reads the secret token"))
+        );
     }
 
     #[test]
     fn changed_secret_changes_the_hash() {
         let secret = Value::Concat(vec!["Bearer ".into(), Value::Secret("token".to_owned())]);
         let properties = Properties::from_iter([("labels".to_owned(), secret)]);
-        let machine = Instance { kind: "sim.Machine".to_owned(), properties };
+        let machine = Instance {
+            kind: "sim.Machine".to_owned(),
+            properties,
+        };
         let content = |name: &str, fingerprint: &str| {
-            content_of(&machine, &Fingerprints::from([(name.to_owned(), fingerprint.to_owned())]), "workers")
+            content_of(
+                &machine,
+                &Fingerprints::from([(name.to_owned(), fingerprint.to_owned())]),
+                "workers",
+            )
         };
         assert_eq!(content("token", "01"), content("token", "01"));
         assert_ne!(content("token", "01"), content("token", "02"));

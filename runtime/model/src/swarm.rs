@@ -54,7 +54,8 @@ pub struct SwarmView {
 /// Node label that records the member or slot of a node. Only managers can change node labels.
 pub const MEMBER_LABEL: &str = "kit.member";
 
-/// Member or slot that a Docker Engine reports in its labels. Root on its machine can change them, so a claim is never proof.
+/// Member or slot that a Docker Engine reports in its labels. Root on its machine can change them,
+/// so a claim is never proof.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Claim {
     /// Member or slot.
@@ -75,7 +76,8 @@ pub struct Node {
     pub address: Option<Address>,
     /// Generation of its machine, if it is known.
     pub generation: Option<Generation>,
-    /// Source address of its connection to the managers. `None` for the leader and before the first connection.
+    /// Source address of its connection to the managers. `None` for the leader and before the first
+    /// connection.
     pub ip: Option<IpAddr>,
     /// Wanted role.
     pub role: NodeRole,
@@ -85,7 +87,8 @@ pub struct Node {
     pub state: NodeState,
     /// Set while it is a voter of the Raft group.
     pub manager: Option<ManagerStatus>,
-    /// Number of tasks that run, start or stop on it, jobs included. 0 if it is down, or [`SwarmView::workload`] was not read.
+    /// Number of tasks that run, start or stop on it, jobs included. 0 if it is down, or
+    /// [`SwarmView::workload`] was not read.
     pub running_tasks: u32,
     /// Node labels.
     pub labels: Arc<BTreeMap<String, String>>,
@@ -154,20 +157,26 @@ impl Node {
     /// True if its Docker Engine claims to run on a machine of `address`.
     #[must_use]
     pub fn claims(&self, address: &Address) -> bool {
-        self.claim.as_ref().is_some_and(|claim| claim.address == *address)
+        self.claim
+            .as_ref()
+            .is_some_and(|claim| claim.address == *address)
     }
 
     /// True if a manager recorded it as the node of `address`.
     #[must_use]
     pub fn is_recorded_as(&self, address: &Address) -> bool {
-        self.labels.get(MEMBER_LABEL).is_some_and(|member| member == address.as_str())
+        self.labels
+            .get(MEMBER_LABEL)
+            .is_some_and(|member| member == address.as_str())
     }
 
     /// True if its state or reachability is not known. Never treated as down.
     #[must_use]
     pub fn is_unknown(&self) -> bool {
         self.state == NodeState::Unknown
-            || self.manager.is_some_and(|status| status.reachability == Reachability::Unknown)
+            || self
+                .manager
+                .is_some_and(|status| status.reachability == Reachability::Unknown)
     }
 
     /// True if it has a vote, or gets one as soon as the Swarm has completed its promotion.
@@ -180,7 +189,9 @@ impl Node {
     #[must_use]
     pub fn is_healthy_voter(&self) -> bool {
         self.state == NodeState::Ready
-            && self.manager.is_some_and(|status| status.reachability == Reachability::Reachable)
+            && self
+                .manager
+                .is_some_and(|status| status.reachability == Reachability::Reachable)
     }
 }
 
@@ -188,19 +199,28 @@ impl SwarmView {
     /// Adds the services, and counts their tasks on each node.
     pub fn set_services(&mut self, services: Arc<[SwarmService]>) {
         let mut counts: BTreeMap<&NodeId, u32> = BTreeMap::new();
-        let tasks = services.iter().flat_map(|service| &service.tasks).filter(|task| task.occupies_node());
+        let tasks = services
+            .iter()
+            .flat_map(|service| &service.tasks)
+            .filter(|task| task.occupies_node());
         for node in tasks.filter_map(|task| task.node.as_ref()) {
             *counts.entry(node).or_default() += 1;
         }
         // The tasks of a node that is down are unknown, and do not move.
         for node in &mut self.nodes {
-            node.running_tasks = counts.get(&node.id).copied().filter(|_| node.state != NodeState::Down).unwrap_or(0);
+            node.running_tasks = counts
+                .get(&node.id)
+                .copied()
+                .filter(|_| node.state != NodeState::Down)
+                .unwrap_or(0);
         }
         self.workload = Workload::Services(services);
     }
 
     /// Returns the nodes of `address`.
     pub fn nodes_of<'a>(&'a self, address: &'a Address) -> impl Iterator<Item = &'a Node> {
-        self.nodes.iter().filter(move |node| node.address.as_ref() == Some(address))
+        self.nodes
+            .iter()
+            .filter(move |node| node.address.as_ref() == Some(address))
     }
 }

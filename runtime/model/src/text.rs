@@ -1,4 +1,5 @@
-//! Text of an identifier. Plans clone and compare identifiers far more often than they create or print them.
+//! Text of an identifier. Plans clone and compare identifiers far more often than they create or
+//! print them.
 
 use std::cmp::Ordering;
 use std::fmt;
@@ -25,7 +26,10 @@ impl Text {
         let mut prefix = [0; PREFIX_BYTES];
         let length = text.len().min(PREFIX_BYTES);
         prefix[..length].copy_from_slice(&text.as_bytes()[..length]);
-        Self(Arc::new(Inner { prefix: u128::from_be_bytes(prefix), text }))
+        Self(Arc::new(Inner {
+            prefix: u128::from_be_bytes(prefix),
+            text,
+        }))
     }
 
     #[inline]
@@ -40,7 +44,10 @@ impl Ord for Text {
         if Arc::ptr_eq(&self.0, &other.0) {
             return Ordering::Equal;
         }
-        self.0.prefix.cmp(&other.0.prefix).then_with(|| self.as_str().cmp(other.as_str()))
+        self.0
+            .prefix
+            .cmp(&other.0.prefix)
+            .then_with(|| self.as_str().cmp(other.as_str()))
     }
 }
 
@@ -54,7 +61,8 @@ impl PartialOrd for Text {
 impl PartialEq for Text {
     #[inline]
     fn eq(&self, other: &Self) -> bool {
-        Arc::ptr_eq(&self.0, &other.0) || (self.0.prefix == other.0.prefix && self.as_str() == other.as_str())
+        Arc::ptr_eq(&self.0, &other.0)
+            || (self.0.prefix == other.0.prefix && self.as_str() == other.as_str())
     }
 }
 
@@ -90,7 +98,17 @@ mod tests {
 
     #[test]
     fn texts_compare_like_strings() {
-        let texts = ["", "\0", "a", "a\0", "b", "ä", "0123456789abcdef", "0123456789abcdef0", "0123456789abcdef1"];
+        let texts = [
+            "",
+            "\0",
+            "a",
+            "a\0",
+            "b",
+            "ä",
+            "0123456789abcdef",
+            "0123456789abcdef0",
+            "0123456789abcdef1",
+        ];
         for one in texts {
             for other in texts {
                 let (left, right) = (Text::new(one.to_owned()), Text::new(other.to_owned()));

@@ -43,10 +43,20 @@ impl TicketKey {
     }
 
     /// Returns the keyed hash of a machine and its generation.
-    fn hash(&self, uid: &ClusterUid, address: &Address, generation: Generation) -> Option<Hmac<Sha256>> {
+    fn hash(
+        &self,
+        uid: &ClusterUid,
+        address: &Address,
+        generation: Generation,
+    ) -> Option<Hmac<Sha256>> {
         let mut mac = Hmac::<Sha256>::new_from_slice(self.expose()).ok()?;
         let generation = generation.0.to_be_bytes();
-        for part in [b"kit ticket".as_slice(), uid.as_str().as_bytes(), address.as_str().as_bytes(), &generation] {
+        for part in [
+            b"kit ticket".as_slice(),
+            uid.as_str().as_bytes(),
+            address.as_str().as_bytes(),
+            &generation,
+        ] {
             // The length prevents collisions between different lists of parts.
             mac.update(&(part.len() as u64).to_be_bytes());
             mac.update(part);
@@ -55,22 +65,41 @@ impl TicketKey {
     }
 }
 
-/// Join ticket of one machine. It works once, in time, and from its IP address. It is never printed.
+/// Join ticket of one machine. It works once, in time, and from its IP address. It is never
+/// printed.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Ticket(SecretText);
 
 impl Ticket {
     /// Returns the ticket for a machine.
     #[must_use]
-    pub fn of(key: &TicketKey, uid: &ClusterUid, address: &Address, generation: Generation) -> Self {
-        let hash = key.hash(uid, address, generation).map(|mac| mac.finalize().into_bytes());
-        Self(SecretText::new(hash.map(|hash| hex(&hash)).unwrap_or_default()))
+    pub fn of(
+        key: &TicketKey,
+        uid: &ClusterUid,
+        address: &Address,
+        generation: Generation,
+    ) -> Self {
+        let hash = key
+            .hash(uid, address, generation)
+            .map(|mac| mac.finalize().into_bytes());
+        Self(SecretText::new(
+            hash.map(|hash| hex(&hash)).unwrap_or_default(),
+        ))
     }
 
     /// Returns true if the ticket belongs to the machine, in constant time.
     #[must_use]
-    pub fn is_of(&self, key: &TicketKey, uid: &ClusterUid, address: &Address, generation: Generation) -> bool {
-        let (Some(mac), Some(presented)) = (key.hash(uid, address, generation), bytes_of(self.0.expose())) else {
+    pub fn is_of(
+        &self,
+        key: &TicketKey,
+        uid: &ClusterUid,
+        address: &Address,
+        generation: Generation,
+    ) -> bool {
+        let (Some(mac), Some(presented)) = (
+            key.hash(uid, address, generation),
+            bytes_of(self.0.expose()),
+        ) else {
             return false;
         };
         mac.verify_slice(&presented).is_ok()
@@ -136,7 +165,11 @@ impl Serialize for Nonce {
 impl<'de> Deserialize<'de> for Nonce {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let text = SecretText::new(String::deserialize(deserializer)?);
-        if is_hex(text.expose(), NONCE_DIGITS) { Ok(Self(text)) } else { Err(de::Error::custom("invalid nonce")) }
+        if is_hex(text.expose(), NONCE_DIGITS) {
+            Ok(Self(text))
+        } else {
+            Err(de::Error::custom("invalid nonce"))
+        }
     }
 }
 
@@ -202,12 +235,13 @@ pub struct SwarmPin {
     pub swarm: String,
     /// Digests of its CA certificates; several during a rotation.
     pub ca: Vec<CaDigest>,
-    /// Node IDs of the managers when the machine was created. The certificate of a removed manager is valid for up to 90 days. Empty in boot
-    /// documents of older versions, where every manager matches.
+    /// Node IDs of the managers when the machine was created. The certificate of a removed manager
+    /// is valid for up to 90 days. Empty in boot documents of older versions, where every manager
+    /// matches.
     #[serde(default)]
     pub managers: Vec<NodeId>,
-    /// IP addresses that these managers advertise. They show where to ask, and prove nothing. The leader may be a manager that the revision no
-    /// longer has.
+    /// IP addresses that these managers advertise. They show where to ask, and prove nothing. The
+    /// leader may be a manager that the revision no longer has.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub ips: Vec<IpAddr>,
 }
@@ -217,11 +251,17 @@ fn hex(bytes: &[u8]) -> String {
 }
 
 fn is_hex(text: &str, digits: usize) -> bool {
-    text.len() == digits && text.bytes().all(|byte| byte.is_ascii_digit() || (b'a'..=b'f').contains(&byte))
+    text.len() == digits
+        && text
+            .bytes()
+            .all(|byte| byte.is_ascii_digit() || (b'a'..=b'f').contains(&byte))
 }
 
 fn bytes_of(hex: &str) -> Option<Vec<u8>> {
-    (0..hex.len()).step_by(2).map(|at| u8::from_str_radix(hex.get(at..at + 2)?, 16).ok()).collect()
+    (0..hex.len())
+        .step_by(2)
+        .map(|at| u8::from_str_radix(hex.get(at..at + 2)?, 16).ok())
+        .collect()
 }
 
 fn in_base_36(mut number: [u8; 32]) -> String {
@@ -273,14 +313,27 @@ mod tests {
             },
         };
         let text = serde_json::to_string(&entry).unwrap();
-        assert_eq!(serde_json::from_str::<JoinCredentials>(&text).unwrap(), entry);
+        assert_eq!(
+            serde_json::from_str::<JoinCredentials>(&text).unwrap(),
+            entry
+        );
         let hidden = entry.ticket.0.expose();
         assert!(text.contains(hidden) && !format!("{entry:?} {:?}", key(1)).contains(hidden));
         let nonce = Nonce::new([7; 16]);
         assert_eq!(format!("{nonce:?}"), "Nonce(…)");
-        assert_eq!(serde_json::from_str::<Nonce>(&serde_json::to_string(&nonce).unwrap()).unwrap(), nonce);
+        assert_eq!(
+            serde_json::from_str::<Nonce>(&serde_json::to_string(&nonce).unwrap()).unwrap(),
+            nonce
+        );
         assert!(!nonce.hash().0.contains("0707") && nonce.hash() != Nonce::new([8; 16]).hash());
-        for wrong in ["", "00", &"g".repeat(64), &"A".repeat(64), &"é".repeat(32), &"0".repeat(66)] {
+        for wrong in [
+            "",
+            "00",
+            &"g".repeat(64),
+            &"A".repeat(64),
+            &"é".repeat(32),
+            &"0".repeat(66),
+        ] {
             serde_json::from_value::<Ticket>(wrong.into()).unwrap_err();
             serde_json::from_value::<Nonce>(wrong.into()).unwrap_err();
         }
@@ -296,7 +349,10 @@ mod tests {
             BggqhkjOPQQDAgNIADBFAiB5DshCLIqhTqEmgNOu23PJJrbKtUCsn9kiX3wLWZeCDwIhAJsH+c0m7LUwPsrHVjQNMee53g9uu/ECT+p9\
             GdNYWHGz";
         let der = STANDARD.decode(certificate).unwrap();
-        assert_eq!(CaDigest::of_der(&der).as_str(), "1pkh3uq6nh55qxiplpkg1vm7anxv8osv921fpbwct0ydp1i5or");
+        assert_eq!(
+            CaDigest::of_der(&der).as_str(),
+            "1pkh3uq6nh55qxiplpkg1vm7anxv8osv921fpbwct0ydp1i5or"
+        );
         assert_eq!(in_base_36([0; 32]), "0".repeat(50));
     }
 }

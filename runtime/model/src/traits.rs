@@ -1,4 +1,5 @@
-//! Interfaces to the provider, the Docker Engine and the store. All implementations pass the tests of `kit-conformance`.
+//! Interfaces to the provider, the Docker Engine and the store. All implementations pass the tests
+//! of `kit-conformance`.
 
 use std::fmt;
 use std::sync::Arc;
@@ -18,11 +19,12 @@ use crate::store::{CommitResult, StateVersion, StoreError};
 use crate::swarm::{Leadership, SwarmView};
 use crate::ticket::JoinCredentials;
 
-/// Final check of a provider before it sends a signed request. An error has the reason why the request must not be sent.
+/// Final check of a provider before it sends a signed request. An error has the reason why the
+/// request must not be sent.
 pub type Admission<'a> = &'a (dyn Fn() -> Result<(), String> + Send + Sync);
 
-/// Target of the `tracing` events with which a provider records each request. `KIT_TRACE` writes them to a file for bug reports, so
-/// they have no secrets, user data or account IDs.
+/// Target of the `tracing` events with which a provider records each request. `KIT_TRACE` writes
+/// them to a file for bug reports, so they have no secrets, user data or account IDs.
 pub const TRACE_TARGET: &str = "kit::trace";
 
 /// Error of a provider query.
@@ -32,7 +34,8 @@ pub struct ProviderError {
     pub code: String,
     /// Message.
     pub message: String,
-    /// True if the request fails again until a person removes the cause, such as a missing permission.
+    /// True if the request fails again until a person removes the cause, such as a missing
+    /// permission.
     pub is_permanent: bool,
 }
 
@@ -40,13 +43,20 @@ impl ProviderError {
     /// Returns an error that may end by itself.
     #[must_use]
     pub fn new(code: impl Into<String>, message: impl Into<String>) -> Self {
-        Self { code: code.into(), message: message.into(), is_permanent: false }
+        Self {
+            code: code.into(),
+            message: message.into(),
+            is_permanent: false,
+        }
     }
 
     /// Marks the error as one that a retry does not change.
     #[must_use]
     pub fn permanent(self) -> Self {
-        Self { is_permanent: true, ..self }
+        Self {
+            is_permanent: true,
+            ..self
+        }
     }
 }
 
@@ -71,7 +81,11 @@ pub trait Provider: Send + Sync {
     async fn cluster_claim(&self, cluster: &str) -> Result<Option<ClusterClaim>, ProviderError>;
 
     /// Claims a cluster name. The loser of a race gets the claim of the winner.
-    async fn claim_cluster(&self, cluster: &str, uid: ClusterUid) -> Result<ClusterClaim, ProviderError>;
+    async fn claim_cluster(
+        &self,
+        cluster: &str,
+        uid: ClusterUid,
+    ) -> Result<ClusterClaim, ProviderError>;
 
     /// Releases a cluster name, at the end of a destruction.
     async fn release_cluster(&self, cluster: &str, uid: &ClusterUid) -> Result<(), ProviderError>;
@@ -81,28 +95,36 @@ pub trait Provider: Send + Sync {
         crate::Wording::Machines
     }
 
-    /// Returns true if a declared resource can change from one configuration to another while the cluster uses it. The kind of a member's volume is
-    /// [`crate::VOLUME`].
+    /// Returns true if a declared resource can change from one configuration to another while the
+    /// cluster uses it. The kind of a member's volume is [`crate::VOLUME`].
     fn can_change(&self, _from: &Instance, _to: &Instance) -> bool {
         false
     }
 
-    /// Checks that machines of `spec` can be created, without creating one. Returns the first that cannot, and the reason.
-    async fn check_machines(&self, _spec: &Spec, _machines: &[MachineRequest]) -> Result<(), (Address, String)> {
+    /// Checks that machines of `spec` can be created, without creating one. Returns the first that
+    /// cannot, and the reason.
+    async fn check_machines(
+        &self,
+        _spec: &Spec,
+        _machines: &[MachineRequest],
+    ) -> Result<(), (Address, String)> {
         Ok(())
     }
 
-    /// Returns warnings for the plan of `spec`, such as a permission that the caller lacks. A new cluster has no `committed` one. Changes nothing.
+    /// Returns warnings for the plan of `spec`, such as a permission that the caller lacks. A new
+    /// cluster has no `committed` one. Changes nothing.
     async fn warnings(&self, _spec: &Spec, _committed: Option<&Spec>) -> Vec<String> {
         Vec::new()
     }
 
-    /// Returns what a person must do about an error with this code. None if it can end by itself, or is not known.
+    /// Returns what a person must do about an error with this code. None if it can end by itself,
+    /// or is not known.
     fn remedy(&self, _code: &str) -> Option<&'static str> {
         None
     }
 
-    /// Returns the console output of machines, if the provider has one. Operators need it to verify host keys.
+    /// Returns the console output of machines, if the provider has one. Operators need it to verify
+    /// host keys.
     fn console(&self) -> Option<&dyn Console> {
         None
     }
@@ -122,22 +144,35 @@ pub trait Provider: Send + Sync {
         None
     }
 
-    /// Returns the store from which the first manager reads the cluster's secrets. Without one, they are in a file on its machine.
+    /// Returns the store from which the first manager reads the cluster's secrets. Without one,
+    /// they are in a file on its machine.
     fn secret_store(&self) -> Option<&dyn SecretStore> {
         None
     }
 
     /// Lists all resources with the tags of `uid`, and unmanaged resources at `ips`.
-    async fn list(&self, uid: &ClusterUid, ips: &[std::net::IpAddr]) -> Result<Inventory, ProviderError>;
+    async fn list(
+        &self,
+        uid: &ClusterUid,
+        ips: &[std::net::IpAddr],
+    ) -> Result<Inventory, ProviderError>;
 
     /// Sends a request once. `admission` is the last check before that.
     async fn send(&self, uid: &ClusterUid, call: &Call, admission: Admission<'_>) -> Outcome;
 
     /// Removes a declared resource, in a destruction.
-    async fn remove_resource(&self, uid: &ClusterUid, address: &Address) -> Result<(), ProviderError>;
+    async fn remove_resource(
+        &self,
+        uid: &ClusterUid,
+        address: &Address,
+    ) -> Result<(), ProviderError>;
 
     /// Removes a volume that an operator named. Controllers never do.
-    async fn remove_volume(&self, uid: &ClusterUid, volume: &crate::VolumeId) -> Result<(), ProviderError>;
+    async fn remove_volume(
+        &self,
+        uid: &ClusterUid,
+        volume: &crate::VolumeId,
+    ) -> Result<(), ProviderError>;
 }
 
 /// Machine of a controller. Simulated machines exist only in the state of the simulated cloud.
@@ -177,8 +212,9 @@ pub trait SwarmControl: Send + Sync {
     /// Returns all nodes. It need not read their tasks.
     async fn nodes(&self) -> Result<SwarmView, String>;
 
-    /// Returns all nodes, and all services with their tasks. If only the tasks cannot be read, [`SwarmView::workload`] has the error.
-    /// The default is for implementations whose [`Self::nodes`] has them.
+    /// Returns all nodes, and all services with their tasks. If only the tasks cannot be read,
+    /// [`SwarmView::workload`] has the error. The default is for implementations whose
+    /// [`Self::nodes`] has them.
     async fn nodes_with_tasks(&self) -> Result<SwarmView, String> {
         self.nodes().await
     }
@@ -195,9 +231,12 @@ pub trait SwarmControl: Send + Sync {
     /// Starts the local Docker Engine. No error if it runs.
     async fn start_local_engine(&self) -> Result<(), String>;
 
-    /// Returns the join ticket and the pinned managers for a boot document. It is the same until the CA of the Swarm changes. `None` for
-    /// machines that do not join.
-    async fn join_credentials(&self, _boot: &BootDocument) -> Result<Option<JoinCredentials>, String> {
+    /// Returns the join ticket and the pinned managers for a boot document. It is the same until
+    /// the CA of the Swarm changes. `None` for machines that do not join.
+    async fn join_credentials(
+        &self,
+        _boot: &BootDocument,
+    ) -> Result<Option<JoinCredentials>, String> {
         Ok(None)
     }
 }
@@ -206,7 +245,8 @@ pub trait SwarmControl: Send + Sync {
 ///
 /// - An update names the version that it replaces, and is refused if that is not the current one.
 /// - Versions never repeat. The cluster state is never deleted, and a revision never changes.
-/// - After [`CommitResult::Committed`], every later read through the same leader returns the new state.
+/// - After [`CommitResult::Committed`], every later read through the same leader returns the new
+///   state.
 /// - After [`CommitResult::Unknown`], the write may be committed now, later or never.
 #[async_trait]
 pub trait StateStore: Send + Sync {

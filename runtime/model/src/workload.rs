@@ -1,4 +1,5 @@
-//! Services of the Swarm and their tasks. Kit deploys none of them: it reads them so that its updates keep them up.
+//! Services of the Swarm and their tasks. Kit deploys none of them: it reads them so that its
+//! updates keep them up.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -11,13 +12,16 @@ use crate::action::{Action, ServiceChange};
 use crate::identity::{Address, NodeId};
 use crate::spec::Amount;
 
-/// Label of a service with its disruption budget: a number of tasks, or a percentage. With `100%`, Kit never waits for the service.
+/// Label of a service with its disruption budget: a number of tasks, or a percentage. With `100%`,
+/// Kit never waits for the service.
 pub const BUDGET_LABEL: &str = "kit.max-unavailable";
 
-/// Label of a service that Kit may change before a drain. With the value [`START_FIRST`], a new task is healthy before the old one stops.
+/// Label of a service that Kit may change before a drain. With the value [`START_FIRST`], a new
+/// task is healthy before the old one stops.
 pub const ORDER_LABEL: &str = "kit.drain-order";
 
-/// The value of [`ORDER_LABEL`] that allows that, named as in Docker's `update_config.order`. The default is `stop-first`.
+/// The value of [`ORDER_LABEL`] that allows that, named as in Docker's `update_config.order`. The
+/// default is `stop-first`.
 pub const START_FIRST: &str = "start-first";
 
 /// Budget of a service without a valid [`BUDGET_LABEL`].
@@ -27,7 +31,8 @@ const DEFAULT_BUDGET: Amount = Amount::Percent(25);
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Workload {
-    /// The observation did not read them. The list of tasks is large, so a controller reads it only while it disrupts nodes.
+    /// The observation did not read them. The list of tasks is large, so a controller reads it only
+    /// while it disrupts nodes.
     #[default]
     NotRead,
     /// Reading them failed with this error.
@@ -49,7 +54,8 @@ pub struct SwarmService {
     pub budget_label: Option<String>,
     /// Value of [`ORDER_LABEL`], as its owner wrote it.
     pub order_label: Option<String>,
-    /// While it has Kit's temporary settings, the nodes that they exclude. [`Self::eligible`] ignores them.
+    /// While it has Kit's temporary settings, the nodes that they exclude. [`Self::eligible`]
+    /// ignores them.
     pub leaving: Option<BTreeSet<NodeId>>,
     /// True while Docker rolls out an update of it, or rolls one back.
     pub is_updating: bool,
@@ -81,7 +87,8 @@ pub enum ServiceMode {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum DrainHazard {
-    /// Its update is paused after a failure. Docker replaces a working task by one of the new version.
+    /// Its update is paused after a failure. Docker replaces a working task by one of the new
+    /// version.
     PausedUpdate,
     /// Its restart condition is `none`.
     NoRestart,
@@ -127,7 +134,8 @@ impl Workload {
 }
 
 impl Task {
-    /// Number of failures in a row from which a task counts as broken. One failure is also the result of each reboot.
+    /// Number of failures in a row from which a task counts as broken. One failure is also the
+    /// result of each reboot.
     pub const FAILURES_OF_A_LOOP: usize = 2;
 
     /// True if Docker wants it to run.
@@ -166,16 +174,22 @@ impl SwarmService {
     /// Returns the disruption budget: that of its label, or a quarter.
     #[must_use]
     pub fn budget(&self) -> Amount {
-        self.budget_label.as_deref().and_then(parse_budget).unwrap_or(DEFAULT_BUDGET)
+        self.budget_label
+            .as_deref()
+            .and_then(parse_budget)
+            .unwrap_or(DEFAULT_BUDGET)
     }
 
     /// Returns its [`BUDGET_LABEL`] if that is no budget.
     #[must_use]
     pub fn invalid_budget(&self) -> Option<&str> {
-        self.budget_label.as_deref().filter(|label| parse_budget(label).is_none())
+        self.budget_label
+            .as_deref()
+            .filter(|label| parse_budget(label).is_none())
     }
 
-    /// True if Kit moves its tasks before a drain. An update of a service whose last one is paused would roll out the failed version.
+    /// True if Kit moves its tasks before a drain. An update of a service whose last one is paused
+    /// would roll out the failed version.
     #[must_use]
     pub fn starts_first(&self) -> bool {
         self.order_label.as_deref() == Some(START_FIRST)
@@ -186,13 +200,17 @@ impl SwarmService {
     /// Returns its [`ORDER_LABEL`] if that is no order.
     #[must_use]
     pub fn invalid_order(&self) -> Option<&str> {
-        self.order_label.as_deref().filter(|label| ![START_FIRST, "stop-first"].contains(label))
+        self.order_label
+            .as_deref()
+            .filter(|label| ![START_FIRST, "stop-first"].contains(label))
     }
 
     /// True if Kit's temporary settings exclude `node`.
     #[must_use]
     pub fn is_leaving(&self, node: &NodeId) -> bool {
-        self.leaving.as_ref().is_some_and(|nodes| nodes.contains(node))
+        self.leaving
+            .as_ref()
+            .is_some_and(|nodes| nodes.contains(node))
     }
 
     /// Returns its address in requests and events, such as `service/shop_web`.
@@ -204,31 +222,49 @@ impl SwarmService {
     /// Returns the request for a change of this version.
     #[must_use]
     pub fn action(&self, change: ServiceChange) -> Action {
-        Action::ChangeService { service: self.name.clone(), version: self.version, change }
+        Action::ChangeService {
+            service: self.name.clone(),
+            version: self.version,
+            change,
+        }
     }
 
     /// True if its constraints allow tasks on `node`.
     #[must_use]
     pub fn fits(&self, node: &NodeId) -> bool {
-        self.eligible.as_ref().is_none_or(|eligible| eligible.contains(node))
+        self.eligible
+            .as_ref()
+            .is_none_or(|eligible| eligible.contains(node))
     }
 }
 
 /// Parses `2` or `50%`. Zero is no budget: it would stop all updates for ever.
 fn parse_budget(text: &str) -> Option<Amount> {
     if text.ends_with('%') {
-        parse_percent(text).ok().filter(|percent| (1..=100).contains(percent)).map(Amount::Percent)
+        parse_percent(text)
+            .ok()
+            .filter(|percent| (1..=100).contains(percent))
+            .map(Amount::Percent)
     } else {
-        text.parse().ok().filter(|count| *count > 0).map(Amount::Count)
+        text.parse()
+            .ok()
+            .filter(|count| *count > 0)
+            .map(Amount::Count)
     }
 }
 
 impl fmt::Display for DrainHazard {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Self::PausedUpdate => "its update is paused, so Docker replaces a drained task by the version that failed",
-            Self::NoRestart => "its restart condition is `none`, so Docker does not replace a drained task",
-            Self::RestartLimit => "it has `max_attempts` without a `window`, and each drain counts as an attempt",
+            Self::PausedUpdate => {
+                "its update is paused, so Docker replaces a drained task by the version that failed"
+            }
+            Self::NoRestart => {
+                "its restart condition is `none`, so Docker does not replace a drained task"
+            }
+            Self::RestartLimit => {
+                "it has `max_attempts` without a `window`, and each drain counts as an attempt"
+            }
         })
     }
 }

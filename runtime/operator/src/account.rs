@@ -1,5 +1,5 @@
-//! Progress of a cluster as its provider shows it, without access to the Swarm. The tag of a manager's volume shows that its node joined: the
-//! Swarm leader writes it once the node is ready.
+//! Progress of a cluster as its provider shows it, without access to the Swarm. The tag of a
+//! manager's volume shows that its node joined: the Swarm leader writes it once the node is ready.
 
 use std::time::Duration;
 
@@ -23,16 +23,25 @@ impl Operator {
     pub async fn is_formed(&self) -> Result<bool, OperatorError> {
         match self.cluster_claim().await? {
             None => Ok(false),
-            Some(cluster_claim) => Ok(kit_planner::is_formed(&self.list(&cluster_claim.uid, None).await?)),
+            Some(cluster_claim) => Ok(kit_planner::is_formed(
+                &self.list(&cluster_claim.uid, None).await?,
+            )),
         }
     }
 
-    /// Returns the error of a command that needs the committed revision, when only the provider can be reached.
+    /// Returns the error of a command that needs the committed revision, when only the provider can
+    /// be reached.
     pub async fn needs_a_manager(&self, spec: &Spec) -> OperatorError {
         let cluster = self.connection.cluster();
-        let why =
-            format!("cannot compare the file with cluster {cluster}: only its managers know the committed revision");
-        let causes = self.reach_for(Some(spec)).await.err().map(|error| error.causes).unwrap_or_default();
+        let why = format!(
+            "cannot compare the file with cluster {cluster}: only its managers know the committed revision"
+        );
+        let causes = self
+            .reach_for(Some(spec))
+            .await
+            .err()
+            .map(|error| error.causes)
+            .unwrap_or_default();
         OperatorError::new(codes::NOT_REACHABLE, why).with_causes(causes).with_help(
             "nothing was committed. If ssh times out, open port 22 for this computer's address in the EC2 console. If the managers are down, \
              `kitc recover` starts them. `kitc explain KIT8030` says what else a login needs",
@@ -42,7 +51,8 @@ impl Operator {
     /// Waits until all resources and machines exist, and the managers have joined the Swarm.
     ///
     /// # Errors
-    /// If it takes longer than `time_limit`, a machine has another revision, or the managers only know a part of this one.
+    /// If it takes longer than `time_limit`, a machine has another revision, or the managers only
+    /// know a part of this one.
     pub async fn wait_through_provider(
         &self,
         revision: &Revision,
@@ -50,28 +60,49 @@ impl Operator {
         progress: &dyn Progress,
     ) -> Result<(), OperatorError> {
         if self.check_managers_have_revision(revision).await.is_err() {
-            self.follow_through_provider(&self.initial_revision(revision)?.spec, time_limit, progress).await?;
+            self.follow_through_provider(
+                &self.initial_revision(revision)?.spec,
+                time_limit,
+                progress,
+            )
+            .await?;
             self.check_managers_have_revision(revision).await?;
         }
-        self.follow_through_provider(&revision.spec, time_limit, progress).await
+        self.follow_through_provider(&revision.spec, time_limit, progress)
+            .await
     }
 
     /// Checks that the managers know all of `revision`, as far as the provider shows that.
     ///
     /// # Errors
-    /// If the first manager only got a part of it, and another group has no machine yet: then the rest was not committed.
-    pub async fn check_managers_have_revision(&self, revision: &Revision) -> Result<(), OperatorError> {
+    /// If the first manager only got a part of it, and another group has no machine yet: then the
+    /// rest was not committed.
+    pub async fn check_managers_have_revision(
+        &self,
+        revision: &Revision,
+    ) -> Result<(), OperatorError> {
         if self
             .initial_revision(revision)
             .is_ok_and(|initial_revision| initial_revision.spec.revision == revision.spec.revision)
         {
             return Ok(());
         }
-        let cluster_claim = self.cluster_claim().await?.ok_or_else(|| self.not_formed())?;
+        let cluster_claim = self
+            .cluster_claim()
+            .await?
+            .ok_or_else(|| self.not_formed())?;
         let inventory = self.list(&cluster_claim.uid, Some(&revision.spec)).await?;
-        let mut groups = revision.spec.groups.values().filter(|group| group.count > 0);
-        if groups.all(|group| inventory.machines.iter().any(|machine| machine.ownership.address.group() == group.name))
-        {
+        let mut groups = revision
+            .spec
+            .groups
+            .values()
+            .filter(|group| group.count > 0);
+        if groups.all(|group| {
+            inventory
+                .machines
+                .iter()
+                .any(|machine| machine.ownership.address.group() == group.name)
+        }) {
             return Ok(());
         }
         let why = format!(
@@ -93,7 +124,10 @@ impl Operator {
         let total = targets_of(spec);
         let mut lost = Lost::default();
         loop {
-            let cluster_claim = self.cluster_claim().await?.ok_or_else(|| self.not_formed())?;
+            let cluster_claim = self
+                .cluster_claim()
+                .await?
+                .ok_or_else(|| self.not_formed())?;
             let waits = match self.list(&cluster_claim.uid, Some(spec)).await {
                 Ok(inventory) => match missing_parts(spec, &inventory) {
                     Ok(missing_parts) if missing_parts.is_empty() => {
@@ -110,7 +144,8 @@ impl Operator {
                         text
                     }
                     Err(address) => {
-                        let why = format!("the machine of {address} was created from another revision");
+                        let why =
+                            format!("the machine of {address} was created from another revision");
                         return Err(OperatorError::new(codes::NO_MANAGER_ANSWERS, why)
                             .with_help("run the same command again on a computer that can log in to a manager"));
                     }
@@ -121,7 +156,10 @@ impl Operator {
                 }
             };
             if Instant::now() >= deadline {
-                let why = format!("the cluster is not up to date after {} s: {waits}", time_limit.as_secs());
+                let why = format!(
+                    "the cluster is not up to date after {} s: {waits}",
+                    time_limit.as_secs()
+                );
                 return Err(OperatorError::new(codes::NOT_CONVERGED, why)
                     .with_help("the managers continue; `kitc status` shows the reason"));
             }
@@ -130,28 +168,46 @@ impl Operator {
     }
 }
 
-/// Returns everything that is missing or not ready. An error has the address of a machine from another revision.
+/// Returns everything that is missing or not ready. An error has the address of a machine from
+/// another revision.
 fn missing_parts(spec: &Spec, inventory: &Inventory) -> Result<Vec<(Address, String)>, Address> {
     let mut missing_parts = Vec::new();
     for resource in &spec.resources {
-        if !inventory.resources.iter().any(|live| live.address == resource.address && live.ready) {
+        if !inventory
+            .resources
+            .iter()
+            .any(|live| live.address == resource.address && live.ready)
+        {
             missing_parts.push((resource.address.clone(), "not created yet".to_owned()));
         }
     }
     for group in spec.groups.values() {
         let slots = (1..=group.count).map(|slot| Address::of_slot(&group.name, slot));
-        let addresses: Vec<Address> = if group.members.is_empty() { slots.collect() } else { group.members.clone() };
+        let addresses: Vec<Address> = if group.members.is_empty() {
+            slots.collect()
+        } else {
+            group.members.clone()
+        };
         for address in addresses {
-            let live: Vec<&Machine> =
-                inventory.machines_of(&address).filter(|machine| !machine.state.is_terminal()).collect();
+            let live: Vec<&Machine> = inventory
+                .machines_of(&address)
+                .filter(|machine| !machine.state.is_terminal())
+                .collect();
             let why = match live.as_slice() {
                 [] => Some("no machine yet".to_owned()),
-                [machine] if spec.content_of(&address) != Some(&machine.ownership.content) => return Err(address),
-                [machine] if machine.state != MachineState::Running => {
-                    Some(format!("machine {} {}", machine.id, kit_planner::machine_state(machine.state)))
+                [machine] if spec.content_of(&address) != Some(&machine.ownership.content) => {
+                    return Err(address);
                 }
+                [machine] if machine.state != MachineState::Running => Some(format!(
+                    "machine {} {}",
+                    machine.id,
+                    kit_planner::machine_state(machine.state)
+                )),
                 [machine] => {
-                    let wants = spec.members.get(&address).is_some_and(|member| member.volume.is_some());
+                    let wants = spec
+                        .members
+                        .get(&address)
+                        .is_some_and(|member| member.volume.is_some());
                     let volume = inventory.volume_of(&address);
                     let holds = volume
                         .and_then(|volume| volume.holder())
@@ -159,7 +215,9 @@ fn missing_parts(spec: &Spec, inventory: &Inventory) -> Result<Vec<(Address, Str
                     match volume {
                         _ if !wants => None,
                         // Only a manager's volume has the tag.
-                        Some(volume) if holds && (volume.formed || group.role != Role::Manager) => None,
+                        Some(volume) if holds && (volume.formed || group.role != Role::Manager) => {
+                            None
+                        }
                         Some(_) if holds => Some("node has not joined the Swarm yet".to_owned()),
                         _ => Some("volume is not attached yet".to_owned()),
                     }

@@ -1,7 +1,8 @@
 //! Applies a revision: creates a new cluster, or commits a change to a running one.
 //!
-//! The operator creates the cluster's claim, the declared resources, the managers' volumes and the first manager. Once that has initialized
-//! the Swarm, the controllers create everything else. Rollbacks, pause, resume and destruction are commits too.
+//! The operator creates the cluster's claim, the declared resources, the managers' volumes and the
+//! first manager. Once that has initialized the Swarm, the controllers create everything else.
+//! Rollbacks, pause, resume and destruction are commits too.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -11,9 +12,9 @@ use std::time::Duration;
 use kit_controller::{describe_failure, logged, spec_of};
 use kit_graph::{Graph, Instance};
 use kit_model::{
-    Action, Address, Authority, Call, CallError, CallId, ClusterClaim, ClusterState, ClusterUid, Commit, Condition,
-    ErrorClass, Generation, Inventory, MachineId, Outcome, Plan, RevisionId, Snapshot, Spec, Step, StoreError, Token,
-    Volume, VolumeSource,
+    Action, Address, Authority, Call, CallError, CallId, ClusterClaim, ClusterState, ClusterUid,
+    Commit, Condition, ErrorClass, Generation, Inventory, MachineId, Outcome, Plan, RevisionId,
+    Snapshot, Spec, Step, StoreError, Token, Volume, VolumeSource,
 };
 use kit_planner::{ChangeRefused, LeaseGuard, Resume, RetryTracker};
 use kit_provider::{Revision, damaged};
@@ -36,7 +37,8 @@ const BOOT_CHECK_EVERY: Duration = Duration::from_secs(10);
 pub struct Bootstrapped {
     /// The cluster's ID.
     pub uid: ClusterUid,
-    /// True if this process created the first manager, which then initialized the Swarm with the given revision.
+    /// True if this process created the first manager, which then initialized the Swarm with the
+    /// given revision.
     pub created_first_manager: bool,
 }
 
@@ -51,12 +53,21 @@ impl Operator {
             return Ok(cluster_claim);
         }
         let uid = random_uid().map_err(|error| {
-            OperatorError::new(codes::STATE_UNREADABLE, format!("cannot read a random ID from the kernel: {error}"))
+            OperatorError::new(
+                codes::STATE_UNREADABLE,
+                format!("cannot read a random ID from the kernel: {error}"),
+            )
         })?;
-        self.call_provider(self.connection.provider().claim_cluster(self.connection.cluster(), uid)).await
+        self.call_provider(
+            self.connection
+                .provider()
+                .claim_cluster(self.connection.cluster(), uid),
+        )
+        .await
     }
 
-    /// Creates the cluster until its first manager has initialized the Swarm. May be interrupted and repeated, also by several operators at once.
+    /// Creates the cluster until its first manager has initialized the Swarm. May be interrupted
+    /// and repeated, also by several operators at once.
     ///
     /// # Errors
     /// If the provider refuses permanently, or the Swarm is not initialized within `timeout`.
@@ -68,7 +79,9 @@ impl Operator {
     ) -> Result<Bootstrapped, OperatorError> {
         let revision = &self.initial_revision(revision)?;
         if let Some(bootstrap) = self.connection.bootstrap() {
-            bootstrap.prepare(revision, &|line| progress.step(line)).await?;
+            bootstrap
+                .prepare(revision, &|line| progress.step(line))
+                .await?;
         }
         self.prepare_hosts(&revision.spec, progress).await?;
         let uid = self.claim().await?.uid;
@@ -81,7 +94,8 @@ impl Operator {
         let (mut attempts, mut boots) = (RetryTracker::default(), BootWatch::default());
         loop {
             match self.list(&uid, Some(&revision.spec)).await {
-                // Checked before each request: once the Swarm is initialized, the operator creates nothing more.
+                // Checked before each request: once the Swarm is initialized, the operator creates
+                // nothing more.
                 Ok(inventory) if kit_planner::is_formed(&inventory) => {
                     if let Some(store) = self
                         .connection
@@ -89,10 +103,14 @@ impl Operator {
                         .secret_store()
                         .filter(|_| is_prepared && !revision.spec.fingerprints.is_empty())
                     {
-                        // The first manager usually deleted them already. After an error, they are deleted with the cluster.
+                        // The first manager usually deleted them already. After an error, they are
+                        // deleted with the cluster.
                         let _ = store.forget_secrets(&uid).await;
                     }
-                    return Ok(Bootstrapped { uid, created_first_manager });
+                    return Ok(Bootstrapped {
+                        uid,
+                        created_first_manager,
+                    });
                 }
                 Ok(inventory) => {
                     if let (false, Some(seed)) = (is_prepared, revision.spec.seed()) {
@@ -100,26 +118,47 @@ impl Operator {
                         is_prepared = true;
                     }
                     let now = self.connection.clock_now();
-                    let mut plan = kit_planner::bootstrap(&revision.spec, &uid, &inventory, &mut attempts, now);
-                    // The operator may have corrected the file since an earlier attempt, such as the addresses in a firewall.
-                    let changes = kit_planner::update_resources(&revision.spec, &revision.spec, &uid, &inventory).steps;
-                    let is_change = |step: &Step| matches!(step.action, Action::CreateResource { changes: true, .. });
-                    plan.steps.splice(..0, changes.into_iter().filter(is_change));
+                    let mut plan = kit_planner::bootstrap(
+                        &revision.spec,
+                        &uid,
+                        &inventory,
+                        &mut attempts,
+                        now,
+                    );
+                    // The operator may have corrected the file since an earlier attempt, such as
+                    // the addresses in a firewall.
+                    let changes = kit_planner::update_resources(
+                        &revision.spec,
+                        &revision.spec,
+                        &uid,
+                        &inventory,
+                    )
+                    .steps;
+                    let is_change = |step: &Step| {
+                        matches!(step.action, Action::CreateResource { changes: true, .. })
+                    };
+                    plan.steps
+                        .splice(..0, changes.into_iter().filter(is_change));
                     // Members count once they are ready, which is later.
                     let done = inventory.resources.iter().filter(|live| live.ready).count();
                     let mut sends = false;
                     for step in &plan.steps {
                         // A request that was sent shortly before does not block the others.
-                        sends = self.bootstrap_step(&uid, step, &mut attempts, progress, &mut waits_for).await?;
+                        sends = self
+                            .bootstrap_step(&uid, step, &mut attempts, progress, &mut waits_for)
+                            .await?;
                         if sends {
-                            created_first_manager |= matches!(step.action, Action::CreateMachine(_));
+                            created_first_manager |=
+                                matches!(step.action, Action::CreateMachine(_));
                             break;
                         }
                     }
                     if plan.steps.is_empty() {
                         waits_for = first_condition(&plan, &inventory).unwrap_or(waits_for);
                         if self.connection.route() == Route::ProviderOnly {
-                            boot_error = self.watch_boots(&revision.spec, &inventory, &mut boots, progress).await?;
+                            boot_error = self
+                                .watch_boots(&revision.spec, &inventory, &mut boots, progress)
+                                .await?;
                         } else if Instant::now() >= next_boot_check && !self.has_hosts() {
                             boot_error = self.first_boot_error(&plan).await;
                             next_boot_check = Instant::now() + BOOT_CHECK_EVERY;
@@ -129,7 +168,8 @@ impl Operator {
                     if !sends {
                         progress.waiting(done.min(total), total, &self.translate(&waits_for));
                     }
-                    // The next step follows at once. The same one is repeated only after a pause, because listings may lag.
+                    // The next step follows at once. The same one is repeated only after a pause,
+                    // because listings may lag.
                     if sends && Instant::now() < deadline {
                         continue;
                     }
@@ -154,14 +194,26 @@ impl Operator {
         }
     }
 
-    /// Returns the revision to create the cluster with: `revision`, or the part of it that fits into the request for the first machine.
+    /// Returns the revision to create the cluster with: `revision`, or the part of it that fits
+    /// into the request for the first machine.
     pub(crate) fn initial_revision(&self, revision: &Revision) -> Result<Revision, OperatorError> {
-        let Err(too_large) = self.check_size(revision) else { return Ok(revision.clone()) };
+        let Err(too_large) = self.check_size(revision) else {
+            return Ok(revision.clone());
+        };
         let managers = revision.managers_only()?;
-        let Err(why) = self.check_size(&managers) else { return Ok(managers) };
+        let Err(why) = self.check_size(&managers) else {
+            return Ok(managers);
+        };
         let has_other_groups = managers.spec.revision != revision.spec.revision;
-        let why = if has_other_groups { format!("{why}, even with only the group of managers") } else { too_large };
-        Err(kit_provider::invalid_settings(&revision.spec.provider.kind, why))
+        let why = if has_other_groups {
+            format!("{why}, even with only the group of managers")
+        } else {
+            too_large
+        };
+        Err(kit_provider::invalid_settings(
+            &revision.spec.provider.kind,
+            why,
+        ))
     }
 
     fn check_size(&self, revision: &Revision) -> Result<(), String> {
@@ -172,11 +224,17 @@ impl Operator {
             kit_planner::machine_request(&uid, &revision.spec, &seed.address, Generation(0), token)
         });
         seed.zip(self.connection.bootstrap())
-            .map_or(Ok(()), |(seed, bootstrap)| bootstrap.check_size(&seed, &revision.bytes))
+            .map_or(Ok(()), |(seed, bootstrap)| {
+                bootstrap.check_size(&seed, &revision.bytes)
+            })
     }
 
     /// Prepares what the first manager needs to initialize the Swarm with `revision`.
-    async fn prepare_first_manager(&self, seed: &Address, revision: &Revision) -> Result<(), OperatorError> {
+    async fn prepare_first_manager(
+        &self,
+        seed: &Address,
+        revision: &Revision,
+    ) -> Result<(), OperatorError> {
         match (self.connection.bootstrap(), self.connection.route()) {
             (Some(bootstrap), route) => {
                 bootstrap.finish_claim(revision).await?;
@@ -188,26 +246,40 @@ impl Operator {
             (None, Route::Simulated) => self.connection.cache_first_revision(seed, revision).await,
             (None, _) => {
                 let cluster = self.connection.cluster();
-                let why = format!("cannot create {seed} as the first manager: cluster {cluster} already has managers");
+                let why = format!(
+                    "cannot create {seed} as the first manager: cluster {cluster} already has managers"
+                );
                 Err(OperatorError::new(codes::CANNOT_APPLY, why))
             }
         }
     }
 
-    /// Asks the running machine of the first manager for the error of its boot. It has no leader to report that to.
+    /// Asks the running machine of the first manager for the error of its boot. It has no leader to
+    /// report that to.
     async fn first_boot_error(&self, plan: &Plan) -> Option<String> {
-        let joining = plan.blocked.iter().find(|blocked| matches!(blocked.reason, Condition::Joining { .. }))?;
+        let joining = plan
+            .blocked
+            .iter()
+            .find(|blocked| matches!(blocked.reason, Condition::Joining { .. }))?;
         let address = joining.address.as_ref()?;
-        let answer = timeout(BOOT_CHECK_EVERY, self.connection.run_kitc(address, &["boot", "--last-error"])).await;
+        let answer = timeout(
+            BOOT_CHECK_EVERY,
+            self.connection.run_kitc(address, &["boot", "--last-error"]),
+        )
+        .await;
         let why = serde_json::from_slice::<Option<String>>(&answer.ok()?.ok()?).ok()??;
         Some(format!("{address}: {}", Condition::BootFailed { why }))
     }
 
-    /// Returns the error of an operator that found no cluster to change, when another one created it first, as `revision`.
+    /// Returns the error of an operator that found no cluster to change, when another one created
+    /// it first, as `revision`.
     #[must_use]
     pub fn formed_by_another(&self, revision: &RevisionId) -> OperatorError {
-        let why =
-            format!("another process created {} first, as revision {}", self.connection.cluster(), revision.short());
+        let why = format!(
+            "another process created {} first, as revision {}",
+            self.connection.cluster(),
+            revision.short()
+        );
         OperatorError::new(codes::BASE_MOVED, why)
             .with_help("run the same command again: it shows the changes and commits them")
     }
@@ -221,13 +293,18 @@ impl Operator {
         progress: &dyn Progress,
         waits_for: &mut String,
     ) -> Result<bool, OperatorError> {
-        let Some(outcome) = self.send(uid, step, attempts, progress).await else { return Ok(false) };
+        let Some(outcome) = self.send(uid, step, attempts, progress).await else {
+            return Ok(false);
+        };
         if let Outcome::Refused(error) = &outcome
             && (matches!(error.class, ErrorClass::Fatal | ErrorClass::Conflict)
                 || self.connection.provider().remedy(&error.code).is_some())
         {
             let refusal = self.with_remedy(step_refused(step, error), &error.code);
-            return Err(OperatorError { message: self.translate(&refusal.message), ..refusal });
+            return Err(OperatorError {
+                message: self.translate(&refusal.message),
+                ..refusal
+            });
         }
         *waits_for = format!("{}: {}", step.address, step.action.verb());
         if let Some(failure) = describe_failure(&outcome) {
@@ -244,7 +321,8 @@ fn first_condition(plan: &Plan, inventory: &Inventory) -> Option<String> {
         Some(address) => {
             format!(
                 "{address}: {}",
-                kit_planner::host_problem(inventory, address).unwrap_or_else(|| blocked.reason.to_string())
+                kit_planner::host_problem(inventory, address)
+                    .unwrap_or_else(|| blocked.reason.to_string())
             )
         }
         None => blocked.reason.to_string(),
@@ -262,12 +340,17 @@ impl Operator {
             id: CallId(NEXT_CALL.fetch_add(1, Ordering::Relaxed)),
             address: address.clone(),
             authority: Authority::Operator,
-            not_after_boot_ms: self.connection.clock_now().boot_ms.saturating_add(self.connection.policy().lease_ms),
+            not_after_boot_ms: self
+                .connection
+                .clock_now()
+                .boot_ms
+                .saturating_add(self.connection.policy().lease_ms),
             action,
         }
     }
 
-    /// Sends one step once, and reports it. None if the same step was sent shortly before: the next listing shows its result.
+    /// Sends one step once, and reports it. None if the same step was sent shortly before: the next
+    /// listing shows its result.
     pub(crate) async fn send(
         &self,
         uid: &ClusterUid,
@@ -277,7 +360,12 @@ impl Operator {
     ) -> Option<Outcome> {
         let now = self.connection.clock_now();
         attempts.may_send(&step.address, &step.action, now).ok()?;
-        progress.step(&self.translate(&format!("{}: {} ({})", step.address, step.action.verb(), step.why)));
+        progress.step(&self.translate(&format!(
+            "{}: {} ({})",
+            step.address,
+            step.action.verb(),
+            step.why
+        )));
         let policy = self.connection.policy();
         let call = self.call(&step.address, step.action.clone());
         let lease_guard = LeaseGuard::operator();
@@ -293,13 +381,19 @@ impl Operator {
         let send = async {
             timeout(self.time_limit(), provider.send(uid, &call, &admission))
                 .await
-                .unwrap_or_else(|_| Outcome::Unknown("the provider did not answer in time".to_owned()))
+                .unwrap_or_else(|_| {
+                    Outcome::Unknown("the provider did not answer in time".to_owned())
+                })
         };
         let outcome = logged(&call, send).await;
         fail_point(Point::OperatorCallAnswered, call.action.verb());
         attempts.answered(&call, &outcome, self.connection.clock_now(), &policy);
         if let Some(failure) = describe_failure(&outcome) {
-            progress.step(&self.translate(&format!("{}: {}: {failure}", step.address, step.action.verb())));
+            progress.step(&self.translate(&format!(
+                "{}: {}: {failure}",
+                step.address,
+                step.action.verb()
+            )));
         }
         Some(outcome)
     }
@@ -308,7 +402,9 @@ impl Operator {
 /// Returns an error if a step can never succeed.
 pub(crate) fn check_not_fatal(step: &Step, outcome: Option<&Outcome>) -> Result<(), OperatorError> {
     match outcome {
-        Some(Outcome::Refused(error)) if error.class == ErrorClass::Fatal => Err(step_refused(step, error)),
+        Some(Outcome::Refused(error)) if error.class == ErrorClass::Fatal => {
+            Err(step_refused(step, error))
+        }
         _ => Ok(()),
     }
 }
@@ -321,7 +417,8 @@ pub(crate) fn step_refused(step: &Step, error: &CallError) -> OperatorError {
 
 /// Commits.
 impl Operator {
-    /// Commits `new`, which was planned against the revision `base`. Its new and changed resources are ready before.
+    /// Commits `new`, which was planned against the revision `base`. Its new and changed resources
+    /// are ready before.
     ///
     /// # Errors
     /// If another revision is committed by now, the change is not allowed, or no manager answers.
@@ -338,34 +435,50 @@ impl Operator {
         let commits = |cluster_state: &ClusterState| {
             kit_planner::commit_revision(cluster_state, base, &committed, &new.spec, &can_change)
         };
-        if reached.cluster_state.as_ref().is_some_and(|cluster_state| commits(&cluster_state.value).is_ok()) {
+        if reached
+            .cluster_state
+            .as_ref()
+            .is_some_and(|cluster_state| commits(&cluster_state.value).is_ok())
+        {
             self.prepare_hosts(&new.spec, progress).await?;
-            self.update_resources(&committed, &new.spec.at_maximum(), progress).await?;
+            self.update_resources(&committed, &new.spec.at_maximum(), progress)
+                .await?;
         }
-        let commit = Commit { by: author(), at_wall_ms: self.connection.clock_now().wall_ms };
-        self.change_state(Some(&committed), Some((&new.spec.revision, &new.bytes)), &|cluster_state| {
-            match commits(cluster_state) {
-                Ok(next) => Ok(next.signed(commit.clone())),
-                // Committed before, possibly by an earlier attempt whose answer was lost.
-                Err(ChangeRefused::NothingChanged) => Ok(cluster_state.clone()),
-                Err(ChangeRefused::BaseMoved { .. }) if cluster_state.revision == new.spec.revision => {
-                    Ok(cluster_state.clone())
+        let commit = Commit {
+            by: author(),
+            at_wall_ms: self.connection.clock_now().wall_ms,
+        };
+        self.change_state(
+            Some(&committed),
+            Some((&new.spec.revision, &new.bytes)),
+            &|cluster_state| {
+                match commits(cluster_state) {
+                    Ok(next) => Ok(next.signed(commit.clone())),
+                    // Committed before, possibly by an earlier attempt whose answer was lost.
+                    Err(ChangeRefused::NothingChanged) => Ok(cluster_state.clone()),
+                    Err(ChangeRefused::BaseMoved { .. })
+                        if cluster_state.revision == new.spec.revision =>
+                    {
+                        Ok(cluster_state.clone())
+                    }
+                    Err(refusal) => Err(refused(refusal)),
                 }
-                Err(refusal) => Err(refused(refusal)),
-            }
-        })
+            },
+        )
         .await
     }
 
-    /// Adds the rights that the managers need for this version and for the machines of `spec`. Returns the role whose rights changed. Does nothing on
-    /// a manager, which cannot change its own rights.
+    /// Adds the rights that the managers need for this version and for the machines of `spec`.
+    /// Returns the role whose rights changed. Does nothing on a manager, which cannot change its
+    /// own rights.
     ///
     /// # Errors
     /// If the provider does not answer, or the operator lacks the right.
     pub async fn update_iam_policy(&self, spec: &Spec) -> Result<Option<String>, OperatorError> {
         match self.connection.provider().permissions() {
             Some(permissions) if self.connection.route() != Route::OnManager => {
-                self.call_provider(permissions.update_permissions(spec)).await
+                self.call_provider(permissions.update_permissions(spec))
+                    .await
             }
             _ => Ok(None),
         }
@@ -381,7 +494,10 @@ impl Operator {
         wanted: Option<&str>,
     ) -> Result<RevisionId, OperatorError> {
         let reached = self.reach_for(spec).await?;
-        let cluster_state = reached.cluster_state.ok_or_else(|| self.not_formed())?.value;
+        let cluster_state = reached
+            .cluster_state
+            .ok_or_else(|| self.not_formed())?
+            .value;
         kit_planner::rollback_target(&cluster_state, wanted).map_err(refused)
     }
 
@@ -393,7 +509,10 @@ impl Operator {
         let reached = self.reach_for(None).await?;
         let bytes = self.revision_at(&reached, revision).await?;
         let spec = spec_of(&bytes, revision).map_err(|why| damaged(revision, &why))?;
-        Ok(Revision { spec: Arc::new(spec), bytes })
+        Ok(Revision {
+            spec: Arc::new(spec),
+            bytes,
+        })
     }
 
     /// Returns the committed revision and its graph.
@@ -402,41 +521,73 @@ impl Operator {
     /// If no manager answers, nothing was committed yet, or it cannot be read.
     pub async fn committed_graph(&self) -> Result<(RevisionId, Graph), OperatorError> {
         let reached = self.reach_for(None).await?;
-        let revision = reached.cluster_state.as_ref().ok_or_else(|| self.not_formed())?.value.revision.clone();
+        let revision = reached
+            .cluster_state
+            .as_ref()
+            .ok_or_else(|| self.not_formed())?
+            .value
+            .revision
+            .clone();
         let bytes = self.revision_at(&reached, &revision).await?;
-        let graph = Graph::from_bytes(&bytes).map_err(|error| damaged(&revision, &error.to_string()))?;
+        let graph =
+            Graph::from_bytes(&bytes).map_err(|error| damaged(&revision, &error.to_string()))?;
         Ok((revision, graph))
     }
 
-    /// Returns the committed revision and its graph. While no manager answers, returns the last one that this machine knows, which may be outdated.
+    /// Returns the committed revision and its graph. While no manager answers, returns the last one
+    /// that this machine knows, which may be outdated.
     pub async fn last_known_graph(&self) -> Option<(RevisionId, Graph)> {
         if let Ok(committed) = self.committed_graph().await {
             return Some(committed);
         }
-        let (cluster_state, bytes) = self.cached_revision(&self.cluster_claim().await.ok()??.uid).await?;
-        Some((cluster_state.value.revision, Graph::from_bytes(&bytes).ok()?))
+        let (cluster_state, bytes) = self
+            .cached_revision(&self.cluster_claim().await.ok()??.uid)
+            .await?;
+        Some((
+            cluster_state.value.revision,
+            Graph::from_bytes(&bytes).ok()?,
+        ))
     }
 
     /// Pauses all changes and repairs. The operator's name is added to the reason.
     ///
     /// # Errors
     /// If no manager answers, or the cluster is being destroyed.
-    pub async fn pause(&self, spec: Option<&Spec>, why: Option<&str>) -> Result<Changed, OperatorError> {
+    pub async fn pause(
+        &self,
+        spec: Option<&Spec>,
+        why: Option<&str>,
+    ) -> Result<Changed, OperatorError> {
         let by = author();
         // A long reason is shortened, so that the name fits.
-        let room = kit_planner::MAX_PAUSE_REASON_CHARS.saturating_sub(by.chars().count() + " ()".len());
+        let room =
+            kit_planner::MAX_PAUSE_REASON_CHARS.saturating_sub(by.chars().count() + " ()".len());
         let cut = |why: &str| why.chars().take(room).collect::<String>();
-        let why = why.map_or_else(|| format!("no reason is_prepared ({by})"), |why| format!("{} ({by})", cut(why)));
-        self.change_state(spec, None, &|cluster_state| kit_planner::pause(cluster_state, &why).map_err(refused)).await
+        let why = why.map_or_else(
+            || format!("no reason is_prepared ({by})"),
+            |why| format!("{} ({by})", cut(why)),
+        );
+        self.change_state(spec, None, &|cluster_state| {
+            kit_planner::pause(cluster_state, &why).map_err(refused)
+        })
+        .await
     }
 
     /// Continues after a pause or failures.
     ///
     /// # Errors
     /// If no manager answers, an address does not exist, or the cluster is being destroyed.
-    pub async fn resume(&self, spec: Option<&Spec>, what: &Resume) -> Result<Changed, OperatorError> {
+    pub async fn resume(
+        &self,
+        spec: Option<&Spec>,
+        what: &Resume,
+    ) -> Result<Changed, OperatorError> {
         let reached = self.reach_for(spec).await?;
-        let cluster_state = reached.cluster_state.clone().ok_or_else(|| self.not_formed())?.value;
+        let cluster_state = reached
+            .cluster_state
+            .clone()
+            .ok_or_else(|| self.not_formed())?
+            .value;
         let committed = self.spec_at(&reached, &cluster_state.revision).await?;
         self.change_state(spec, None, &|cluster_state| {
             kit_planner::resume(cluster_state, &committed, what).map_err(refused)
@@ -444,13 +595,23 @@ impl Operator {
         .await
     }
 
-    /// Orders a new machine for `address`, or a new volume with the data of `snapshot`. The leader carries it out.
+    /// Orders a new machine for `address`, or a new volume with the data of `snapshot`. The leader
+    /// carries it out.
     ///
     /// # Errors
-    /// If no manager answers, the member does not exist or cannot be replaced, or the cluster is being destroyed.
-    pub async fn order(&self, address: &Address, source: Option<&VolumeSource>) -> Result<Changed, OperatorError> {
+    /// If no manager answers, the member does not exist or cannot be replaced, or the cluster is
+    /// being destroyed.
+    pub async fn order(
+        &self,
+        address: &Address,
+        source: Option<&VolumeSource>,
+    ) -> Result<Changed, OperatorError> {
         let reached = self.reach_for(None).await?;
-        let cluster_state = reached.cluster_state.clone().ok_or_else(|| self.not_formed())?.value;
+        let cluster_state = reached
+            .cluster_state
+            .clone()
+            .ok_or_else(|| self.not_formed())?
+            .value;
         let committed = self.spec_at(&reached, &cluster_state.revision).await?;
         self.change_state(None, None, &|cluster_state| {
             kit_planner::order(cluster_state, &committed, address, source).map_err(refused)
@@ -461,39 +622,69 @@ impl Operator {
     /// Returns the snapshots of a member's volumes, and its retired volumes, each the newest first.
     ///
     /// # Errors
-    /// If the provider does not answer, or the cluster or the member does not exist, or it has neither.
-    pub async fn restore_sources(&self, address: &Address) -> Result<(Vec<Snapshot>, Vec<Volume>), OperatorError> {
-        let known = self.last_known_graph().await.and_then(|(_, graph)| Spec::from_graph(&graph).ok());
-        let why = match known.as_ref().map(|spec| (spec.content_of(address), spec.volume(address))) {
-            Some((None, None)) => return Err(refused(ChangeRefused::NoSuchAddress { address: address.clone() })),
+    /// If the provider does not answer, or the cluster or the member does not exist, or it has
+    /// neither.
+    pub async fn restore_sources(
+        &self,
+        address: &Address,
+    ) -> Result<(Vec<Snapshot>, Vec<Volume>), OperatorError> {
+        let known = self
+            .last_known_graph()
+            .await
+            .and_then(|(_, graph)| Spec::from_graph(&graph).ok());
+        let why = match known
+            .as_ref()
+            .map(|spec| (spec.content_of(address), spec.volume(address)))
+        {
+            Some((None, None)) => {
+                return Err(refused(ChangeRefused::NoSuchAddress {
+                    address: address.clone(),
+                }));
+            }
             Some((_, None)) if address.slot().is_some() => "only members have volumes",
             Some((_, None)) => "it has no volume",
-            Some(_) if self.connection.provider().snapshots().is_none() => "the provider of this cluster takes none",
-            Some((_, Some(volume))) if volume.snapshots.is_none() => "add `snapshots = { every = 24h }` to its volume",
+            Some(_) if self.connection.provider().snapshots().is_none() => {
+                "the provider of this cluster takes none"
+            }
+            Some((_, Some(volume))) if volume.snapshots.is_none() => {
+                "add `snapshots = { every = 24h }` to its volume"
+            }
             Some(_) | None => "the first one is taken after the time in `every`",
         };
-        let uid = self.cluster_claim().await?.ok_or_else(|| self.not_formed())?.uid;
+        let uid = self
+            .cluster_claim()
+            .await?
+            .ok_or_else(|| self.not_formed())?
+            .uid;
         let snapshots = self.snapshots_of(&uid, address).await?;
         let mut retired = self.list(&uid, known.as_ref()).await?.retired;
         retired.retain(|volume| volume.ownership.address == *address);
         retired.sort_by_key(|volume| std::cmp::Reverse(volume.ownership.generation));
         if snapshots.is_empty() && retired.is_empty() {
-            return Err(OperatorError::new(codes::CHANGE_REFUSED, format!("{address} has no snapshots: {why}")));
+            return Err(OperatorError::new(
+                codes::CHANGE_REFUSED,
+                format!("{address} has no snapshots: {why}"),
+            ));
         }
         Ok((snapshots, retired))
     }
 
-    /// Returns the snapshots of a member's volumes, the newest first. Empty if the provider takes none.
+    /// Returns the snapshots of a member's volumes, the newest first. Empty if the provider takes
+    /// none.
     pub(crate) async fn snapshots_of(
         &self,
         uid: &ClusterUid,
         address: &Address,
     ) -> Result<Vec<Snapshot>, OperatorError> {
-        let Some(snapshots) = self.connection.provider().snapshots() else { return Ok(Vec::new()) };
-        self.call_provider(snapshots.snapshots_of(uid, address)).await
+        let Some(snapshots) = self.connection.provider().snapshots() else {
+            return Ok(Vec::new());
+        };
+        self.call_provider(snapshots.snapshots_of(uid, address))
+            .await
     }
 
-    /// Commits the destruction, which ends all repairs. `managers` are the machines of the managers.
+    /// Commits the destruction, which ends all repairs. `managers` are the machines of the
+    /// managers.
     ///
     /// # Errors
     /// If no manager answers.
@@ -502,15 +693,25 @@ impl Operator {
         spec: Option<&Spec>,
         managers: &BTreeSet<MachineId>,
     ) -> Result<Changed, OperatorError> {
-        self.change_state(spec, None, &|cluster_state: &ClusterState| Ok(kit_planner::destroy(cluster_state, managers)))
-            .await
+        self.change_state(spec, None, &|cluster_state: &ClusterState| {
+            Ok(kit_planner::destroy(cluster_state, managers))
+        })
+        .await
     }
 
     /// Returns the specification of a stored revision, with the current counts.
-    pub(crate) async fn spec_at(&self, reached: &Reached, revision: &RevisionId) -> Result<Arc<Spec>, OperatorError> {
+    pub(crate) async fn spec_at(
+        &self,
+        reached: &Reached,
+        revision: &RevisionId,
+    ) -> Result<Arc<Spec>, OperatorError> {
         let bytes = self.revision_at(reached, revision).await?;
         let spec = Arc::new(spec_of(&bytes, revision).map_err(|why| damaged(revision, &why))?);
-        Ok(reached.cluster_state.as_ref().map(|cluster_state| spec.scaled(&cluster_state.value)).unwrap_or(spec))
+        Ok(reached
+            .cluster_state
+            .as_ref()
+            .map(|cluster_state| spec.scaled(&cluster_state.value))
+            .unwrap_or(spec))
     }
 
     pub(crate) async fn revision_at(
@@ -519,12 +720,17 @@ impl Operator {
         revision: &RevisionId,
     ) -> Result<Arc<[u8]>, OperatorError> {
         let unreadable = |why: &str| {
-            OperatorError::new(codes::NO_MANAGER_ANSWERS, format!("cannot read revision {}: {why}", revision.short()))
+            OperatorError::new(
+                codes::NO_MANAGER_ANSWERS,
+                format!("cannot read revision {}: {why}", revision.short()),
+            )
         };
         match timeout(self.time_limit(), reached.store().revision(revision)).await {
             Ok(Ok(bytes)) => Ok(bytes),
             Ok(Err(StoreError::Corrupt(why))) => Err(damaged(revision, &why)),
-            Ok(Err(StoreError::NoRevision(_))) => Err(damaged(revision, "the Swarm no longer has it")),
+            Ok(Err(StoreError::NoRevision(_))) => {
+                Err(damaged(revision, "the Swarm no longer has it"))
+            }
             Ok(Err(error)) => Err(unreadable(&error.to_string())),
             Err(_) => Err(unreadable("the Swarm did not answer in time")),
         }
@@ -534,13 +740,25 @@ impl Operator {
     ///
     /// # Errors
     /// If no manager answers, or the copy stays damaged.
-    pub async fn repair_revision(&self, revision: &Revision, progress: &dyn Progress) -> Result<(), OperatorError> {
-        let (reached, id) = (self.reach_for(Some(&revision.spec)).await?, &revision.spec.revision);
+    pub async fn repair_revision(
+        &self,
+        revision: &Revision,
+        progress: &dyn Progress,
+    ) -> Result<(), OperatorError> {
+        let (reached, id) = (
+            self.reach_for(Some(&revision.spec)).await?,
+            &revision.spec.revision,
+        );
         if self.spec_at(&reached, id).await.is_ok() {
             return Ok(());
         }
         self.put(&reached, id, &revision.bytes).await?;
-        self.spec_at(&reached, id).await.map_err(|error| OperatorError { help: None, ..error })?;
+        self.spec_at(&reached, id)
+            .await
+            .map_err(|error| OperatorError {
+                help: None,
+                ..error
+            })?;
         progress.step(&format!("stored revision {} again", id.short()));
         Ok(())
     }

@@ -26,7 +26,11 @@ pub struct AutoscaleReport {
 
 impl fmt::Display for AutoscaleReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Autoscaling {}: count {} ({} to {})", self.group, self.count, self.min, self.max)?;
+        write!(
+            f,
+            "Autoscaling {}: count {} ({} to {})",
+            self.group, self.count, self.min, self.max
+        )?;
         if let Some(wanted) = self.wanted {
             write!(f, ", the hook wants {wanted}")?;
         }
@@ -40,7 +44,10 @@ impl fmt::Display for AutoscaleReport {
 impl ClusterView {
     /// Returns the autoscaled groups of the committed revision.
     pub(crate) fn autoscaling(&self) -> Vec<AutoscaleReport> {
-        let leader = self.leader.as_ref().and_then(|leader| self.controllers.get(leader));
+        let leader = self
+            .leader
+            .as_ref()
+            .and_then(|leader| self.controllers.get(leader));
         let report = |group: &GroupSpec| {
             let autoscale = group.autoscale.as_ref()?;
             let scaling = self.cluster_state.as_ref()?.value.scaling.get(&group.name);
@@ -50,9 +57,15 @@ impl ClusterView {
                 min: autoscale.min,
                 max: autoscale.max,
                 wanted: leader.and_then(|leader| leader.status.groups.get(&group.name)?.wanted),
-                cooldown_left_ms: scaling.map_or(0, |scaling| autoscale.cooldown_left_ms(scaling, self.at.wall_ms)),
+                cooldown_left_ms: scaling.map_or(0, |scaling| {
+                    autoscale.cooldown_left_ms(scaling, self.at.wall_ms)
+                }),
             })
         };
-        self.committed().into_iter().flat_map(|spec| spec.groups.values()).filter_map(report).collect()
+        self.committed()
+            .into_iter()
+            .flat_map(|spec| spec.groups.values())
+            .filter_map(report)
+            .collect()
     }
 }

@@ -1,5 +1,5 @@
-//! Boots of the managers that an operator creates in a cloud. No leader hears from these machines, so the operator reads their console
-//! output, and sends `kitc` to those that cannot download it.
+//! Boots of the managers that an operator creates in a cloud. No leader hears from these machines,
+//! so the operator reads their console output, and sends `kitc` to those that cannot download it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, OpenOptions};
@@ -18,14 +18,16 @@ use crate::launches::SeenTerminations;
 use crate::logins::Logins;
 use crate::{Operator, Progress};
 
-/// Time for which a problem must last before the command ends. A machine repeats a failed boot after 15 s, so one failure of a package
-/// mirror ends nothing.
+/// Time for which a problem must last before the command ends. A machine repeats a failed boot
+/// after 15 s, so one failure of a package mirror ends nothing.
 const PATIENCE: Duration = Duration::from_secs(25);
 
-/// The same for a console output that cannot be read. A machine that can download `kitc` boots in this time without the operator.
+/// The same for a console output that cannot be read. A machine that can download `kitc` boots in
+/// this time without the operator.
 const BLIND_PATIENCE: Duration = Duration::from_secs(300);
 
-/// File in a cluster's directory with the revisions that this computer has given to a first manager, one a line.
+/// File in a cluster's directory with the revisions that this computer has given to a first
+/// manager, one a line.
 const FIRST_REVISIONS: &str = "first-revisions";
 
 /// Observations of booting machines.
@@ -50,7 +52,8 @@ impl BootWatch {
 }
 
 impl Operator {
-    /// Reads the console output of the running managers, and sends `kitc` to those that wait for it. Returns the problem of one.
+    /// Reads the console output of the running managers, and sends `kitc` to those that wait for
+    /// it. Returns the problem of one.
     ///
     /// # Errors
     /// If a problem has lasted for [`PATIENCE`], and those of [`Self::check_launches`].
@@ -62,13 +65,31 @@ impl Operator {
         progress: &dyn Progress,
     ) -> Result<Option<String>, OperatorError> {
         self.check_launches(inventory, &mut watch.terminations, progress)?;
-        let members = spec.manager_group().into_iter().flat_map(|group| &group.members);
+        let members = spec
+            .manager_group()
+            .into_iter()
+            .flat_map(|group| &group.members);
         let machines = members.flat_map(|address| inventory.machines_of(address));
         let mut first_problem = None;
         for machine in machines.filter(|machine| machine.state == MachineState::Running) {
-            let Err(problem) = self.watch_boot(spec, inventory, machine, watch, progress).await else { continue };
-            let patience = if problem.code == codes::PROVIDER_SILENT { BLIND_PATIENCE } else { PATIENCE };
-            if watch.problem_since.entry(machine.id.clone()).or_insert_with(Instant::now).elapsed() >= patience {
+            let Err(problem) = self
+                .watch_boot(spec, inventory, machine, watch, progress)
+                .await
+            else {
+                continue;
+            };
+            let patience = if problem.code == codes::PROVIDER_SILENT {
+                BLIND_PATIENCE
+            } else {
+                PATIENCE
+            };
+            if watch
+                .problem_since
+                .entry(machine.id.clone())
+                .or_insert_with(Instant::now)
+                .elapsed()
+                >= patience
+            {
                 return Err(problem);
             }
             first_problem.get_or_insert(problem.in_one_line());
@@ -88,11 +109,15 @@ impl Operator {
         if watch.booted.contains(id) {
             return Ok(());
         }
-        let Some(console) = self.connection.provider().console() else { return Ok(()) };
+        let Some(console) = self.connection.provider().console() else {
+            return Ok(());
+        };
         let output = match self.within_time_limit(console.output(id)).await {
             Ok(output) => output,
             Err(error) if error.is_permanent => {
-                return Err(self.provider_error(&error).about(format!("cannot watch the boot of {address}: {error}")));
+                return Err(self
+                    .provider_error(&error)
+                    .about(format!("cannot watch the boot of {address}: {error}")));
             }
             Err(_) => return Ok(()),
         };
@@ -113,13 +138,20 @@ impl Operator {
                 watch.problem_since.remove(id);
             }
             BootState::Failed => {
-                let error = OperatorError::new(codes::NOT_FORMED, format!("{address} cannot boot on machine {id}"));
-                let setup_for = spec.machine_of(address).and_then(|it| it.properties.get("setup_for")?.as_str());
+                let error = OperatorError::new(
+                    codes::NOT_FORMED,
+                    format!("{address} cannot boot on machine {id}"),
+                );
+                let setup_for = spec
+                    .machine_of(address)
+                    .and_then(|it| it.properties.get("setup_for")?.as_str());
                 let next = match setup_for {
                     Some("new") => "run `kitc destroy`, which keeps the volumes, and `kitc apply`",
                     _ => "run `kitc apply` again: it replaces the machine",
                 };
-                let help = format!("`kitc logs {address}` shows more. If the file is wrong, correct it and {next}");
+                let help = format!(
+                    "`kitc logs {address}` shows more. If the file is wrong, correct it and {next}"
+                );
                 return Err(error.with_causes(log.messages).with_help(help));
             }
             BootState::Booted => drop(watch.booted.insert(id.clone())),
@@ -129,42 +161,74 @@ impl Operator {
     }
 
     async fn send_program(&self, inventory: &Inventory, machine: &Machine) -> Result<(), String> {
-        let login = Logins::of(&self.connection).working(inventory, machine).await.map_err(|it| it.to_string())?;
+        let login = Logins::of(&self.connection)
+            .working(inventory, machine)
+            .await
+            .map_err(|it| it.to_string())?;
         let sha256 = own_sha256().map_err(|error| format!("{OWN_PROGRAM}: {error}"))?;
         login.install_kitc(Path::new(OWN_PROGRAM), sha256).await
     }
 
-    /// Records that this computer gives `revision` to the first manager. After an error, a later `kitc apply` must be repeated once.
+    /// Records that this computer gives `revision` to the first manager. After an error, a later
+    /// `kitc apply` must be repeated once.
     pub(crate) fn note_first_revision(&self, revision: &RevisionId) {
         let directory = self.connection.directory();
-        let open = |()| OpenOptions::new().create(true).append(true).open(directory.join(FIRST_REVISIONS));
-        let _ = private_directory::create(directory).and_then(open).and_then(|mut file| writeln!(file, "{revision}"));
+        let open = |()| {
+            OpenOptions::new()
+                .create(true)
+                .append(true)
+                .open(directory.join(FIRST_REVISIONS))
+        };
+        let _ = private_directory::create(directory)
+            .and_then(open)
+            .and_then(|mut file| writeln!(file, "{revision}"));
     }
 
-    /// True if this computer has given `revision` to the first manager in a cloud, perhaps before the operator corrected the file.
+    /// True if this computer has given `revision` to the first manager in a cloud, perhaps before
+    /// the operator corrected the file.
     #[must_use]
     pub fn has_sent_first(&self, revision: &RevisionId) -> bool {
-        let sent = fs::read_to_string(self.connection.directory().join(FIRST_REVISIONS)).unwrap_or_default();
+        let sent = fs::read_to_string(self.connection.directory().join(FIRST_REVISIONS))
+            .unwrap_or_default();
         sent.lines().any(|line| line == revision.as_str())
     }
 
-    /// Returns the login to a machine of a cloud, by the same kind of address as that of the manager in use. None if the provider does not
-    /// show its host key.
+    /// Returns the login to a machine of a cloud, by the same kind of address as that of the
+    /// manager in use. None if the provider does not show its host key.
     pub async fn login_to(&self, inventory: &Inventory, machine: &Machine) -> Option<SshLogin> {
-        let mut logins = Logins::of(&self.connection).all(inventory, machine).await.ok()?;
+        let mut logins = Logins::of(&self.connection)
+            .all(inventory, machine)
+            .await
+            .ok()?;
         let Some(manager) = self.connection.found_login() else {
             // If none works, ssh shows the error of the best one, or asks for a passphrase.
-            return working_login(logins.clone()).await.ok().or_else(|| logins.into_iter().next());
+            return working_login(logins.clone())
+                .await
+                .ok()
+                .or_else(|| logins.into_iter().next());
         };
         // None for an instance ID.
         let is_private = |login: &SshLogin| {
             let ip = login.host().parse().ok()?;
-            Some(inventory.machines.iter().any(|machine| machine.ip == Some(ip)))
+            Some(
+                inventory
+                    .machines
+                    .iter()
+                    .any(|machine| machine.ip == Some(ip)),
+            )
         };
-        if let Some(index) = logins.iter().position(|login| is_private(login) == is_private(&manager)) {
+        if let Some(index) = logins
+            .iter()
+            .position(|login| is_private(login) == is_private(&manager))
+        {
             return Some(logins.swap_remove(index));
         }
         manager.add_to_known_hosts().await;
-        Some(logins.into_iter().find(|login| is_private(login) == Some(true))?.through(&manager))
+        Some(
+            logins
+                .into_iter()
+                .find(|login| is_private(login) == Some(true))?
+                .through(&manager),
+        )
     }
 }

@@ -4,7 +4,9 @@ use std::time::Duration;
 
 use kit_controller::spec_of;
 use kit_graph::Graph;
-use kit_model::{ClusterState, CommitResult, RevisionId, Spec, StateVersion, StoreError, Versioned};
+use kit_model::{
+    ClusterState, CommitResult, RevisionId, Spec, StateVersion, StoreError, Versioned,
+};
 use kit_swarm::failpoints::{Point, fail_point};
 use kit_system::{OperatorError, codes};
 use tokio::time::{sleep, timeout};
@@ -13,14 +15,16 @@ use crate::Operator;
 use crate::reach::candidates;
 use crate::versions::NeededFormat;
 
-/// Maximum number of attempts, if a controller changes the cluster state at the same time. Its writes take milliseconds, every few seconds.
+/// Maximum number of attempts, if a controller changes the cluster state at the same time. Its
+/// writes take milliseconds, every few seconds.
 const MAX_TRIES: u32 = 30;
 
 /// Pause between attempts.
 const TRY_AGAIN_AFTER: Duration = Duration::from_millis(300);
 
 /// Computes the new cluster state. Must be pure and idempotent.
-pub type Change<'a> = dyn Fn(&ClusterState) -> Result<ClusterState, OperatorError> + Send + Sync + 'a;
+pub type Change<'a> =
+    dyn Fn(&ClusterState) -> Result<ClusterState, OperatorError> + Send + Sync + 'a;
 
 /// Result of a change.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -36,10 +40,12 @@ pub struct Changed {
 impl Operator {
     /// Changes the cluster state with `change`. Stores `revision` before, if it is set.
     ///
-    /// `change` runs before anything is written, so if it fails, nothing is changed. It runs again if another process changed the state.
+    /// `change` runs before anything is written, so if it fails, nothing is changed. It runs again
+    /// if another process changed the state.
     ///
     /// # Errors
-    /// If no manager answers, `change` fails, the managers' `kitc` is too old for the change, or the result of the write stays unknown.
+    /// If no manager answers, `change` fails, the managers' `kitc` is too old for the change, or
+    /// the result of the write stays unknown.
     pub async fn change_state(
         &self,
         spec: Option<&Spec>,
@@ -54,19 +60,26 @@ impl Operator {
         for _ in 0..MAX_TRIES {
             let reached = match self.reach_for(spec).await {
                 Ok(reached) => reached,
-                // Once a write was sent, its result must be found out, even if that takes an election.
+                // Once a write was sent, its result must be found out, even if that takes an
+                // election.
                 Err(error) if lost.is_none() => return Err(error),
                 Err(_) => {
                     sleep(TRY_AGAIN_AFTER).await;
                     continue;
                 }
             };
-            let Some(base) = reached.cluster_state.clone() else { return Err(self.not_formed()) };
+            let Some(base) = reached.cluster_state.clone() else {
+                return Err(self.not_formed());
+            };
             let next = change(&base.value)?;
             let before = first.get_or_insert_with(|| base.value.clone()).clone();
             if next == base.value {
                 let unchanged = lost.is_none();
-                return Ok(Changed { before, now: base, unchanged });
+                return Ok(Changed {
+                    before,
+                    now: base,
+                    unchanged,
+                });
             }
             let needed = NeededFormat::for_change(&base.value, &next, graph.as_ref());
             if needed > checked_format {
@@ -90,25 +103,35 @@ impl Operator {
             match self.write(&reached, base.version, &next).await {
                 CommitResult::Committed(version) => {
                     fail_point(Point::CommitWritten, "");
-                    let now = Versioned { version, value: next };
+                    let now = Versioned {
+                        version,
+                        value: next,
+                    };
                     self.remember(&now, revision.map(|(_, bytes)| bytes)).await;
-                    return Ok(Changed { before, now, unchanged: false });
+                    return Ok(Changed {
+                        before,
+                        now,
+                        unchanged: false,
+                    });
                 }
                 CommitResult::Stale => {}
-                // Reads the state again: if the write arrived, `change` finds nothing to do. If it arrives after the next write, its
-                // version is outdated and it is refused.
+                // Reads the state again: if the write arrived, `change` finds nothing to do. If it
+                // arrives after the next write, its version is outdated and it is refused.
                 CommitResult::Unknown(why) => lost = Some(why),
             }
             sleep(TRY_AGAIN_AFTER).await;
         }
         Err(match lost {
-            Some(why) => {
-                OperatorError::new(codes::COMMIT_UNKNOWN, format!("cannot tell if the change was committed: {why}"))
-                    .with_help("`kitc history` shows it within a minute")
-            }
+            Some(why) => OperatorError::new(
+                codes::COMMIT_UNKNOWN,
+                format!("cannot tell if the change was committed: {why}"),
+            )
+            .with_help("`kitc history` shows it within a minute"),
             None => OperatorError::new(
                 codes::NO_MANAGER_ANSWERS,
-                format!("other processes changed the cluster state during all {MAX_TRIES} attempts; try again"),
+                format!(
+                    "other processes changed the cluster state during all {MAX_TRIES} attempts; try again"
+                ),
             ),
         })
     }
@@ -122,9 +145,13 @@ impl Operator {
             Some(spec) => candidates(Some(spec), None),
             None if self.connection.manager().is_some() => Vec::new(),
             None => {
-                let cluster_claim = self.cluster_claim().await?.ok_or_else(|| self.not_formed())?;
+                let cluster_claim = self
+                    .cluster_claim()
+                    .await?
+                    .ok_or_else(|| self.not_formed())?;
                 let inventory = self.list(&cluster_claim.uid, None).await?;
-                self.candidates(&cluster_claim.uid, None, Some(&inventory)).await
+                self.candidates(&cluster_claim.uid, None, Some(&inventory))
+                    .await
             }
         };
         match self.reach_any_manager(&members).await {
@@ -141,7 +168,8 @@ impl Operator {
         bytes: &[u8],
     ) -> Result<(), OperatorError> {
         let time_limit = self.time_limit();
-        // The ID is the hash of the configuration. The origin of its values is not part of the hash, and may differ in the stored revision.
+        // The ID is the hash of the configuration. The origin of its values is not part of the
+        // hash, and may differ in the stored revision.
         if let Ok(Ok(stored)) = timeout(time_limit, reached.store().revision(revision)).await
             && spec_of(&stored, revision).is_ok()
         {
@@ -152,7 +180,10 @@ impl Operator {
             Ok(Err(error @ StoreError::TooLarge { .. })) => {
                 Err(OperatorError::new(codes::CHANGE_REFUSED, error.to_string()))
             }
-            Ok(Err(error)) => Err(OperatorError::new(codes::NO_MANAGER_ANSWERS, error.to_string())),
+            Ok(Err(error)) => Err(OperatorError::new(
+                codes::NO_MANAGER_ANSWERS,
+                error.to_string(),
+            )),
             Err(_) => Err(OperatorError::new(
                 codes::NO_MANAGER_ANSWERS,
                 format!("the Swarm did not answer within {} s", time_limit.as_secs()),
@@ -160,17 +191,30 @@ impl Operator {
         }
     }
 
-    async fn write(&self, reached: &super::Reached, base: StateVersion, cluster_state: &ClusterState) -> CommitResult {
+    async fn write(
+        &self,
+        reached: &super::Reached,
+        base: StateVersion,
+        cluster_state: &ClusterState,
+    ) -> CommitResult {
         let time_limit = self.time_limit();
-        timeout(time_limit, reached.store().update_state(base, cluster_state))
-            .await
-            .unwrap_or_else(|_| CommitResult::Unknown(format!("no answer within {} s", time_limit.as_secs())))
+        timeout(
+            time_limit,
+            reached.store().update_state(base, cluster_state),
+        )
+        .await
+        .unwrap_or_else(|_| {
+            CommitResult::Unknown(format!("no answer within {} s", time_limit.as_secs()))
+        })
     }
 
     /// Error of a command that needs a cluster with an initialized Swarm.
     #[must_use]
     pub fn not_formed(&self) -> OperatorError {
-        OperatorError::new(codes::NOT_FORMED, format!("cluster {} is not created yet", self.connection.cluster()))
-            .with_help("create it with `kitc apply FILE`")
+        OperatorError::new(
+            codes::NOT_FORMED,
+            format!("cluster {} is not created yet", self.connection.cluster()),
+        )
+        .with_help("create it with `kitc apply FILE`")
     }
 }

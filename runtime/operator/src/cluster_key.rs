@@ -1,5 +1,5 @@
-//! The key of a cluster, which computes the fingerprints of its secrets. Only its operators and controllers have it. It is never part of a
-//! graph, a revision or a tag.
+//! The key of a cluster, which computes the fingerprints of its secrets. Only its operators and
+//! controllers have it. It is never part of a graph, a revision or a tag.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -20,19 +20,28 @@ pub fn key_of(cluster: &str, clouds: &Path) -> Result<Option<ClusterKey>, Operat
 /// # Errors
 /// If the kernel returns no random bytes.
 pub fn new_key() -> Result<ClusterKey, OperatorError> {
-    let bytes = kit_system::random::bytes()
-        .map_err(|error| OperatorError::new(codes::STATE_UNREADABLE, format!("cannot get a random key: {error}")))?;
+    let bytes = kit_system::random::bytes().map_err(|error| {
+        OperatorError::new(
+            codes::STATE_UNREADABLE,
+            format!("cannot get a random key: {error}"),
+        )
+    })?;
     Ok(ClusterKey::new(bytes))
 }
 
 /// Stores the key of a cluster that has none yet.
 ///
 /// # Errors
-/// If it cannot be written, or the cluster has another one by now: then all fingerprints with this one are invalid.
+/// If it cannot be written, or the cluster has another one by now: then all fingerprints with this
+/// one are invalid.
 pub fn store_key(cluster: &str, clouds: &Path, key: &ClusterKey) -> Result<(), OperatorError> {
     let path = path_of(cluster, clouds);
-    let unwritten =
-        |error: io::Error| OperatorError::new(codes::STATE_UNREADABLE, format!("{}: {error}", path.display()));
+    let unwritten = |error: io::Error| {
+        OperatorError::new(
+            codes::STATE_UNREADABLE,
+            format!("{}: {error}", path.display()),
+        )
+    };
     if let Some(directory) = path.parent() {
         private_directory::create(directory).map_err(unwritten)?;
     }
@@ -54,10 +63,17 @@ fn path_of(cluster: &str, clouds: &Path) -> PathBuf {
 }
 
 fn read(path: &Path) -> Result<Option<ClusterKey>, OperatorError> {
-    let unreadable = |why: String| OperatorError::new(codes::STATE_UNREADABLE, format!("{}: {why}", path.display()));
-    let bytes = atomic_file::read_limited(path, KEY_BYTES).map_err(|error| unreadable(error.to_string()))?;
+    let unreadable = |why: String| {
+        OperatorError::new(
+            codes::STATE_UNREADABLE,
+            format!("{}: {why}", path.display()),
+        )
+    };
+    let bytes = atomic_file::read_limited(path, KEY_BYTES)
+        .map_err(|error| unreadable(error.to_string()))?;
     let Some(bytes) = bytes else { return Ok(None) };
-    let bytes = <[u8; KEY_BYTES]>::try_from(bytes).map_err(|_| unreadable(format!("expected {KEY_BYTES} bytes")))?;
+    let bytes = <[u8; KEY_BYTES]>::try_from(bytes)
+        .map_err(|_| unreadable(format!("expected {KEY_BYTES} bytes")))?;
     Ok(Some(ClusterKey::new(bytes)))
 }
 
@@ -76,10 +92,20 @@ mod tests {
         store_key("demo", clouds.path(), &key).unwrap();
         store_key("demo", clouds.path(), &key).unwrap();
         let refused = store_key("demo", clouds.path(), &other).unwrap_err();
-        assert!(refused.message.contains("another process"), "{}", refused.message);
-        assert_eq!(key_of("demo", clouds.path()).unwrap().unwrap().expose(), key.expose());
+        assert!(
+            refused.message.contains("another process"),
+            "{}",
+            refused.message
+        );
+        assert_eq!(
+            key_of("demo", clouds.path()).unwrap().unwrap().expose(),
+            key.expose()
+        );
         let path = clouds.path().join("demo/key");
-        assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
+        assert_eq!(
+            fs::metadata(&path).unwrap().permissions().mode() & 0o777,
+            0o600
+        );
         assert_eq!(fs::read_dir(clouds.path().join("demo")).unwrap().count(), 1);
         fs::write(&path, "short").unwrap();
         assert!(key_of("demo", clouds.path()).is_err());

@@ -1,4 +1,5 @@
-//! The clusters that an operator's computer knows. Each has a directory, with its provider's settings: commands then need no file.
+//! The clusters that an operator's computer knows. Each has a directory, with its provider's
+//! settings: commands then need no file.
 
 use std::path::{Path, PathBuf};
 use std::{fs, io};
@@ -41,10 +42,15 @@ impl Clusters<'_> {
     /// # Errors
     /// If this build does not have it.
     pub fn check_provider(&self, kind: &str) -> Result<(), OperatorError> {
-        if is_simulated(kind) { Ok(()) } else { self.providers.definition(kind).map(drop) }
+        if is_simulated(kind) {
+            Ok(())
+        } else {
+            self.providers.definition(kind).map(drop)
+        }
     }
 
-    /// Connects to the cluster of `graph`, and stores its provider's settings. Creates a missing simulated cloud.
+    /// Connects to the cluster of `graph`, and stores its provider's settings. Creates a missing
+    /// simulated cloud.
     ///
     /// # Errors
     /// If the provider is not supported or has a wrong field, or the directory cannot be written.
@@ -68,24 +74,37 @@ impl Clusters<'_> {
     /// If the provider is not supported, or has a wrong field.
     pub fn of_graph(&self, graph: &Graph) -> Result<Option<Connection>, OperatorError> {
         match self.providers.definition(&graph.cluster.provider.kind) {
-            Ok(definition) => self.connect(definition, &graph.cluster.name, &settings_of(definition, graph)?).map(Some),
+            Ok(definition) => self
+                .connect(
+                    definition,
+                    &graph.cluster.name,
+                    &settings_of(definition, graph)?,
+                )
+                .map(Some),
             Err(_) => self.of_cluster(&graph.cluster),
         }
     }
 
-    /// Like [`Self::of_graph`], without the groups. None also for hosts, unless this computer has applied their cluster.
+    /// Like [`Self::of_graph`], without the groups. None also for hosts, unless this computer has
+    /// applied their cluster.
     ///
     /// # Errors
     /// If the provider is not supported or has a wrong field, or stored settings cannot be read.
     pub fn of_cluster(&self, cluster: &Cluster) -> Result<Option<Connection>, OperatorError> {
         let (name, directory) = (&cluster.name, self.directory_of(&cluster.name));
         if is_simulated(&cluster.provider.kind) {
-            return directory.join(CLOUD_FILE).is_file().then(|| self.load(name, Kind::Simulated)).transpose();
+            return directory
+                .join(CLOUD_FILE)
+                .is_file()
+                .then(|| self.load(name, Kind::Simulated))
+                .transpose();
         }
         let definition = self.providers.definition(&cluster.provider.kind)?;
         match definition.hosts {
             // Only the provider knows whether the cluster exists.
-            None => self.connect(definition, name, &json!(cluster.provider)).map(Some),
+            None => self
+                .connect(definition, name, &json!(cluster.provider))
+                .map(Some),
             Some(_) if settings_file(&directory, definition).is_file() => {
                 self.load(name, Kind::Real(definition)).map(Some)
             }
@@ -93,13 +112,21 @@ impl Clusters<'_> {
         }
     }
 
-    /// True if this computer has applied a cluster with the name of `graph`, but on none of its hosts.
+    /// True if this computer has applied a cluster with the name of `graph`, but on none of its
+    /// hosts.
     #[must_use]
     pub fn has_other_hosts(&self, graph: &Graph) -> bool {
         let shares_a_host = || {
-            let definition = self.providers.definition(&graph.cluster.provider.kind).ok()?;
+            let definition = self
+                .providers
+                .definition(&graph.cluster.provider.kind)
+                .ok()?;
             let hosts = definition.hosts?(&Revision::of(graph).ok()?.spec).ok()?;
-            let stored = read_settings(&settings_file(&self.directory_of(&graph.cluster.name), definition)).ok()?;
+            let stored = read_settings(&settings_file(
+                &self.directory_of(&graph.cluster.name),
+                definition,
+            ))
+            .ok()?;
             Some(hosts.keys().any(|ip| stored.get(ip).is_some()))
         };
         shares_a_host() == Some(false)
@@ -129,10 +156,11 @@ impl Clusters<'_> {
             return Ok(SimulatedCloud::load(cluster, self.directory)?.connection());
         };
         let path = settings_file(&self.directory_of(cluster), definition);
-        self.connect(definition, cluster, &read_settings(&path)?).map_err(|error| match error.code {
-            codes::STATE_UNREADABLE => unreadable(&path, error),
-            _ => error,
-        })
+        self.connect(definition, cluster, &read_settings(&path)?)
+            .map_err(|error| match error.code {
+                codes::STATE_UNREADABLE => unreadable(&path, error),
+                _ => error,
+            })
     }
 
     fn connect(
@@ -142,7 +170,12 @@ impl Clusters<'_> {
         settings: &Value,
     ) -> Result<Connection, OperatorError> {
         let opened = (definition.for_operator)(cluster, settings)?;
-        Ok(Connection::through_provider(cluster, self.directory_of(cluster), opened, self.providers))
+        Ok(Connection::through_provider(
+            cluster,
+            self.directory_of(cluster),
+            opened,
+            self.providers,
+        ))
     }
 
     /// Returns the clusters in order of name.
@@ -154,7 +187,12 @@ impl Clusters<'_> {
         };
         let mut known: Vec<(String, Kind)> = entries
             .flatten()
-            .filter_map(|entry| Some((file_name::text_of(entry.file_name().to_str()?)?, self.kind_in(&entry.path())?)))
+            .filter_map(|entry| {
+                Some((
+                    file_name::text_of(entry.file_name().to_str()?)?,
+                    self.kind_in(&entry.path())?,
+                ))
+            })
             .collect();
         known.sort_by(|a, b| a.0.cmp(&b.0));
         Ok(known)
@@ -173,7 +211,10 @@ impl Clusters<'_> {
 }
 
 /// Opens the provider of `graph` on an operator's computer.
-pub(crate) fn operator_provider(providers: &Registry, graph: &Graph) -> Result<OperatorProvider, OperatorError> {
+pub(crate) fn operator_provider(
+    providers: &Registry,
+    graph: &Graph,
+) -> Result<OperatorProvider, OperatorError> {
     let definition = providers.definition(&graph.cluster.provider.kind)?;
     (definition.for_operator)(&graph.cluster.name, &settings_of(definition, graph)?)
 }
@@ -190,13 +231,17 @@ fn settings_file(directory: &Path, definition: &ProviderDefinition) -> PathBuf {
 }
 
 fn read_settings(path: &Path) -> Result<Value, OperatorError> {
-    let bytes = atomic_file::read_limited(path, MAX_SETTINGS_BYTES).map_err(|error| unreadable(path, error))?;
+    let bytes = atomic_file::read_limited(path, MAX_SETTINGS_BYTES)
+        .map_err(|error| unreadable(path, error))?;
     serde_json::from_slice(&bytes.ok_or_else(|| unreadable(path, "file not found"))?)
         .map_err(|error| unreadable(path, error))
 }
 
 fn unreadable(path: &Path, why: impl std::fmt::Display) -> OperatorError {
-    OperatorError::new(codes::STATE_UNREADABLE, format!("{}: {why}", path.display()))
+    OperatorError::new(
+        codes::STATE_UNREADABLE,
+        format!("{}: {why}", path.display()),
+    )
 }
 
 /// Returns the cluster with this name, or the only one.
@@ -206,7 +251,13 @@ fn named(
     mut known: Vec<(String, Kind)>,
 ) -> Result<(String, Kind), OperatorError> {
     let no_cluster = |message: String| OperatorError::new(codes::NO_CLUSTER, message);
-    let names = |known: &[(String, Kind)]| known.iter().map(|(name, _)| name.as_str()).collect::<Vec<_>>().join(", ");
+    let names = |known: &[(String, Kind)]| {
+        known
+            .iter()
+            .map(|(name, _)| name.as_str())
+            .collect::<Vec<_>>()
+            .join(", ")
+    };
     if let Some(cluster) = cluster {
         if let Some(at) = known.iter().position(|(name, _)| name == cluster) {
             return Ok(known.swap_remove(at));

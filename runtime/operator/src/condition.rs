@@ -1,4 +1,5 @@
-//! Reasons why members are pending or need a person, as `kitc status`, `kitc plan` and the web page show them.
+//! Reasons why members are pending or need a person, as `kitc status`, `kitc plan` and the web page
+//! show them.
 
 use kit_model::{Address, BlockedCondition};
 use serde::Serialize;
@@ -59,34 +60,53 @@ fn same_words(one: &str, other: &str) -> bool {
 }
 
 /// Merges conditions with the same cause, those that need a person first.
-pub(crate) fn grouped<'c>(conditions: impl Iterator<Item = &'c ConditionReport>) -> Vec<ConditionGroup> {
+pub(crate) fn grouped<'c>(
+    conditions: impl Iterator<Item = &'c ConditionReport>,
+) -> Vec<ConditionGroup> {
     let mut causes: Vec<(&ConditionReport, Vec<&ConditionReport>)> = Vec::new();
     for condition in conditions {
-        let is_same =
-            |other: &ConditionReport| other.code == condition.code && same_words(&other.message, &condition.message);
+        let is_same = |other: &ConditionReport| {
+            other.code == condition.code && same_words(&other.message, &condition.message)
+        };
         match causes.iter_mut().find(|(first, _)| is_same(first)) {
             Some((_, all)) => all.push(condition),
             None => causes.push((condition, vec![condition])),
         }
     }
     causes.sort_by_key(|(first, _)| !first.action_required);
-    causes.into_iter().map(|(first, all)| group(first, &all)).collect()
+    causes
+        .into_iter()
+        .map(|(first, all)| group(first, &all))
+        .collect()
 }
 
 fn group(first: &ConditionReport, all: &[&ConditionReport]) -> ConditionGroup {
     let mut text = first.message.clone();
-    let addresses: Vec<&str> = all.iter().filter_map(|one| one.address.as_ref()).map(Address::as_str).collect();
+    let addresses: Vec<&str> = all
+        .iter()
+        .filter_map(|one| one.address.as_ref())
+        .map(Address::as_str)
+        .collect();
     if !addresses.is_empty() {
         text = format!("{}: {text}", list(&addresses, MAX_MEMBERS));
     }
     let mut commands: Vec<String> = all.iter().filter_map(|one| one.command.clone()).collect();
     commands.dedup();
-    ConditionGroup { text: format!("{text} [{}]", first.code), action_required: first.action_required, commands }
+    ConditionGroup {
+        text: format!("{text} [{}]", first.code),
+        action_required: first.action_required,
+        commands,
+    }
 }
 
 /// Joins names with commas: the first `max`, and the number of the others.
 pub(crate) fn list(names: &[&str], max: usize) -> String {
-    let listed = names.iter().take(max).copied().collect::<Vec<_>>().join(", ");
+    let listed = names
+        .iter()
+        .take(max)
+        .copied()
+        .collect::<Vec<_>>()
+        .join(", ");
     match names.len().checked_sub(max) {
         None | Some(0) => listed,
         Some(others) => format!("{listed} and {others} more"),

@@ -28,20 +28,24 @@ pub use self::simulated::{MAX_PACE, SimulatedCloud, check_pace, is_simulated, se
 /// The way from this process to the Swarm of a cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Route {
-    /// The cloud and the Swarm are files on this computer. The controllers run in a `kitc apply` here.
+    /// The cloud and the Swarm are files on this computer. The controllers run in a `kitc apply`
+    /// here.
     Simulated,
     /// This machine is a manager. It cannot reach the other machines.
     OnManager,
-    /// An SSH tunnel leads to one manager. Commands on the others go through it, or through logins of the provider.
+    /// An SSH tunnel leads to one manager. Commands on the others go through it, or through logins
+    /// of the provider.
     ThroughManager,
     /// The provider reaches each machine, as with containers and hosts.
     Direct,
-    /// Only the provider's API answers. That is enough to create, recover and destroy a cluster, but not to change it.
+    /// Only the provider's API answers. That is enough to create, recover and destroy a cluster,
+    /// but not to change it.
     ProviderOnly,
 }
 
 impl Route {
-    /// True if this process can read the files of controllers on other machines, and run `kitc` there.
+    /// True if this process can read the files of controllers on other machines, and run `kitc`
+    /// there.
     #[must_use]
     pub const fn reaches_other_machines(self) -> bool {
         matches!(self, Self::ThroughManager | Self::Direct)
@@ -80,10 +84,19 @@ impl Connection {
     ) -> Self {
         let endpoints = match opened.machines {
             Some(machines) => Endpoints::Direct(machines),
-            None => Endpoints::ProviderOnly { providers, errors: Mutex::default() },
+            None => Endpoints::ProviderOnly {
+                providers,
+                errors: Mutex::default(),
+            },
         };
         let bootstrap = Some(opened.bootstrap);
-        Self { cluster: cluster.to_owned(), directory, provider: opened.provider, bootstrap, endpoints }
+        Self {
+            cluster: cluster.to_owned(),
+            directory,
+            provider: opened.provider,
+            bootstrap,
+            endpoints,
+        }
     }
 
     /// Returns the cluster's name.
@@ -104,7 +117,8 @@ impl Connection {
         &self.directory
     }
 
-    /// Returns the directory of `member`'s controller on this machine. For a controller on another machine, it has copies.
+    /// Returns the directory of `member`'s controller on this machine. For a controller on another
+    /// machine, it has copies.
     #[must_use]
     pub fn member_directory(&self, member: &Address) -> PathBuf {
         self.directory.join("members").join(member.as_str())
@@ -122,22 +136,32 @@ impl Connection {
         }
     }
 
-    /// Returns the one manager whose Docker Engine this connection reaches: the chosen one, or another one while that does not answer.
+    /// Returns the one manager whose Docker Engine this connection reaches: the chosen one, or
+    /// another one while that does not answer.
     #[must_use]
     pub fn manager(&self) -> Option<&Address> {
         match &self.endpoints {
             Endpoints::OnManager(manager) => Some(&manager.member),
-            Endpoints::ThroughManager(manager, tunnel) => {
-                Some(tunnel.fallback_manager().and_then(|ip| manager.peers.get(&ip)).unwrap_or(&manager.member))
-            }
+            Endpoints::ThroughManager(manager, tunnel) => Some(
+                tunnel
+                    .fallback_manager()
+                    .and_then(|ip| manager.peers.get(&ip))
+                    .unwrap_or(&manager.member),
+            ),
             Endpoints::Simulated(_) | Endpoints::Direct(_) | Endpoints::ProviderOnly { .. } => None,
         }
     }
 
     /// Returns the managers that a tunnel does not lead to now. Empty for other routes.
     pub(crate) fn other_managers(&self) -> Vec<&Address> {
-        let Endpoints::ThroughManager(manager, _) = &self.endpoints else { return Vec::new() };
-        manager.peers.values().filter(|peer| self.manager() != Some(peer)).collect()
+        let Endpoints::ThroughManager(manager, _) = &self.endpoints else {
+            return Vec::new();
+        };
+        manager
+            .peers
+            .values()
+            .filter(|peer| self.manager() != Some(peer))
+            .collect()
     }
 
     /// True if the controller of `member` can run in this process.
@@ -159,9 +183,11 @@ impl Connection {
                 return self.context_through(manager, member);
             }
             Endpoints::Direct(machines) => Ok(Arc::clone(machines)),
-            Endpoints::ProviderOnly { errors, .. } => {
-                Err(errors.lock().get(member).map_or(search::NOT_CONNECTED, String::as_str).to_owned())
-            }
+            Endpoints::ProviderOnly { errors, .. } => Err(errors
+                .lock()
+                .get(member)
+                .map_or(search::NOT_CONNECTED, String::as_str)
+                .to_owned()),
         };
         MemberMachine::new(self, member, machines).into_context()
     }
@@ -175,7 +201,8 @@ impl Connection {
         }
     }
 
-    /// Returns the time. Its wall clock is that of the managers, because the times in their files are.
+    /// Returns the time. Its wall clock is that of the managers, because the times in their files
+    /// are.
     #[must_use]
     pub fn clock_now(&self) -> Now {
         let ahead_ms = match &self.endpoints {
@@ -185,7 +212,10 @@ impl Connection {
             Endpoints::OnManager(_) | Endpoints::ProviderOnly { .. } => 0,
         };
         let now = SystemClock.now();
-        Now { wall_ms: now.wall_ms.saturating_add_signed(ahead_ms), ..now }
+        Now {
+            wall_ms: now.wall_ms.saturating_add_signed(ahead_ms),
+            ..now
+        }
     }
 
     /// Returns the time between two observations while an operator creates or recovers the cluster.
@@ -201,16 +231,25 @@ impl Connection {
         self.bootstrap.as_deref()
     }
 
-    /// Gives the first revision to the controller of `member`, which runs on this machine. It stores it once the Swarm is initialized.
+    /// Gives the first revision to the controller of `member`, which runs on this machine. It
+    /// stores it once the Swarm is initialized.
     ///
     /// # Errors
     /// If it cannot be written.
-    pub async fn cache_first_revision(&self, member: &Address, revision: &Revision) -> Result<(), OperatorError> {
+    pub async fn cache_first_revision(
+        &self,
+        member: &Address,
+        revision: &Revision,
+    ) -> Result<(), OperatorError> {
         let unwritable = |why: String| OperatorError::new(codes::STATE_UNREADABLE, why);
         let directory = self.member_directory(member);
-        let state = StateDirectory::open(&directory)
-            .map_err(|error| unwritable(format!("cannot create {}: {error}", directory.display())))?;
-        let stored = state.revisions().put_revision(&revision.spec.revision, &revision.bytes).await;
+        let state = StateDirectory::open(&directory).map_err(|error| {
+            unwritable(format!("cannot create {}: {error}", directory.display()))
+        })?;
+        let stored = state
+            .revisions()
+            .put_revision(&revision.spec.revision, &revision.bytes)
+            .await;
         stored.map_err(|error| unwritable(error.to_string()))
     }
 
@@ -232,12 +271,19 @@ impl Connection {
         }
     }
 
-    /// Reads the file `name` of `member`'s controller on another machine. None if it does not exist, or this route does not lead there.
-    pub(crate) async fn remote_file(&self, member: &Address, name: &str) -> Result<Option<Vec<u8>>, String> {
+    /// Reads the file `name` of `member`'s controller on another machine. None if it does not
+    /// exist, or this route does not lead there.
+    pub(crate) async fn remote_file(
+        &self,
+        member: &Address,
+        name: &str,
+    ) -> Result<Option<Vec<u8>>, String> {
         let path = kit_system::machine::controller_file_path(member, name);
         match &self.endpoints {
             Endpoints::Direct(machines) => machines.controller_file(member, name).await,
-            Endpoints::ThroughManager(_, tunnel) if self.manager() == Some(member) => tunnel.file(&path).await,
+            Endpoints::ThroughManager(_, tunnel) if self.manager() == Some(member) => {
+                tunnel.file(&path).await
+            }
             Endpoints::ThroughManager(manager, tunnel) if let Some(ip) = manager.ip_of(member) => {
                 tunnel.file_on(ip, &path).await.map(Some)
             }
@@ -251,10 +297,14 @@ impl Connection {
     /// If this route does not lead there, or `kitc` fails.
     pub async fn run_kitc(&self, member: &Address, arguments: &[&str]) -> Result<Vec<u8>, String> {
         match &self.endpoints {
-            Endpoints::Simulated(_) => Err("kitc cannot run commands on the machines of this cluster from here".into()),
+            Endpoints::Simulated(_) => {
+                Err("kitc cannot run commands on the machines of this cluster from here".into())
+            }
             Endpoints::OnManager(_) => Err("a manager cannot run commands on the others".into()),
             Endpoints::ThroughManager(manager, tunnel) => {
-                let ip = manager.ip_of(member).ok_or_else(|| format!("{member} is not a manager"))?;
+                let ip = manager
+                    .ip_of(member)
+                    .ok_or_else(|| format!("{member} is not a manager"))?;
                 tunnel.run_kitc(ip, arguments).await
             }
             Endpoints::Direct(machines) => machines.run_kitc(member, arguments).await,
@@ -262,11 +312,17 @@ impl Connection {
         }
     }
 
-    /// Installs the `kitc` at `program`, with this SHA-256, on the machine of `member`, and waits until its controller runs it.
+    /// Installs the `kitc` at `program`, with this SHA-256, on the machine of `member`, and waits
+    /// until its controller runs it.
     ///
     /// # Errors
     /// If this route does not lead there, or the new version does not run.
-    pub async fn install_kitc(&self, member: &Address, program: &Path, sha256: &str) -> Result<(), String> {
+    pub async fn install_kitc(
+        &self,
+        member: &Address,
+        program: &Path,
+        sha256: &str,
+    ) -> Result<(), String> {
         match &self.endpoints {
             Endpoints::Simulated(_) => Err(
                 "the controllers of this cluster run in `kitc apply --watch`; start that again with the new version"

@@ -1,11 +1,13 @@
-//! Destruction of a cluster. It is committed first, which ends all repairs. Then the machines, the resources and the cluster's name are
-//! deleted. A volume is deleted only if the operator lists its ID.
+//! Destruction of a cluster. It is committed first, which ends all repairs. Then the machines, the
+//! resources and the cluster's name are deleted. A volume is deleted only if the operator lists its
+//! ID.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use kit_model::{
-    Address, ClusterUid, Inventory, LeaseState, Machine, MachineId, Outcome, SnapshotId, Spec, VolumeId, VolumeState,
+    Address, ClusterUid, Inventory, LeaseState, Machine, MachineId, Outcome, SnapshotId, Spec,
+    VolumeId, VolumeState,
 };
 use kit_planner::{RetryTracker, host_problem};
 use kit_system::{OperatorError, codes};
@@ -17,8 +19,8 @@ use crate::{Operator, Progress};
 /// Timeout of a destruction. Machines may take some minutes to terminate.
 const TIME_LIMIT: Duration = Duration::from_secs(1800);
 
-/// Timeout for the deletion of all resources. A NAT gateway or a load balancer keeps its subnet in use for some minutes. After that,
-/// something outside of the cluster uses it.
+/// Timeout for the deletion of all resources. A NAT gateway or a load balancer keeps its subnet in
+/// use for some minutes. After that, something outside of the cluster uses it.
 const RESOURCES_TIME_LIMIT: Duration = Duration::from_secs(600);
 
 /// Advice after an error in the middle of a destruction.
@@ -64,23 +66,44 @@ impl Operator {
     /// Plans [`Operator::destroy`]. Changes nothing.
     ///
     /// # Errors
-    /// If the cluster does not exist, one of `volumes` does not belong to it, or the provider does not answer.
+    /// If the cluster does not exist, one of `volumes` does not belong to it, or the provider does
+    /// not answer.
     pub async fn plan_destruction(
         &self,
         spec: &Spec,
         volumes: &BTreeSet<VolumeId>,
     ) -> Result<DestroyPlan, OperatorError> {
-        let cluster_claim = self.cluster_claim().await?.ok_or_else(|| self.nothing_left())?;
+        let cluster_claim = self
+            .cluster_claim()
+            .await?
+            .ok_or_else(|| self.nothing_left())?;
         let inventory = self.list_complete(&cluster_claim.uid, spec).await?;
         check_volumes(volumes, &inventory)?;
         let mut planned = DestroyPlan::default();
-        for machine in inventory.machines.iter().filter(|machine| !machine.state.is_terminal()) {
-            planned.machines.push((machine.ownership.address.clone(), machine.id.clone()));
+        for machine in inventory
+            .machines
+            .iter()
+            .filter(|machine| !machine.state.is_terminal())
+        {
+            planned
+                .machines
+                .push((machine.ownership.address.clone(), machine.id.clone()));
         }
-        planned.resources.extend(inventory.resources.iter().map(|resource| resource.address.clone()));
-        planned.retired.extend(inventory.retired.iter().map(|volume| volume.id.clone()));
+        planned.resources.extend(
+            inventory
+                .resources
+                .iter()
+                .map(|resource| resource.address.clone()),
+        );
+        planned
+            .retired
+            .extend(inventory.retired.iter().map(|volume| volume.id.clone()));
         for volume in inventory.all_volumes() {
-            let side = if volumes.contains(&volume.id) { &mut planned.removed } else { &mut planned.kept };
+            let side = if volumes.contains(&volume.id) {
+                &mut planned.removed
+            } else {
+                &mut planned.kept
+            };
             side.push((volume.ownership.address.clone(), volume.id.clone()));
         }
         for sorted in [&mut planned.removed, &mut planned.kept] {
@@ -88,19 +111,34 @@ impl Operator {
         }
         planned.machines.sort();
         planned.resources.sort();
-        self.plan_snapshots(&cluster_claim.uid, spec, &inventory, &mut planned).await;
+        self.plan_snapshots(&cluster_claim.uid, spec, &inventory, &mut planned)
+            .await;
         Ok(planned)
     }
 
-    /// Adds the snapshots of all members that have or had a volume. An error does not prevent the destruction.
-    async fn plan_snapshots(&self, uid: &ClusterUid, spec: &Spec, inventory: &Inventory, planned: &mut DestroyPlan) {
-        let listed = inventory.all_volumes().map(|volume| volume.ownership.address.clone());
-        let addresses: BTreeSet<Address> = listed.chain(spec.volumes().map(|volume| volume.address)).collect();
+    /// Adds the snapshots of all members that have or had a volume. An error does not prevent the
+    /// destruction.
+    async fn plan_snapshots(
+        &self,
+        uid: &ClusterUid,
+        spec: &Spec,
+        inventory: &Inventory,
+        planned: &mut DestroyPlan,
+    ) {
+        let listed = inventory
+            .all_volumes()
+            .map(|volume| volume.ownership.address.clone());
+        let addresses: BTreeSet<Address> = listed
+            .chain(spec.volumes().map(|volume| volume.address))
+            .collect();
         for address in addresses {
             match self.snapshots_of(uid, &address).await {
                 Ok(snapshots) if snapshots.is_empty() => {}
                 Ok(snapshots) => {
-                    planned.snapshots.insert(address, snapshots.into_iter().map(|snapshot| snapshot.id).collect());
+                    planned.snapshots.insert(
+                        address,
+                        snapshots.into_iter().map(|snapshot| snapshot.id).collect(),
+                    );
                 }
                 Err(error) => {
                     // A policy from an earlier version allows this only with snapshots in the file.
@@ -113,7 +151,11 @@ impl Operator {
     }
 
     /// Returns a complete listing. A resource that it lacks would stay without a cluster.
-    async fn list_complete(&self, uid: &ClusterUid, spec: &Spec) -> Result<Inventory, OperatorError> {
+    async fn list_complete(
+        &self,
+        uid: &ClusterUid,
+        spec: &Spec,
+    ) -> Result<Inventory, OperatorError> {
         let deadline = Instant::now() + self.time_limit();
         loop {
             let inventory = self.list(uid, Some(spec)).await?;
@@ -121,44 +163,74 @@ impl Operator {
                 return Ok(inventory);
             }
             if Instant::now() >= deadline {
-                return Err(not_all_is_seen(self.connection.cluster(), &inventory.unclear));
+                return Err(not_all_is_seen(
+                    self.connection.cluster(),
+                    &inventory.unclear,
+                ));
             }
             sleep(POLL_INTERVAL).await;
         }
     }
 
     fn nothing_left(&self) -> OperatorError {
-        OperatorError::new(codes::NO_CLUSTER, format!("cluster {} does not exist", self.connection.cluster()))
-            .with_help("it was destroyed with its volumes, or never created")
+        OperatorError::new(
+            codes::NO_CLUSTER,
+            format!("cluster {} does not exist", self.connection.cluster()),
+        )
+        .with_help("it was destroyed with its volumes, or never created")
     }
 
     /// Destroys the cluster. May be interrupted and repeated.
     ///
     /// # Errors
-    /// If one of `volumes` does not belong to the cluster, the provider refuses, or after a timeout.
+    /// If one of `volumes` does not belong to the cluster, the provider refuses, or after a
+    /// timeout.
     pub async fn destroy(
         &self,
         spec: &Spec,
         volumes: &BTreeSet<VolumeId>,
         progress: &dyn Progress,
     ) -> Result<Destroyed, OperatorError> {
-        let cluster_claim = self.cluster_claim().await?.ok_or_else(|| self.nothing_left())?;
-        check_volumes(volumes, &self.list_complete(&cluster_claim.uid, spec).await?)?;
-        let managers = self.stop_healing(&cluster_claim.uid, spec, progress).await?;
+        let cluster_claim = self
+            .cluster_claim()
+            .await?
+            .ok_or_else(|| self.nothing_left())?;
+        check_volumes(
+            volumes,
+            &self.list_complete(&cluster_claim.uid, spec).await?,
+        )?;
+        let managers = self
+            .stop_healing(&cluster_claim.uid, spec, progress)
+            .await?;
         let machines = managers + self.tear_down(&cluster_claim.uid, spec, progress).await?;
-        let (removed, retained) = self.remove_volumes(&cluster_claim.uid, spec, volumes, progress).await?;
+        let (removed, retained) = self
+            .remove_volumes(&cluster_claim.uid, spec, volumes, progress)
+            .await?;
         if retained.is_empty() {
-            // While a volume exists, the name stays claimed: a new cluster with this name could not use the volume.
+            // While a volume exists, the name stays claimed: a new cluster with this name could not
+            // use the volume.
             self.call_provider(
-                self.connection.provider().release_cluster(self.connection.cluster(), &cluster_claim.uid),
+                self.connection
+                    .provider()
+                    .release_cluster(self.connection.cluster(), &cluster_claim.uid),
             )
             .await?;
         }
-        Ok(Destroyed { machines, removed, kept: retained })
+        Ok(Destroyed {
+            machines,
+            removed,
+            kept: retained,
+        })
     }
 
-    /// Terminates the machines, and then deletes the resources. Returns the number of terminated machines.
-    async fn tear_down(&self, uid: &ClusterUid, spec: &Spec, progress: &dyn Progress) -> Result<usize, OperatorError> {
+    /// Terminates the machines, and then deletes the resources. Returns the number of terminated
+    /// machines.
+    async fn tear_down(
+        &self,
+        uid: &ClusterUid,
+        spec: &Spec,
+        progress: &dyn Progress,
+    ) -> Result<usize, OperatorError> {
         let mut attempts = RetryTracker::default();
         // A resource that is still in use is deleted again after a pause.
         let pause = Duration::from_millis(self.connection.policy().backoff_ms);
@@ -173,24 +245,35 @@ impl Operator {
                 return Ok(ended.len());
             }
             check_hosts_answer(&inventory)?;
-            // All other requests of the round are sent first, so that one protected machine does not keep the others running.
+            // All other requests of the round are sent first, so that one protected machine does
+            // not keep the others running.
             let mut permanent = Vec::new();
             for step in &left.steps {
                 let outcome = self.send(uid, step, &mut attempts, progress).await;
-                permanent.extend(check_not_fatal(step, outcome.as_ref()).err().map(|error| error.message));
+                permanent.extend(
+                    check_not_fatal(step, outcome.as_ref())
+                        .err()
+                        .map(|error| error.message),
+                );
                 if outcome == Some(Outcome::Done) {
                     ended.insert(step.address.clone());
                 }
             }
             for address in &left.resources {
-                if requested_at.get(address).is_some_and(|at| at.elapsed() < pause) {
+                if requested_at
+                    .get(address)
+                    .is_some_and(|at| at.elapsed() < pause)
+                {
                     continue;
                 }
                 requested_at.insert(address.clone(), Instant::now());
                 deadline = deadline.min(Instant::now() + RESOURCES_TIME_LIMIT);
                 progress.step(&format!("{address}: delete"));
                 let provider = self.connection.provider();
-                if let Err(error) = self.within_time_limit(provider.remove_resource(uid, address)).await {
+                if let Err(error) = self
+                    .within_time_limit(provider.remove_resource(uid, address))
+                    .await
+                {
                     let message = format!("{address}: cannot delete: {error}");
                     progress.step(&message);
                     permanent.extend(error.is_permanent.then(|| message.clone()));
@@ -198,8 +281,13 @@ impl Operator {
                 }
             }
             if !permanent.is_empty() {
-                let why = format!("the provider refuses to destroy a part of {}", self.connection.cluster());
-                return Err(OperatorError::new(codes::PROVIDER_SILENT, why).with_causes(permanent).with_help(CONTINUE));
+                let why = format!(
+                    "the provider refuses to destroy a part of {}",
+                    self.connection.cluster()
+                );
+                return Err(OperatorError::new(codes::PROVIDER_SILENT, why)
+                    .with_causes(permanent)
+                    .with_help(CONTINUE));
             }
             let waits = match (left.blocked.first(), left.resources.first()) {
                 (Some(blocked), _) => blocked.reason.to_string(),
@@ -219,8 +307,9 @@ impl Operator {
         }
     }
 
-    /// Commits the destruction, and waits until the last lease has expired. If no manager runs, nothing can be committed or repaired.
-    /// If none answers, they are terminated; returns their number.
+    /// Commits the destruction, and waits until the last lease has expired. If no manager runs,
+    /// nothing can be committed or repaired. If none answers, they are terminated; returns their
+    /// number.
     async fn stop_healing(
         &self,
         uid: &ClusterUid,
@@ -228,7 +317,8 @@ impl Operator {
         progress: &dyn Progress,
     ) -> Result<usize, OperatorError> {
         let mut managers = BTreeSet::new();
-        // One listing may lack a manager whose controller would repair the cluster during its destruction.
+        // One listing may lack a manager whose controller would repair the cluster during its
+        // destruction.
         for listing in 0..CONFIRMING_LISTINGS {
             if listing > 0 {
                 progress.waits_for("a second check that no manager runs");
@@ -246,10 +336,12 @@ impl Operator {
         let changed = match self.begin_destruction(Some(spec), &managers).await {
             Ok(changed) => changed,
             Err(error) => {
-                // Before the Swarm is initialized, there is no cluster state, and no controller that repairs.
+                // Before the Swarm is initialized, there is no cluster state, and no controller
+                // that repairs.
                 let inventory = self.list(uid, Some(spec)).await?;
                 if inventory.complete && !kit_planner::is_formed(&inventory) {
-                    progress.step("the Swarm was never initialized, so there are no repairs to stop");
+                    progress
+                        .step("the Swarm was never initialized, so there are no repairs to stop");
                     return Ok(0);
                 }
                 if inventory.self_reported || error.code != codes::NO_MANAGER_ANSWERS {
@@ -271,7 +363,8 @@ impl Operator {
         Ok(0)
     }
 
-    /// Terminates managers until listings prove that none is left. A controller can create one until its own machine has ended.
+    /// Terminates managers until listings prove that none is left. A controller can create one
+    /// until its own machine has ended.
     async fn terminate_managers(
         &self,
         uid: &ClusterUid,
@@ -283,14 +376,25 @@ impl Operator {
         let (mut none_since, mut terminated) = (None, BTreeSet::new());
         while Instant::now() < deadline {
             let inventory = self.list_complete(uid, spec).await?;
-            let managers: BTreeSet<&Address> = managers_of(spec, &inventory).map(|it| &it.ownership.address).collect();
+            let managers: BTreeSet<&Address> = managers_of(spec, &inventory)
+                .map(|it| &it.ownership.address)
+                .collect();
             let steps = kit_planner::plan_teardown(spec, &inventory).steps;
             for step in steps.iter().filter(|step| managers.contains(&step.address)) {
-                check_not_fatal(step, self.send(uid, step, &mut attempts, progress).await.as_ref())?;
+                check_not_fatal(
+                    step,
+                    self.send(uid, step, &mut attempts, progress).await.as_ref(),
+                )?;
                 terminated.insert(step.address.clone());
             }
-            none_since = managers.is_empty().then(|| none_since.unwrap_or_else(Instant::now));
-            let absence = Duration::from_millis(if inventory.strong { 0 } else { self.connection.policy().absence_ms });
+            none_since = managers
+                .is_empty()
+                .then(|| none_since.unwrap_or_else(Instant::now));
+            let absence = Duration::from_millis(if inventory.strong {
+                0
+            } else {
+                self.connection.policy().absence_ms
+            });
             if none_since.is_some_and(|since| since.elapsed() >= absence) {
                 return Ok(terminated.len());
             }
@@ -301,7 +405,11 @@ impl Operator {
             });
             sleep(self.connection.poll_interval()).await;
         }
-        Err(OperatorError::new(codes::NOT_CONVERGED, "the managers were not terminated in time").with_help(CONTINUE))
+        Err(OperatorError::new(
+            codes::NOT_CONVERGED,
+            "the managers were not terminated in time",
+        )
+        .with_help(CONTINUE))
     }
 
     async fn remove_volumes(
@@ -318,16 +426,26 @@ impl Operator {
                 retained.push(volume.id.clone());
                 continue;
             }
-            progress.step(&format!("{}: delete volume {}", volume.ownership.address, volume.id));
+            progress.step(&format!(
+                "{}: delete volume {}",
+                volume.ownership.address, volume.id
+            ));
             // The volume may still be attached to the terminated machine.
             let deadline = Instant::now() + self.time_limit();
             loop {
-                let may_retry = matches!(volume.state, VolumeState::Held(_)) && Instant::now() < deadline;
-                match self.within_time_limit(self.connection.provider().remove_volume(uid, &volume.id)).await {
+                let may_retry =
+                    matches!(volume.state, VolumeState::Held(_)) && Instant::now() < deadline;
+                match self
+                    .within_time_limit(self.connection.provider().remove_volume(uid, &volume.id))
+                    .await
+                {
                     Ok(()) => break,
                     Err(error) if may_retry && !error.is_permanent => sleep(POLL_INTERVAL).await,
                     Err(error) => {
-                        let why = format!("the deletion of volume {} is not confirmed: {error}", volume.id);
+                        let why = format!(
+                            "the deletion of volume {} is not confirmed: {error}",
+                            volume.id
+                        );
                         return Err(OperatorError::new(codes::PROVIDER_SILENT, why)
                             .with_help("`kitc status` shows which volumes still exist"));
                     }
@@ -339,15 +457,22 @@ impl Operator {
     }
 }
 
-/// Checks that volumes belong to the cluster, and that their hosts answer. The volume of a silent host has a provisional ID.
+/// Checks that volumes belong to the cluster, and that their hosts answer. The volume of a silent
+/// host has a provisional ID.
 fn check_volumes(volumes: &BTreeSet<VolumeId>, inventory: &Inventory) -> Result<(), OperatorError> {
     for id in volumes {
         let Some(volume) = inventory.all_volumes().find(|volume| volume.id == *id) else {
-            return Err(OperatorError::new(codes::NOT_NAMED, format!("the cluster has no volume {id}"))
-                .with_help("`kitc status` shows the IDs of its volumes"));
+            return Err(OperatorError::new(
+                codes::NOT_NAMED,
+                format!("the cluster has no volume {id}"),
+            )
+            .with_help("`kitc status` shows the IDs of its volumes"));
         };
         let address = &volume.ownership.address;
-        if inventory.machines_of(address).any(|machine| inventory.is_unreachable(&machine.id)) {
+        if inventory
+            .machines_of(address)
+            .any(|machine| inventory.is_unreachable(&machine.id))
+        {
             let why = format!("cannot delete the volume of {address}: its host does not answer");
             return Err(OperatorError::new(codes::NOT_ALL_SEEN, why)
                 .with_help("nothing was changed; when the host answers, `kitc status` shows the ID of its volume"));
@@ -358,26 +483,40 @@ fn check_volumes(volumes: &BTreeSet<VolumeId>, inventory: &Inventory) -> Result<
 
 /// Fails if the only machines that are left are on hosts that do not answer. Kit cannot stop those.
 fn check_hosts_answer(inventory: &Inventory) -> Result<(), OperatorError> {
-    let left = || inventory.machines.iter().filter(|machine| !machine.state.is_terminal());
+    let left = || {
+        inventory
+            .machines
+            .iter()
+            .filter(|machine| !machine.state.is_terminal())
+    };
     if left().next().is_none() || !left().all(|machine| inventory.is_unreachable(&machine.id)) {
         return Ok(());
     }
     let members = left().map(|machine| &machine.ownership.address);
-    let problems = members.filter_map(|member| Some(format!("{member}: {}", host_problem(inventory, member)?)));
-    Err(OperatorError::new(codes::NOT_ALL_SEEN, "Docker is stopped on all hosts, except those that do not answer")
-        .with_causes(problems.collect())
-        .with_help("if these hosts return, run the same command again to stop Docker there"))
+    let problems = members
+        .filter_map(|member| Some(format!("{member}: {}", host_problem(inventory, member)?)));
+    Err(OperatorError::new(
+        codes::NOT_ALL_SEEN,
+        "Docker is stopped on all hosts, except those that do not answer",
+    )
+    .with_causes(problems.collect())
+    .with_help("if these hosts return, run the same command again to stop Docker there"))
 }
 
 /// Error for an incomplete listing.
 fn not_all_is_seen(cluster: &str, unclear: &[String]) -> OperatorError {
     let why = match unclear {
         [] => format!("the provider returned an incomplete list of the resources of {cluster}"),
-        ids => format!("{} belongs to {cluster}, but other tags of Kit are missing or invalid", ids.join(", ")),
+        ids => format!(
+            "{} belongs to {cluster}, but other tags of Kit are missing or invalid",
+            ids.join(", ")
+        ),
     };
     OperatorError::new(codes::NOT_ALL_SEEN, why).with_help(match unclear {
         [] => "nothing was changed; run the same command again",
-        _ => "restore the `kit:` tags, or remove them if the resource does not belong to the cluster",
+        _ => {
+            "restore the `kit:` tags, or remove them if the resource does not belong to the cluster"
+        }
     })
 }
 
@@ -386,16 +525,18 @@ fn no_manager_runs(spec: &Spec, inventory: &Inventory) -> bool {
     managers_of(spec, inventory).next().is_none()
 }
 
-/// Returns the machines of managers that are not terminated. `spec` may be outdated, so a member with a formed volume counts, too.
+/// Returns the machines of managers that are not terminated. `spec` may be outdated, so a member
+/// with a formed volume counts, too.
 fn managers_of<'a>(spec: &'a Spec, inventory: &'a Inventory) -> impl Iterator<Item = &'a Machine> {
     let is_manager = |address: &Address| match spec.group_of(address) {
         Some(group) => spec.leader.as_ref() == Some(&group.name),
-        None => inventory.volume_of(address).is_some_and(|volume| volume.formed),
+        None => inventory
+            .volume_of(address)
+            .is_some_and(|volume| volume.formed),
     };
-    inventory
-        .machines
-        .iter()
-        .filter(move |machine| !machine.state.is_terminal() && is_manager(&machine.ownership.address))
+    inventory.machines.iter().filter(move |machine| {
+        !machine.state.is_terminal() && is_manager(&machine.ownership.address)
+    })
 }
 
 #[cfg(test)]
@@ -407,18 +548,49 @@ mod tests {
     #[test]
     fn silent_host_ends_the_destruction_and_keeps_its_volume() {
         let (uid, address, content) = ("u".into(), "managers.m1".into(), "c".into());
-        let ownership = OwnershipTags { uid, address, generation: Generation(0), content, token: Token::new("t") };
-        let machine =
-            Machine { id: "host".into(), ownership: ownership.clone(), state: MachineState::Unknown, ip: None };
-        let volume = Volume { id: "disk".into(), ownership, state: VolumeState::Unknown, formed: true };
-        let mut inventory = Inventory { machines: vec![machine], volumes: vec![volume], ..Inventory::default() };
+        let ownership = OwnershipTags {
+            uid,
+            address,
+            generation: Generation(0),
+            content,
+            token: Token::new("t"),
+        };
+        let machine = Machine {
+            id: "host".into(),
+            ownership: ownership.clone(),
+            state: MachineState::Unknown,
+            ip: None,
+        };
+        let volume = Volume {
+            id: "disk".into(),
+            ownership,
+            state: VolumeState::Unknown,
+            formed: true,
+        };
+        let mut inventory = Inventory {
+            machines: vec![machine],
+            volumes: vec![volume],
+            ..Inventory::default()
+        };
         let named = ["disk".into()].into();
-        assert!(check_volumes(&named, &inventory).is_ok(), "EC2 reports a failed volume like this");
+        assert!(
+            check_volumes(&named, &inventory).is_ok(),
+            "EC2 reports a failed volume like this"
+        );
 
-        let problem = HostProblem::Unreachable { why: "timeout".to_owned(), has_power: false };
+        let problem = HostProblem::Unreachable {
+            why: "timeout".to_owned(),
+            has_power: false,
+        };
         inventory.problems.insert("host".into(), problem);
-        assert_eq!(check_hosts_answer(&inventory).unwrap_err().causes, ["managers.m1: host does not answer (timeout)"]);
+        assert_eq!(
+            check_hosts_answer(&inventory).unwrap_err().causes,
+            ["managers.m1: host does not answer (timeout)"]
+        );
         let error = check_volumes(&named, &inventory).unwrap_err();
-        assert_eq!(error.message, "cannot delete the volume of managers.m1: its host does not answer");
+        assert_eq!(
+            error.message,
+            "cannot delete the volume of managers.m1: its host does not answer"
+        );
     }
 }

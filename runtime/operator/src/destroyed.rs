@@ -16,31 +16,47 @@ pub enum DestroyOutcome {
 
 /// Returns the volumes that were kept, if the cluster was destroyed.
 ///
-/// Without machines, it may also be an outage. But a destruction was committed before, or deleted the declared resources, too. An incomplete
-/// listing proves nothing.
+/// Without machines, it may also be an outage. But a destruction was committed before, or deleted
+/// the declared resources, too. An incomplete listing proves nothing.
 pub(crate) fn kept_volumes(
     inventory: &Inventory,
     spec: Option<&Spec>,
     cluster_state: Option<&ClusterState>,
 ) -> Option<Vec<VolumeId>> {
-    let ended = inventory.machines.iter().all(|machine| machine.state.is_terminal());
+    let ended = inventory
+        .machines
+        .iter()
+        .all(|machine| machine.state.is_terminal());
     let committed = cluster_state.is_some_and(|cluster_state| cluster_state.destroying);
     let declared = spec.is_some_and(|spec| !spec.resources.is_empty());
     let taken = inventory.resources.is_empty() && (declared || committed);
-    let over = inventory.complete && ended && taken && inventory.all_volumes().any(|volume| volume.formed);
-    over.then(|| inventory.all_volumes().map(|volume| volume.id.clone()).collect())
+    let over =
+        inventory.complete && ended && taken && inventory.all_volumes().any(|volume| volume.formed);
+    over.then(|| {
+        inventory
+            .all_volumes()
+            .map(|volume| volume.id.clone())
+            .collect()
+    })
 }
 
 impl Operator {
-    /// Returns how the cluster with this ID ended. None if it exists, or the provider does not answer.
-    pub async fn over(&self, uid: &kit_model::ClusterUid, spec: Option<&Spec>) -> Option<DestroyOutcome> {
+    /// Returns how the cluster with this ID ended. None if it exists, or the provider does not
+    /// answer.
+    pub async fn over(
+        &self,
+        uid: &kit_model::ClusterUid,
+        spec: Option<&Spec>,
+    ) -> Option<DestroyOutcome> {
         match self.cluster_claim().await.ok()? {
             Some(cluster_claim) if cluster_claim.uid == *uid => {}
             _ => return Some(DestroyOutcome::Gone),
         }
         let inventory = self.list(uid, spec).await.ok()?;
         let cached = self.cached(uid).await;
-        let last_seen = cached.as_ref().map(|(cluster_state, _)| &cluster_state.value);
+        let last_seen = cached
+            .as_ref()
+            .map(|(cluster_state, _)| &cluster_state.value);
         let spec = cached.as_ref().map(|(_, spec)| &**spec).or(spec);
         kept_volumes(&inventory, spec, last_seen).map(DestroyOutcome::Kept)
     }
@@ -64,15 +80,19 @@ impl Operator {
         let name = self.connection.cluster();
         let ids: Vec<&str> = volumes.iter().map(VolumeId::as_str).collect();
         let ids = ids.join(", ");
-        OperatorError::new(codes::DESTROYED, format!("cluster {name} was destroyed; its volumes {ids} are kept"))
-            .with_help("start it again on these volumes with `kitc apply FILE`")
+        OperatorError::new(
+            codes::DESTROYED,
+            format!("cluster {name} was destroyed; its volumes {ids} are kept"),
+        )
+        .with_help("start it again on these volumes with `kitc apply FILE`")
     }
 }
 
 #[cfg(test)]
 mod tests {
     use kit_model::{
-        Address, ClusterUid, ContentHash, Generation, OwnershipTags, RevisionId, Token, Volume, VolumeState,
+        Address, ClusterUid, ContentHash, Generation, OwnershipTags, RevisionId, Token, Volume,
+        VolumeState,
     };
 
     use super::*;
@@ -90,19 +110,40 @@ mod tests {
             state: VolumeState::Available,
             formed: true,
         };
-        Inventory { complete: true, volumes: vec![volume], ..Inventory::default() }
+        Inventory {
+            complete: true,
+            volumes: vec![volume],
+            ..Inventory::default()
+        }
     }
 
     fn cluster_state(destroying: bool) -> ClusterState {
-        ClusterState { destroying, ..ClusterState::first(ClusterUid::from("uid"), RevisionId::from("sha256:1")) }
+        ClusterState {
+            destroying,
+            ..ClusterState::first(ClusterUid::from("uid"), RevisionId::from("sha256:1"))
+        }
     }
 
     #[test]
     fn outage_is_not_a_destruction() {
-        assert_eq!(kept_volumes(&left(), None, Some(&cluster_state(true))), Some(vec![VolumeId::from("vol-1")]));
-        assert_eq!(kept_volumes(&left(), None, Some(&cluster_state(false))), None, "it was not destroyed");
-        assert_eq!(kept_volumes(&left(), None, None), None, "the declared resources are unknown");
-        let partial = Inventory { complete: false, ..left() };
+        assert_eq!(
+            kept_volumes(&left(), None, Some(&cluster_state(true))),
+            Some(vec![VolumeId::from("vol-1")])
+        );
+        assert_eq!(
+            kept_volumes(&left(), None, Some(&cluster_state(false))),
+            None,
+            "it was not destroyed"
+        );
+        assert_eq!(
+            kept_volumes(&left(), None, None),
+            None,
+            "the declared resources are unknown"
+        );
+        let partial = Inventory {
+            complete: false,
+            ..left()
+        };
         assert_eq!(
             kept_volumes(&partial, None, Some(&cluster_state(true))),
             None,

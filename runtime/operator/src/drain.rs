@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use kit_controller::describe_failure;
-use kit_model::{Action, Address, Availability, Node, NodeState, ServiceChange, ServiceShortage, Workload};
+use kit_model::{
+    Action, Address, Availability, Node, NodeState, ServiceChange, ServiceShortage, Workload,
+};
 use kit_planner::{ChangeRefused, ServiceHealth, service_health};
 use kit_system::{OperatorError, codes};
 use tokio::time::{Instant, sleep, timeout};
@@ -15,11 +17,12 @@ use crate::swarm_services::has_unknown_tasks;
 use crate::view::ClusterView;
 
 impl Operator {
-    /// Sets the availability of the node of `address`. After a drain, waits up to `time_limit` until its tasks run elsewhere, and returns
-    /// the services with tasks that no other node fits.
+    /// Sets the availability of the node of `address`. After a drain, waits up to `time_limit`
+    /// until its tasks run elsewhere, and returns the services with tasks that no other node fits.
     ///
     /// # Errors
-    /// If no manager answers, the address has no node, Kit controls its availability, no other node accepts tasks, or time is over.
+    /// If no manager answers, the address has no node, Kit controls its availability, no other node
+    /// accepts tasks, or time is over.
     pub async fn set_availability(
         &self,
         address: &Address,
@@ -33,30 +36,58 @@ impl Operator {
             let view = self.view(None).await?;
             let node = self.changeable_node(&view, address, availability)?;
             let swarm = view.swarm.as_ref().ok();
-            let services = swarm.filter(|swarm| !has_unknown_tasks(swarm)).and_then(|swarm| match &swarm.workload {
-                Workload::Services(services) => Some(service_health(swarm, services, |_| false)),
-                Workload::NotRead | Workload::Unreadable(_) => None,
-            });
+            let services = swarm
+                .filter(|swarm| !has_unknown_tasks(swarm))
+                .and_then(|swarm| match &swarm.workload {
+                    Workload::Services(services) => {
+                        Some(service_health(swarm, services, |_| false))
+                    }
+                    Workload::NotRead | Workload::Unreadable(_) => None,
+                });
             if let (None, Some(services)) = (&broken_before, &services) {
-                let broken = services.iter().map(|health| (health.service.name.clone(), health.broken()));
+                let broken = services
+                    .iter()
+                    .map(|health| (health.service.name.clone(), health.broken()));
                 broken_before = Some(broken.collect::<BTreeMap<_, _>>());
             }
             let lost_tasks = |health: &&ServiceHealth<'_>| {
-                let before = broken_before.as_ref().and_then(|broken| broken.get(&health.service.name));
+                let before = broken_before
+                    .as_ref()
+                    .and_then(|broken| broken.get(&health.service.name));
                 health.is_guarded() && health.missing() > before.copied().unwrap_or(u32::MAX)
             };
-            let harmed: Vec<&ServiceHealth<'_>> = services.iter().flatten().filter(lost_tasks).collect();
-            let moving = services.iter().flatten().find(|health| health.must_leave(&node.id));
-            let moving = moving.filter(|_| availability == Availability::Drain && node.availability != availability);
-            let request = next_request(node, availability, services.as_deref().unwrap_or_default(), moving.is_some());
+            let harmed: Vec<&ServiceHealth<'_>> =
+                services.iter().flatten().filter(lost_tasks).collect();
+            let moving = services
+                .iter()
+                .flatten()
+                .find(|health| health.must_leave(&node.id));
+            let moving = moving.filter(|_| {
+                availability == Availability::Drain && node.availability != availability
+            });
+            let request = next_request(
+                node,
+                availability,
+                services.as_deref().unwrap_or_default(),
+                moving.is_some(),
+            );
             let pending = if services.is_none() && node.availability != availability {
                 "the tasks of services are not known".to_owned()
-            } else if moving.is_some() && view.cluster_state.as_ref().is_some_and(|state| state.value.guard.moving) {
+            } else if moving.is_some()
+                && view
+                    .cluster_state
+                    .as_ref()
+                    .is_some_and(|state| state.value.guard.moving)
+            {
                 // The controller would take the move back.
                 "it waits for an update that moves services".to_owned()
             } else if let Some(action) = request {
                 let call = self.call(address, action);
-                let sent = timeout(self.time_limit(), reached.context.swarm.send(&call, &|| Ok(()))).await;
+                let sent = timeout(
+                    self.time_limit(),
+                    reached.context.swarm.send(&call, &|| Ok(())),
+                )
+                .await;
                 sent.ok()
                     .as_ref()
                     .and_then(describe_failure)
@@ -68,15 +99,22 @@ impl Operator {
             } else if services.is_none() {
                 "it gets no new tasks, but the tasks of services are not known".to_owned()
             } else if node.running_tasks > 0 {
-                format!("it gets no new tasks, but still runs {}", node.running_tasks)
-            } else if let Some(health) = harmed.iter().find(|health| health.missing() > health.unplaced) {
+                format!(
+                    "it gets no new tasks, but still runs {}",
+                    node.running_tasks
+                )
+            } else if let Some(health) = harmed
+                .iter()
+                .find(|health| health.missing() > health.unplaced)
+            {
                 format!("it has no tasks, but {}", health.shortage())
             } else {
                 return Ok(harmed.iter().map(|health| health.shortage()).collect());
             };
             if begun.elapsed() >= time_limit {
                 let why = format!("{address} after {} s: {pending}", time_limit.as_secs());
-                return Err(OperatorError::new(codes::NOT_CONVERGED, why).with_help("run the same command again"));
+                return Err(OperatorError::new(codes::NOT_CONVERGED, why)
+                    .with_help("run the same command again"));
             }
             sleep(self.connection.poll_interval()).await;
         }
@@ -89,44 +127,85 @@ impl Operator {
         address: &Address,
         wanted: Availability,
     ) -> Result<&'v Node, OperatorError> {
-        let cannot = |why: &str| OperatorError::new(codes::CHANGE_REFUSED, format!("cannot change {address}: {why}"));
+        let cannot = |why: &str| {
+            OperatorError::new(
+                codes::CHANGE_REFUSED,
+                format!("cannot change {address}: {why}"),
+            )
+        };
         let nodes = &view.swarm.as_ref().map_err(|why| cannot(why))?.nodes;
         view.inventory.as_ref().map_err(|why| cannot(why))?;
-        let (spec, state) = view.committed().zip(view.cluster_state.as_ref()).ok_or_else(|| self.not_formed())?;
+        let (spec, state) = view
+            .committed()
+            .zip(view.cluster_state.as_ref())
+            .ok_or_else(|| self.not_formed())?;
         let group = spec.content_of(address).and(spec.group_of(address));
-        let group = group.ok_or_else(|| refused(ChangeRefused::NoSuchAddress { address: address.clone() }))?;
+        let group = group.ok_or_else(|| {
+            refused(ChangeRefused::NoSuchAddress {
+                address: address.clone(),
+            })
+        })?;
         if state.value.intent(address).is_some() {
-            return Err(cannot("Kit is creating, updating or repairing it; try again when it is ready"));
+            return Err(cannot(
+                "Kit is creating, updating or repairing it; try again when it is ready",
+            ));
         }
-        let (own, others): (Vec<&Node>, _) = nodes.iter().partition(|node| node.address.as_ref() == Some(address));
-        let node = own.into_iter().max_by_key(|node| node.state == NodeState::Ready);
+        let (own, others): (Vec<&Node>, _) = nodes
+            .iter()
+            .partition(|node| node.address.as_ref() == Some(address));
+        let node = own
+            .into_iter()
+            .max_by_key(|node| node.state == NodeState::Ready);
         let node = node.ok_or_else(|| cannot("it is not a node of the Swarm"))?;
-        let accepts = |node: &Node| node.state == NodeState::Ready && node.availability == Availability::Active;
+        let accepts = |node: &Node| {
+            node.state == NodeState::Ready && node.availability == Availability::Active
+        };
         match wanted {
             Availability::Active if !group.tasks => Err(cannot("its group has `tasks = false`")),
-            Availability::Drain if accepts(node) && !others.into_iter().any(accepts) => {
-                Err(cannot("no other node accepts tasks, so all services would stop"))
-            }
+            Availability::Drain if accepts(node) && !others.into_iter().any(accepts) => Err(
+                cannot("no other node accepts tasks, so all services would stop"),
+            ),
             _ => Ok(node),
         }
     }
 }
 
-/// Returns the next request that gives `node` the `wanted` availability, in the order of an update. While a service that starts first
-/// `is_moving` off the node, that is paused.
-fn next_request(node: &Node, wanted: Availability, services: &[ServiceHealth<'_>], is_moving: bool) -> Option<Action> {
-    let set = |availability| Action::SetAvailability { node: node.id.clone(), version: node.version, availability };
+/// Returns the next request that gives `node` the `wanted` availability, in the order of an update.
+/// While a service that starts first `is_moving` off the node, that is paused.
+fn next_request(
+    node: &Node,
+    wanted: Availability,
+    services: &[ServiceHealth<'_>],
+    is_moving: bool,
+) -> Option<Action> {
+    let set = |availability| Action::SetAvailability {
+        node: node.id.clone(),
+        version: node.version,
+        availability,
+    };
     if is_moving && node.availability == Availability::Active {
         return Some(set(Availability::Pause));
     }
     if is_moving {
-        let mut staying = services.iter().filter(|health| health.must_leave(&node.id)).map(|health| health.service);
-        let service = staying.find(|it| !it.is_leaving(&node.id) && (!it.is_updating || it.leaving.is_some()))?;
+        let mut staying = services
+            .iter()
+            .filter(|health| health.must_leave(&node.id))
+            .map(|health| health.service);
+        let service = staying
+            .find(|it| !it.is_leaving(&node.id) && (!it.is_updating || it.leaving.is_some()))?;
         return Some(service.action(ServiceChange::LeaveNode(node.id.clone())));
     }
     let change = (node.availability != wanted).then(|| set(wanted));
-    let changed = services.iter().map(|health| health.service).find(|service| service.is_leaving(&node.id));
+    let changed = services
+        .iter()
+        .map(|health| health.service)
+        .find(|service| service.is_leaving(&node.id));
     let restore = changed.map(|service| service.action(ServiceChange::Restore));
-    // On an active node, Docker would stop the task that the service's temporary constraint excludes.
-    if wanted == Availability::Drain { change.or(restore) } else { restore.or(change) }
+    // On an active node, Docker would stop the task that the service's temporary constraint
+    // excludes.
+    if wanted == Availability::Drain {
+        change.or(restore)
+    } else {
+        restore.or(change)
+    }
 }

@@ -1,12 +1,13 @@
-//! Preview of a commit: all changes, and the first steps that the leader's controller would take now. Changes nothing.
+//! Preview of a commit: all changes, and the first steps that the leader's controller would take
+//! now. Changes nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use kit_graph::{Explained, Graph, Instance, OriginKind, Value};
 use kit_model::{
-    Address, BootId, ClusterState, ClusterUid, Condition, ControllerIdentity, Inventory, Now, Plan, RevisionId, Spec,
-    SwarmView,
+    Address, BootId, ClusterState, ClusterUid, Condition, ControllerIdentity, Inventory, Now, Plan,
+    RevisionId, Spec, SwarmView,
 };
 use kit_planner::{ChangeRefused, ReconcileState, RetryTracker, ServiceForecast, Specs};
 use kit_provider::Revision;
@@ -48,7 +49,8 @@ pub struct DryRun {
     pub conditions: Vec<ConditionReport>,
     /// Forecast of the quorum. None before the Swarm is formed.
     pub quorum: Option<QuorumForecast>,
-    /// Forecast of the Swarm's services. None without any, if their tasks are unknown, and if no node is replaced or removed.
+    /// Forecast of the Swarm's services. None without any, if their tasks are unknown, and if no
+    /// node is replaced or removed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub services: Option<ServiceForecast>,
     /// Warnings that require no action.
@@ -97,13 +99,23 @@ pub struct Refusal {
 
 impl From<OperatorError> for Refusal {
     fn from(error: OperatorError) -> Self {
-        Self { code: error.code.to_owned(), why: error.message, help: error.help }
+        Self {
+            code: error.code.to_owned(),
+            why: error.message,
+            help: error.help,
+        }
     }
 }
 
 /// Plans the creation of a cluster, before any request was sent.
 fn from_nothing(new: &Revision, uid: &ClusterUid, inventory: &Inventory) -> Plan {
-    kit_planner::bootstrap(&new.spec, uid, inventory, &mut RetryTracker::default(), Now::default())
+    kit_planner::bootstrap(
+        &new.spec,
+        uid,
+        inventory,
+        &mut RetryTracker::default(),
+        Now::default(),
+    )
 }
 
 impl DryRun {
@@ -114,7 +126,10 @@ impl DryRun {
     }
 
     fn of_unclaimed(new: &Revision, has_hosts: bool) -> Self {
-        let nothing = Inventory { complete: true, ..Inventory::default() };
+        let nothing = Inventory {
+            complete: true,
+            ..Inventory::default()
+        };
         // The name is not claimed yet. The plan does not depend on the cluster's ID.
         let plan = from_nothing(new, &ClusterUid::from("unclaimed"), &nothing);
         dry_run_of(new, None, None, &nothing, plan, has_hosts)
@@ -143,17 +158,29 @@ impl Operator {
         Ok(self.with_checked_machines(planned, &new.spec).await)
     }
 
-    /// Refuses a plan with machines that the provider cannot create, or with hosts that cannot join. Returns it in the provider's words.
+    /// Refuses a plan with machines that the provider cannot create, or with hosts that cannot
+    /// join. Returns it in the provider's words.
     async fn with_checked_machines(&self, mut planned: DryRun, spec: &Spec) -> DryRun {
-        let steps = planned.steps.iter_mut().flat_map(|step| [&mut step.action, &mut step.why]);
+        let steps = planned
+            .steps
+            .iter_mut()
+            .flat_map(|step| [&mut step.action, &mut step.why]);
         let changes = planned.changes.iter_mut().map(|change| &mut change.why);
-        let conditions = planned.conditions.iter_mut().map(|condition| &mut condition.message);
-        steps.chain(changes).chain(conditions).for_each(|message| *message = self.translate(message));
+        let conditions = planned
+            .conditions
+            .iter_mut()
+            .map(|condition| &mut condition.message);
+        steps
+            .chain(changes)
+            .chain(conditions)
+            .for_each(|message| *message = self.translate(message));
         if planned.refused.is_some() {
             return planned;
         }
         if !planned.formed {
-            planned.warnings.extend(self.connection.provider().warnings(spec, None).await);
+            planned
+                .warnings
+                .extend(self.connection.provider().warnings(spec, None).await);
         }
         let checked = match self.check_machines(spec, &planned.changes).await {
             Ok(()) => self.plan_hosts(spec, &mut planned.changes).await,
@@ -168,13 +195,22 @@ impl Operator {
     async fn plan_commit(&self, new: &Revision) -> Result<DryRun, OperatorError> {
         let mut view = self.view(Some(&new.spec)).await?;
         let mut repair = None;
-        if let Some(base) = view.cluster_state.as_ref().map(|cluster_state| cluster_state.value.revision.clone())
+        if let Some(base) = view
+            .cluster_state
+            .as_ref()
+            .map(|cluster_state| cluster_state.value.revision.clone())
             && view.committed().is_none()
         {
             let spec = match self.stored_revision(&base).await {
                 Ok(stored) => stored.spec,
-                Err(error) if base == new.spec.revision && error.code == kit_system::codes::STATE_UNREADABLE => {
-                    repair = Some(format!("{}; `kitc apply` with this file stores it again", error.message));
+                Err(error)
+                    if base == new.spec.revision
+                        && error.code == kit_system::codes::STATE_UNREADABLE =>
+                {
+                    repair = Some(format!(
+                        "{}; `kitc apply` with this file stores it again",
+                        error.message
+                    ));
                     Arc::clone(&new.spec)
                 }
                 Err(error) => return Err(error),
@@ -190,7 +226,14 @@ impl Operator {
                 return Ok(DryRun::of_unclaimed(new, self.has_hosts()));
             };
             let plan = from_nothing(new, &cluster_claim.uid, inventory);
-            return Ok(dry_run_of(new, None, None, inventory, plan, self.has_hosts()));
+            return Ok(dry_run_of(
+                new,
+                None,
+                None,
+                inventory,
+                plan,
+                self.has_hosts(),
+            ));
         }
         let cluster_state = match (&view.cluster_state, &view.via) {
             (Some(cluster_state), _) => &cluster_state.value,
@@ -201,30 +244,40 @@ impl Operator {
                 if self.connection.route() == Route::ProviderOnly {
                     return Err(self.needs_a_manager(&new.spec).await);
                 }
-                return Err(why
-                    .clone()
-                    .with_help("run `kitc status`: it shows if the cluster recovers by itself, or what to do"));
+                return Err(why.clone().with_help(
+                    "run `kitc status`: it shows if the cluster recovers by itself, or what to do",
+                ));
             }
             (None, Ok(_)) => return Err(self.not_formed()),
         };
-        let swarm = view
-            .swarm
-            .as_ref()
-            .map_err(|why| OperatorError::new(kit_system::codes::NO_MANAGER_ANSWERS, why.clone()))?;
-        let mut plan = self.under_state(new, &view, inventory, swarm, cluster_state).await;
+        let swarm = view.swarm.as_ref().map_err(|why| {
+            OperatorError::new(kit_system::codes::NO_MANAGER_ANSWERS, why.clone())
+        })?;
+        let mut plan = self
+            .under_state(new, &view, inventory, swarm, cluster_state)
+            .await;
         plan.paused.clone_from(&cluster_state.paused);
-        plan.warnings.extend(view.warnings(&new.spec.scaled(cluster_state)));
+        plan.warnings
+            .extend(view.warnings(&new.spec.scaled(cluster_state)));
         plan.warnings.extend(repair);
         if let Some(committed) = view.committed() {
-            plan.warnings.extend(self.connection.provider().warnings(&new.spec, Some(committed)).await);
+            plan.warnings.extend(
+                self.connection
+                    .provider()
+                    .warnings(&new.spec, Some(committed))
+                    .await,
+            );
         }
         if cluster_state.revision != new.spec.revision {
-            plan.values = self.changed_values(&view, &cluster_state.revision, new).await;
+            plan.values = self
+                .changed_values(&view, &cluster_state.revision, new)
+                .await;
         }
         Ok(plan)
     }
 
-    /// Plans `kitc apply`: like [`Operator::dry_run`], but a destroyed cluster starts again on its volumes.
+    /// Plans `kitc apply`: like [`Operator::dry_run`], but a destroyed cluster starts again on its
+    /// volumes.
     ///
     /// # Errors
     /// If the provider does not answer, or the Swarm was initialized and no manager answers.
@@ -232,7 +285,10 @@ impl Operator {
         if !self.is_destroyed(&new.spec).await {
             return self.dry_run(new).await;
         }
-        let cluster_claim = self.cluster_claim().await?.ok_or_else(|| self.not_formed())?;
+        let cluster_claim = self
+            .cluster_claim()
+            .await?
+            .ok_or_else(|| self.not_formed())?;
         let inventory = self.list(&cluster_claim.uid, Some(&new.spec)).await?;
         let (absent, mut attempts) = (BTreeSet::new(), RetryTracker::default());
         let plan = kit_planner::restart(
@@ -243,15 +299,27 @@ impl Operator {
             &mut attempts,
             self.connection.clock_now(),
         );
-        let planned = DryRun { restarts: true, ..dry_run_of(new, None, None, &inventory, plan, self.has_hosts()) };
+        let planned = DryRun {
+            restarts: true,
+            ..dry_run_of(new, None, None, &inventory, plan, self.has_hosts())
+        };
         Ok(self.with_checked_machines(planned, &new.spec).await)
     }
 
     /// Returns the changed values. Empty if the committed revision cannot be read.
-    async fn changed_values(&self, view: &ClusterView, base: &RevisionId, new: &Revision) -> Vec<ChangedValue> {
-        let Ok(via) = &view.via else { return Vec::new() };
+    async fn changed_values(
+        &self,
+        view: &ClusterView,
+        base: &RevisionId,
+        new: &Revision,
+    ) -> Vec<ChangedValue> {
+        let Ok(via) = &view.via else {
+            return Vec::new();
+        };
         let store = self.connection.context_of(via).store;
-        let Ok(Ok(bytes)) = timeout(self.time_limit(), store.revision(base)).await else { return Vec::new() };
+        let Ok(Ok(bytes)) = timeout(self.time_limit(), store.revision(base)).await else {
+            return Vec::new();
+        };
         match (Graph::from_bytes(&bytes), Graph::from_bytes(&new.bytes)) {
             (Ok(before), Ok(after)) => changed_values(&before, &after),
             _ => Vec::new(),
@@ -270,7 +338,10 @@ impl Operator {
         specs.insert(Arc::clone(&new.spec));
         let provider = self.connection.provider();
         let can_change = |from: &Instance, to: &Instance| provider.can_change(from, to);
-        let scaled = |state: &ClusterState| Revision { spec: new.spec.scaled(state), ..new.clone() };
+        let scaled = |state: &ClusterState| Revision {
+            spec: new.spec.scaled(state),
+            ..new.clone()
+        };
         let mut unknown_versions = Vec::new();
         let next = match view.committed() {
             Some(committed) => {
@@ -282,7 +353,11 @@ impl Operator {
                     &can_change,
                 ) {
                     Ok(next) => {
-                        let needed = NeededFormat::for_change(cluster_state, &next, new.graph().ok().as_ref());
+                        let needed = NeededFormat::for_change(
+                            cluster_state,
+                            &next,
+                            new.graph().ok().as_ref(),
+                        );
                         self.check_versions(committed, needed).await.map(|unknown| {
                             unknown_versions = unknown;
                             next
@@ -293,7 +368,10 @@ impl Operator {
                 };
                 match next {
                     // The plan shows the steps after `kitc resume`, and the pause separately.
-                    Ok(next) => ClusterState { paused: None, ..next },
+                    Ok(next) => ClusterState {
+                        paused: None,
+                        ..next
+                    },
                     Err(error) => {
                         let mut planned = dry_run_of(
                             &scaled(cluster_state),
@@ -321,11 +399,25 @@ impl Operator {
             },
             |published| published.memory.clone(),
         );
-        let member = view.leader.clone().or_else(|| view.via.clone().ok()).unwrap_or_else(|| Address::from("operator"));
-        let me = ControllerIdentity { member, boot_id: BootId::from("operator"), uid: Some(cluster_state.uid.clone()) };
+        let member = view
+            .leader
+            .clone()
+            .or_else(|| view.via.clone().ok())
+            .unwrap_or_else(|| Address::from("operator"));
+        let me = ControllerIdentity {
+            member,
+            boot_id: BootId::from("operator"),
+            uid: Some(cluster_state.uid.clone()),
+        };
         let plan = kit_planner::plan(&specs, inventory, swarm, &next, &memory, &policy, &me, now);
-        let mut planned =
-            dry_run_of(new, Some(cluster_state), view.committed().map(Arc::as_ref), inventory, plan, self.has_hosts());
+        let mut planned = dry_run_of(
+            new,
+            Some(cluster_state),
+            view.committed().map(Arc::as_ref),
+            inventory,
+            plan,
+            self.has_hosts(),
+        );
         if !unknown_versions.is_empty() {
             let managers = Vec::from_iter(unknown_versions.iter().map(Address::as_str)).join(", ");
             planned.warnings.push(format!(
@@ -339,20 +431,32 @@ impl Operator {
                 && managers.is_some_and(|group| group.name == change.address.group())
         };
         let interrupts = planned.changes.iter().any(interrupts);
-        planned.quorum = Some(QuorumForecast::of(swarm, interrupts, managers.map_or(0, |group| group.count)));
+        planned.quorum = Some(QuorumForecast::of(
+            swarm,
+            interrupts,
+            managers.map_or(0, |group| group.count),
+        ));
         planned.services = forecast_services(swarm, &new.spec, &next, &planned.changes);
         if let Some(committed) = view.committed().filter(|_| planned.services.is_some())
-            && self.check_versions(committed, Some(NeededFormat::SERVICE_BUDGETS)).await.is_err()
+            && self
+                .check_versions(committed, Some(NeededFormat::SERVICE_BUDGETS))
+                .await
+                .is_err()
         {
             planned.services = None;
-            let warning =
-                "the kitc on a manager is too old to keep services up during this change; run `kitc upgrade` first";
+            let warning = "the kitc on a manager is too old to keep services up during this change; run `kitc upgrade` first";
             planned.warnings.push(warning.to_owned());
         }
         if planned.may_end_services() {
             // The forecast names all of them, and the flag.
-            let would_end = Condition::ServiceWouldEnd { service: String::new(), why: String::new() }.code();
-            planned.conditions.retain(|condition| condition.code != would_end);
+            let would_end = Condition::ServiceWouldEnd {
+                service: String::new(),
+                why: String::new(),
+            }
+            .code();
+            planned
+                .conditions
+                .retain(|condition| condition.code != would_end);
         }
         planned
     }
@@ -392,7 +496,8 @@ fn dry_run_of(
     }
 }
 
-/// Returns the values that differ between two graphs, in order of address, and then the changed secrets.
+/// Returns the values that differ between two graphs, in order of address, and then the changed
+/// secrets.
 pub(crate) fn changed_values(before: &Graph, after: &Graph) -> Vec<ChangedValue> {
     let old = leaves(before);
     let new = leaves(after);
@@ -415,11 +520,26 @@ pub(crate) fn changed_values(before: &Graph, after: &Graph) -> Vec<ChangedValue>
             unset_parameter: not_given,
         });
     }
-    let name_of = |name: &String, graph: &Graph| graph.fingerprints.get(name).map(|_| Value::Secret(name.clone()));
-    for name in before.fingerprints.keys().chain(after.fingerprints.keys()).collect::<BTreeSet<_>>() {
+    let name_of = |name: &String, graph: &Graph| {
+        graph
+            .fingerprints
+            .get(name)
+            .map(|_| Value::Secret(name.clone()))
+    };
+    for name in before
+        .fingerprints
+        .keys()
+        .chain(after.fingerprints.keys())
+        .collect::<BTreeSet<_>>()
+    {
         if before.fingerprints.get(name) != after.fingerprints.get(name) {
             let (before, after) = (name_of(name, before), name_of(name, after));
-            changed.push(ChangedValue { address: name.clone(), before, after, unset_parameter: None });
+            changed.push(ChangedValue {
+                address: name.clone(),
+                before,
+                after,
+                unset_parameter: None,
+            });
         }
     }
     changed
@@ -428,7 +548,15 @@ pub(crate) fn changed_values(before: &Graph, after: &Graph) -> Vec<ChangedValue>
 /// Returns all values of a graph with their origin, by address.
 fn leaves(graph: &Graph) -> BTreeMap<String, Explained> {
     let roots = ["cluster", "outputs"].into_iter().map(str::to_owned);
-    let roots = roots.chain(graph.resources.iter().map(|resource| resource.address.clone()));
+    let roots = roots.chain(
+        graph
+            .resources
+            .iter()
+            .map(|resource| resource.address.clone()),
+    );
     let roots = roots.chain(graph.groups.iter().map(|group| group.name.clone()));
-    roots.flat_map(|root| graph.explain(&root)).map(|one| (one.address.clone(), one)).collect()
+    roots
+        .flat_map(|root| graph.explain(&root))
+        .map(|one| (one.address.clone(), one))
+        .collect()
 }

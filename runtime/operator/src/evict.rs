@@ -9,8 +9,13 @@ use crate::{Operator, Progress};
 /// Checks that `address` can be evicted once `spec` is committed. Sends no request.
 ///
 /// # Errors
-/// If the cluster has no hosts, `address` is a manager, or `spec` still has it: Kit would then set its host up again.
-pub fn check_eviction(providers: &Registry, spec: &Spec, address: &Address) -> Result<(), OperatorError> {
+/// If the cluster has no hosts, `address` is a manager, or `spec` still has it: Kit would then set
+/// its host up again.
+pub fn check_eviction(
+    providers: &Registry,
+    spec: &Spec,
+    address: &Address,
+) -> Result<(), OperatorError> {
     let (why, help) = if !providers.has_hosts(&spec.provider.kind) {
         (
             "only hosts of std/ssh are evicted",
@@ -22,26 +27,51 @@ pub fn check_eviction(providers: &Registry, spec: &Spec, address: &Address) -> R
             "a stolen manager has the Swarm's CA and all secrets: see \"Evict a stolen machine\" in SECURITY.md",
         )
     } else if spec.members.contains_key(address) {
-        ("the file still has it", "remove the member from the file, and run the same command again")
+        (
+            "the file still has it",
+            "remove the member from the file, and run the same command again",
+        )
     } else {
         return Ok(());
     };
-    Err(OperatorError::new(codes::CHANGE_REFUSED, format!("cannot evict {address}: {why}")).with_help(help))
+    Err(OperatorError::new(
+        codes::CHANGE_REFUSED,
+        format!("cannot evict {address}: {why}"),
+    )
+    .with_help(help))
 }
 
 impl Operator {
-    /// Removes the host and the nodes of `address` from the cluster, without any help of the host. `spec` is committed.
+    /// Removes the host and the nodes of `address` from the cluster, without any help of the host.
+    /// `spec` is committed.
     ///
     /// # Errors
-    /// If the Swarm has no leader, a manager refuses, or the cluster has neither a host nor a node of `address`.
-    pub async fn evict(&self, spec: &Spec, address: &Address, progress: &dyn Progress) -> Result<(), OperatorError> {
-        let failed = |why: String| OperatorError::new(codes::CHANGE_REFUSED, format!("cannot evict {address}: {why}"));
+    /// If the Swarm has no leader, a manager refuses, or the cluster has neither a host nor a node
+    /// of `address`.
+    pub async fn evict(
+        &self,
+        spec: &Spec,
+        address: &Address,
+        progress: &dyn Progress,
+    ) -> Result<(), OperatorError> {
+        let failed = |why: String| {
+            OperatorError::new(
+                codes::CHANGE_REFUSED,
+                format!("cannot evict {address}: {why}"),
+            )
+        };
         let nodes = self.view(Some(spec)).await?.swarm.map_err(failed)?.nodes;
-        let hosts =
-            self.connection.provider().hosts().ok_or_else(|| failed("this provider has no hosts".to_owned()))?;
-        let evicted = hosts.evict_host(address, &nodes, &|line| progress.step(line)).await;
+        let hosts = self
+            .connection
+            .provider()
+            .hosts()
+            .ok_or_else(|| failed("this provider has no hosts".to_owned()))?;
+        let evicted = hosts
+            .evict_host(address, &nodes, &|line| progress.step(line))
+            .await;
         evicted.map_err(|error| {
-            failed(error.message).with_help("the revision is committed; `kitc status` shows the nodes")
+            failed(error.message)
+                .with_help("the revision is committed; `kitc status` shows the nodes")
         })
     }
 }

@@ -1,4 +1,5 @@
-//! Recovery of managers that cannot elect a leader, because their certificates expired while they were off.
+//! Recovery of managers that cannot elect a leader, because their certificates expired while they
+//! were off.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -15,7 +16,8 @@ use crate::{Operator, Progress};
 const HOUR_S: u64 = 3600;
 const DAY_S: u64 = 24 * HOUR_S;
 
-/// Time after which managers decide without one that runs but does not answer. Its certificate may be valid.
+/// Time after which managers decide without one that runs but does not answer. Its certificate may
+/// be valid.
 const SILENT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Options of a recovery.
@@ -23,7 +25,8 @@ const SILENT_TIMEOUT: Duration = Duration::from_secs(60);
 pub struct Recovery {
     /// The manager that may start the Swarm again from its Raft state.
     pub force_new_cluster: Option<Address>,
-    /// An SSH tunnel to a manager, through which the others are reached. None if the provider can reach all of them.
+    /// An SSH tunnel to a manager, through which the others are reached. None if the provider can
+    /// reach all of them.
     pub tunnel: Option<SshTunnel>,
 }
 
@@ -52,11 +55,12 @@ impl ElectionAbility {
 }
 
 impl Operator {
-    /// Checks the certificates of the managers in `inventory`, which have run `since` then without a leader. If a majority expired, the manager
-    /// in `recovery` starts the Swarm again.
+    /// Checks the certificates of the managers in `inventory`, which have run `since` then without
+    /// a leader. If a majority expired, the manager in `recovery` starts the Swarm again.
     ///
     /// # Errors
-    /// If `recovery` has no manager, another one has a newer state, clocks are wrong, or the Swarm does not start.
+    /// If `recovery` has no manager, another one has a newer state, clocks are wrong, or the Swarm
+    /// does not start.
     pub(crate) async fn check_certificates(
         &self,
         spec: &Spec,
@@ -65,9 +69,17 @@ impl Operator {
         recovery: &Recovery,
         progress: &dyn Progress,
     ) -> Result<ElectionAbility, OperatorError> {
-        let members = spec.manager_group().into_iter().flat_map(|group| &group.members);
-        let voters: Vec<&Address> =
-            members.filter(|member| inventory.volume_of(member).is_some_and(|volume| volume.formed)).collect();
+        let members = spec
+            .manager_group()
+            .into_iter()
+            .flat_map(|group| &group.members);
+        let voters: Vec<&Address> = members
+            .filter(|member| {
+                inventory
+                    .volume_of(member)
+                    .is_some_and(|volume| volume.formed)
+            })
+            .collect();
         let (mut states, mut silent) = (BTreeMap::new(), None);
         for member in &voters {
             match self.state_of(spec, member, recovery).await {
@@ -86,18 +98,27 @@ impl Operator {
         let newest = match kit_planner::force_new_cluster(count, &states, now_s) {
             ForceNewCluster::TooFewAnswer => return Ok(ElectionAbility::Unknown(silent)),
             ForceNewCluster::NotNeeded => return Ok(ElectionAbility::Able),
-            ForceNewCluster::WrongClocks(members) => return Err(wrong_clocks(&members, &states, now_s)),
+            ForceNewCluster::WrongClocks(members) => {
+                return Err(wrong_clocks(&members, &states, now_s));
+            }
             ForceNewCluster::From(newest) => newest,
         };
-        let Some(member) = &recovery.force_new_cluster else { return Err(expired(&newest, &states)) };
+        let Some(member) = &recovery.force_new_cluster else {
+            return Err(expired(&newest, &states));
+        };
         if !newest.contains(member) {
-            return Err(
-                expired(&newest, &states).about(format!("{member} does not have the newest state of the Swarm"))
-            );
+            return Err(expired(&newest, &states).about(format!(
+                "{member} does not have the newest state of the Swarm"
+            )));
         }
-        self.force_new_cluster(spec, member, recovery, progress).await?;
-        let lost = states.into_iter().filter(|(other, state)| other != member && state.is_expired());
-        Ok(ElectionAbility::StartedAgain(lost.map(|(other, _)| other).collect()))
+        self.force_new_cluster(spec, member, recovery, progress)
+            .await?;
+        let lost = states
+            .into_iter()
+            .filter(|(other, state)| other != member && state.is_expired());
+        Ok(ElectionAbility::StartedAgain(
+            lost.map(|(other, _)| other).collect(),
+        ))
     }
 
     /// Starts the Swarm again from the Raft state of `member`, as its only manager.
@@ -108,13 +129,18 @@ impl Operator {
         recovery: &Recovery,
         progress: &dyn Progress,
     ) -> Result<(), OperatorError> {
-        progress.step(&format!("{member}: start the Swarm again from its Raft state"));
-        self.run_kitc(spec, member, recovery, &["boot", "--force-new-cluster"]).await.map(drop).map_err(|why| {
-            // Without the error code of the other process.
-            let why = why.split_once("]: ").map_or(why.as_str(), |(_, why)| why);
-            OperatorError::new(codes::NOT_IN_SWARM, format!("{member}: {why}"))
-                .with_help("run the same command again to continue")
-        })
+        progress.step(&format!(
+            "{member}: start the Swarm again from its Raft state"
+        ));
+        self.run_kitc(spec, member, recovery, &["boot", "--force-new-cluster"])
+            .await
+            .map(drop)
+            .map_err(|why| {
+                // Without the error code of the other process.
+                let why = why.split_once("]: ").map_or(why.as_str(), |(_, why)| why);
+                OperatorError::new(codes::NOT_IN_SWARM, format!("{member}: {why}"))
+                    .with_help("run the same command again to continue")
+            })
     }
 
     /// Returns the Swarm state on the volume of `member`.
@@ -125,8 +151,11 @@ impl Operator {
         recovery: &Recovery,
     ) -> Result<ManagerState, String> {
         let answer = self.run_kitc(spec, member, recovery, &["boot", "--state"]);
-        let printed = timeout(self.time_limit(), answer).await.map_err(|_| "no answer in time".to_owned())??;
-        let state: Option<ManagerState> = serde_json::from_slice(&printed).map_err(|error| error.to_string())?;
+        let printed = timeout(self.time_limit(), answer)
+            .await
+            .map_err(|_| "no answer in time".to_owned())??;
+        let state: Option<ManagerState> =
+            serde_json::from_slice(&printed).map_err(|error| error.to_string())?;
         state.ok_or_else(|| "its volume has no Swarm state".to_owned())
     }
 
@@ -145,14 +174,21 @@ impl Operator {
     }
 }
 
-/// Error for a Swarm that can start again only if the operator chooses one of the managers in `newest`.
+/// Error for a Swarm that can start again only if the operator chooses one of the managers in
+/// `newest`.
 fn expired(newest: &[Address], states: &BTreeMap<Address, ManagerState>) -> OperatorError {
     let lines = states.iter().map(|(member, state)| {
         let left = match state.expires_s.checked_sub(state.clock_s) {
             Some(left_s) if left_s > 0 => format!("is valid for {}", shown(left_s)),
-            _ => format!("expired {} ago", shown(state.clock_s.saturating_sub(state.expires_s))),
+            _ => format!(
+                "expired {} ago",
+                shown(state.clock_s.saturating_sub(state.expires_s))
+            ),
         };
-        let log = state.committed.map_or_else(|| "is lost".to_owned(), |last| format!("has {last} committed entries"));
+        let log = state.committed.map_or_else(
+            || "is lost".to_owned(),
+            |last| format!("has {last} committed entries"),
+        );
         format!("{member}: its certificate {left}; its Raft log {log}")
     });
     let why = "the managers cannot elect a leader, because their certificates expired while they were off";
@@ -163,10 +199,17 @@ fn expired(newest: &[Address], states: &BTreeMap<Address, ManagerState>) -> Oper
     ))
 }
 
-fn wrong_clocks(members: &[Address], states: &BTreeMap<Address, ManagerState>, now_s: u64) -> OperatorError {
+fn wrong_clocks(
+    members: &[Address],
+    states: &BTreeMap<Address, ManagerState>,
+    now_s: u64,
+) -> OperatorError {
     let lines = members.iter().filter_map(|member| {
         let ahead_s = states.get(member)?.clock_s.checked_sub(now_s)?;
-        Some(format!("{member}: its clock is {} ahead of this machine's", shown(ahead_s)))
+        Some(format!(
+            "{member}: its clock is {} ahead of this machine's",
+            shown(ahead_s)
+        ))
     });
     let why = "the managers' clocks are wrong, so their certificates count as expired; nothing was changed";
     OperatorError::new(codes::EXPIRED, why)

@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kit_model::{Address, BlockedCondition, ClusterState, Condition, MachineState, Spec, Versioned};
+use kit_model::{
+    Address, BlockedCondition, ClusterState, Condition, MachineState, Spec, Versioned,
+};
 use kit_planner::{Drift, DriftKind, drift};
 use kit_system::{OperatorError, codes};
 use tokio::time::{Instant, sleep};
@@ -17,8 +19,8 @@ use crate::{Operator, Progress};
 /// Interval between checks. Short for a person, and few requests for the provider.
 const POLL_INTERVAL: Duration = Duration::from_millis(1000);
 
-/// Time for which the provider must refuse a machine, for a reason that needs a person, before the command ends. A new IAM policy takes
-/// some seconds to work.
+/// Time for which the provider must refuse a machine, for a reason that needs a person, before the
+/// command ends. A new IAM policy takes some seconds to work.
 const REFUSAL_PATIENCE: Duration = Duration::from_secs(30);
 
 /// Refusals of one machine.
@@ -29,7 +31,8 @@ struct Refusals {
 }
 
 impl Operator {
-    /// Waits until a manager returns the cluster state: after the Swarm was initialized, and during an election.
+    /// Waits until a manager returns the cluster state: after the Swarm was initialized, and during
+    /// an election.
     ///
     /// # Errors
     /// If none does within `time_limit`.
@@ -60,7 +63,8 @@ impl Operator {
         }
     }
 
-    /// Waits until the cluster is up to date. The controllers do the work, also without this process.
+    /// Waits until the cluster is up to date. The controllers do the work, also without this
+    /// process.
     ///
     /// # Errors
     /// If it takes longer than `time_limit`, or another revision is committed.
@@ -75,9 +79,14 @@ impl Operator {
         let mut terminations = SeenTerminations::default();
         loop {
             let observe = self.view(Some(spec)).await;
-            let cluster_state = observe.as_ref().ok().and_then(|view| view.cluster_state.as_ref());
-            let spec =
-                &cluster_state.map_or_else(|| Arc::clone(spec), |cluster_state| spec.scaled(&cluster_state.value));
+            let cluster_state = observe
+                .as_ref()
+                .ok()
+                .and_then(|view| view.cluster_state.as_ref());
+            let spec = &cluster_state.map_or_else(
+                || Arc::clone(spec),
+                |cluster_state| spec.scaled(&cluster_state.value),
+            );
             let total = targets_of(spec);
             let waits = match observe {
                 Ok(view) => match seen(spec, &view) {
@@ -91,21 +100,23 @@ impl Operator {
                         if let Ok(inventory) = &view.inventory {
                             self.check_launches(inventory, &mut terminations, progress)?;
                         }
-                        if let Some(why) = view
-                            .cluster_state
-                            .as_ref()
-                            .and_then(|cluster_state| self.check_action_required(&cluster_state.value))
-                        {
+                        if let Some(why) = view.cluster_state.as_ref().and_then(|cluster_state| {
+                            self.check_action_required(&cluster_state.value)
+                        }) {
                             return Err(why);
                         }
                         let text = self.translate(&summary(&found));
                         progress.waiting(total.saturating_sub(missing(spec, &found)), total, &text);
-                        if let Some(cluster_state) =
-                            view.cluster_state.filter(|cluster_state| cluster_state.value.revision != spec.revision)
+                        if let Some(cluster_state) = view
+                            .cluster_state
+                            .filter(|cluster_state| cluster_state.value.revision != spec.revision)
                         {
                             return Err(OperatorError::new(
                                 codes::BASE_MOVED,
-                                format!("another revision was committed: {}", cluster_state.value.revision.short()),
+                                format!(
+                                    "another revision was committed: {}",
+                                    cluster_state.value.revision.short()
+                                ),
                             ));
                         }
                         text
@@ -130,7 +141,10 @@ impl Operator {
             if Instant::now() >= deadline {
                 return Err(OperatorError::new(
                     codes::NOT_CONVERGED,
-                    format!("the cluster is not up to date after {} s: {waits}", time_limit.as_secs()),
+                    format!(
+                        "the cluster is not up to date after {} s: {waits}",
+                        time_limit.as_secs()
+                    ),
                 )
                 .with_help("the controllers continue; `kitc status` shows the reason"));
             }
@@ -140,27 +154,52 @@ impl Operator {
 }
 
 impl Operator {
-    /// Fails if the provider keeps refusing the leader a machine, and only a person can change that, as with a quota. One from before
-    /// this command does not count: the operator may have raised the quota since.
+    /// Fails if the provider keeps refusing the leader a machine, and only a person can change
+    /// that, as with a quota. One from before this command does not count: the operator may have
+    /// raised the quota since.
     fn check_refusals(
         &self,
         view: &ClusterView,
         refusals: &mut BTreeMap<Address, Refusals>,
     ) -> Result<(), OperatorError> {
-        let Ok(inventory) = &view.inventory else { return Ok(()) };
-        // An update without spare quota removes old machines first, and they use the quota until they have ended.
-        let frees_quota = inventory.machines.iter().any(|machine| machine.state == MachineState::ShuttingDown);
-        refusals.retain(|address, _| !frees_quota && inventory.machines_of(address).all(|it| it.state.is_terminal()));
-        let leader = view.leader.as_ref().and_then(|leader| view.controllers.get(leader));
-        for blocked in leader.iter().flat_map(|controller| &controller.status.blocked) {
-            let (Some(address), Condition::Backoff { why, left_ms }) = (&blocked.address, &blocked.reason) else {
+        let Ok(inventory) = &view.inventory else {
+            return Ok(());
+        };
+        // An update without spare quota removes old machines first, and they use the quota until
+        // they have ended.
+        let frees_quota = inventory
+            .machines
+            .iter()
+            .any(|machine| machine.state == MachineState::ShuttingDown);
+        refusals.retain(|address, _| {
+            !frees_quota
+                && inventory
+                    .machines_of(address)
+                    .all(|it| it.state.is_terminal())
+        });
+        let leader = view
+            .leader
+            .as_ref()
+            .and_then(|leader| view.controllers.get(leader));
+        for blocked in leader
+            .iter()
+            .flat_map(|controller| &controller.status.blocked)
+        {
+            let (Some(address), Condition::Backoff { why, left_ms }) =
+                (&blocked.address, &blocked.reason)
+            else {
                 continue;
             };
-            let Some(remedy) = why.split_once(':').and_then(|(code, _)| self.connection.provider().remedy(code)) else {
+            let Some(remedy) = why
+                .split_once(':')
+                .and_then(|(code, _)| self.connection.provider().remedy(code))
+            else {
                 continue;
             };
-            let seen =
-                refusals.entry(address.clone()).or_insert(Refusals { first_seen: Instant::now(), left_ms: *left_ms });
+            let seen = refusals.entry(address.clone()).or_insert(Refusals {
+                first_seen: Instant::now(),
+                left_ms: *left_ms,
+            });
             let is_new = std::mem::replace(&mut seen.left_ms, *left_ms) < *left_ms;
             if is_new && seen.first_seen.elapsed() >= REFUSAL_PATIENCE {
                 return Err(OperatorError::new(
@@ -187,8 +226,10 @@ impl Operator {
                     .with_help("`kitc resume` continues with the committed revision"),
             );
         }
-        if let Some((address, failures)) =
-            cluster_state.failures.iter().find(|(_, failures)| failures.count >= self.connection.policy().max_failures)
+        if let Some((address, failures)) = cluster_state
+            .failures
+            .iter()
+            .find(|(_, failures)| failures.count >= self.connection.policy().max_failures)
         {
             let message = format!(
                 "{address}: replacement failed {} times and is on hold; last error: {}",
@@ -197,12 +238,21 @@ impl Operator {
             );
             return Some(error(message).with_help(format!("`kitc resume {address}` tries again")));
         }
-        let (group, stopped) =
-            cluster_state.stopped_updates.iter().find(|(_, stopped)| stopped.revision == cluster_state.revision)?;
-        let why = if stopped.why.is_empty() { String::new() } else { format!(": {}", self.translate(&stopped.why)) };
+        let (group, stopped) = cluster_state
+            .stopped_updates
+            .iter()
+            .find(|(_, stopped)| stopped.revision == cluster_state.revision)?;
+        let why = if stopped.why.is_empty() {
+            String::new()
+        } else {
+            format!(": {}", self.translate(&stopped.why))
+        };
         Some(
-            error(format!("the update of {group} stopped because {} failed{why}", stopped.because))
-                .with_help("`kitc rollback` restores the previous revision; `kitc resume` tries again"),
+            error(format!(
+                "the update of {group} stopped because {} failed{why}",
+                stopped.because
+            ))
+            .with_help("`kitc rollback` restores the previous revision; `kitc resume` tries again"),
         )
     }
 }
@@ -210,38 +260,67 @@ impl Operator {
 /// Returns an error if a service keeps the update from continuing without a person.
 fn stopped_for_services(view: &ClusterView) -> Option<OperatorError> {
     let state = &view.cluster_state.as_ref()?.value;
-    let harmed = state
-        .guard
-        .stopped
-        .clone()
-        .map(|harm| BlockedCondition { address: None, reason: Condition::ServiceHarmed(harm) });
-    let leader = view.leader.as_ref().and_then(|leader| view.controllers.get(leader));
+    let harmed = state.guard.stopped.clone().map(|harm| BlockedCondition {
+        address: None,
+        reason: Condition::ServiceHarmed(harm),
+    });
+    let leader = view
+        .leader
+        .as_ref()
+        .and_then(|leader| view.controllers.get(leader));
     let is_current = leader.is_some_and(|it| it.status.revision.as_ref() == Some(&state.revision));
-    let mut blocked = leader.iter().filter(|_| is_current && !state.guard.may_end).flat_map(|it| &it.status.blocked);
-    let blocked =
-        harmed.or_else(|| blocked.find(|it| matches!(it.reason, Condition::ServiceWouldEnd { .. })).cloned())?;
-    let address = blocked.address.as_ref().map(|address| format!("{address}: ")).unwrap_or_default();
+    let mut blocked = leader
+        .iter()
+        .filter(|_| is_current && !state.guard.may_end)
+        .flat_map(|it| &it.status.blocked);
+    let blocked = harmed.or_else(|| {
+        blocked
+            .find(|it| matches!(it.reason, Condition::ServiceWouldEnd { .. }))
+            .cloned()
+    })?;
+    let address = blocked
+        .address
+        .as_ref()
+        .map(|address| format!("{address}: "))
+        .unwrap_or_default();
     let command = blocked.reason.command(blocked.address.as_ref())?;
     let error = OperatorError::new(codes::NOT_CONVERGED, format!("{address}{}", blocked.reason));
-    Some(error.with_help(format!("`{command}` continues; `kitc explain {}` has the details", blocked.reason.code())))
+    Some(error.with_help(format!(
+        "`{command}` continues; `kitc explain {}` has the details",
+        blocked.reason.code()
+    )))
 }
 
 fn seen(spec: &Spec, view: &ClusterView) -> Result<Vec<Drift>, String> {
     let inventory = view.inventory.as_ref().map_err(Clone::clone)?;
     let cluster_state = view.cluster_state.as_ref().ok_or_else(|| {
         let error = view.via.as_ref().err();
-        error.map_or("the first manager has not initialized the Swarm yet".to_owned(), OperatorError::in_one_line)
+        error.map_or(
+            "the first manager has not initialized the Swarm yet".to_owned(),
+            OperatorError::in_one_line,
+        )
     })?;
     let swarm = view.swarm.as_ref().map_err(Clone::clone)?;
     let mut found = drift(spec, inventory, Some(swarm), Some(&cluster_state.value));
-    // Only the leader has the boot reports of machines, the errors of the provider, and the service that an update waits for.
-    let leader = view.leader.as_ref().and_then(|leader| view.controllers.get(leader));
-    for blocked in leader.iter().flat_map(|controller| &controller.status.blocked) {
-        let is_for_service =
-            matches!(blocked.reason, Condition::ServiceBudget { .. } | Condition::WaitingForTasks { .. });
+    // Only the leader has the boot reports of machines, the errors of the provider, and the service
+    // that an update waits for.
+    let leader = view
+        .leader
+        .as_ref()
+        .and_then(|leader| view.controllers.get(leader));
+    for blocked in leader
+        .iter()
+        .flat_map(|controller| &controller.status.blocked)
+    {
+        let is_for_service = matches!(
+            blocked.reason,
+            Condition::ServiceBudget { .. } | Condition::WaitingForTasks { .. }
+        );
         let is_refusal = matches!(&blocked.reason, Condition::Backoff { why, .. } if !why.contains("no effect yet"));
         if (is_for_service || is_refusal || matches!(blocked.reason, Condition::BootFailed { .. }))
-            && let Some(drift) = found.iter_mut().find(|drift| drift.address == blocked.address)
+            && let Some(drift) = found
+                .iter_mut()
+                .find(|drift| drift.address == blocked.address)
         {
             drift.why = blocked.reason.to_string();
         }
@@ -251,15 +330,26 @@ fn seen(spec: &Spec, view: &ClusterView) -> Result<Vec<Drift>, String> {
 
 /// Returns the number of resources, members and slots.
 pub(crate) fn targets_of(spec: &Spec) -> usize {
-    spec.resources.len() + spec.groups.values().map(|group| group.count as usize).sum::<usize>()
+    spec.resources.len()
+        + spec
+            .groups
+            .values()
+            .map(|group| group.count as usize)
+            .sum::<usize>()
 }
 
 /// Returns the number of resources, members and slots that are not ready or outdated.
 fn missing(spec: &Spec, found: &[Drift]) -> usize {
     let is_wanted = |address: &Address| {
-        spec.content_of(address).is_some() || spec.resources.iter().any(|resource| resource.address == *address)
+        spec.content_of(address).is_some()
+            || spec
+                .resources
+                .iter()
+                .any(|resource| resource.address == *address)
     };
-    let counts = |drift: &&Drift| drift.kind != DriftKind::Stabilizing && drift.address.as_ref().is_some_and(is_wanted);
+    let counts = |drift: &&Drift| {
+        drift.kind != DriftKind::Stabilizing && drift.address.as_ref().is_some_and(is_wanted)
+    };
     found.iter().filter(counts).count()
 }
 

@@ -1,8 +1,11 @@
-//! Health of a cluster and its members, in the words of `kitc status`, the web page and the metrics.
+//! Health of a cluster and its members, in the words of `kitc status`, the web page and the
+//! metrics.
 
 use std::collections::BTreeMap;
 
-use kit_model::{Availability, NodeRole, NodeState, OperationKind, ServiceShortage, short_duration};
+use kit_model::{
+    Availability, NodeRole, NodeState, OperationKind, ServiceShortage, short_duration,
+};
 use kit_planner::Next;
 use serde::Serialize;
 
@@ -41,7 +44,10 @@ impl Health {
     /// True if a person should look at the cluster. `kitc status` then exits with 1.
     #[must_use]
     pub const fn needs_attention(self) -> bool {
-        !matches!(self, Self::Healthy | Self::Updating | Self::Creating | Self::Destroying | Self::Destroyed)
+        !matches!(
+            self,
+            Self::Healthy | Self::Updating | Self::Creating | Self::Destroying | Self::Destroyed
+        )
     }
 
     /// The name that people read.
@@ -122,7 +128,8 @@ pub struct Row {
     pub ready: bool,
 }
 
-/// Codes of conditions that the headline or the table shows: paused, no Swarm leader, nodes of a new group.
+/// Codes of conditions that the headline or the table shows: paused, no Swarm leader, nodes of a
+/// new group.
 const SHOWN_ELSEWHERE: [&str; 3] = ["KIT7001", "KIT7044", "KIT7050"];
 
 /// A group with more nodes than this is summarised in one row.
@@ -130,10 +137,16 @@ const MAX_ROWS_PER_GROUP: usize = 12;
 
 impl Report {
     pub(crate) fn health_of(&self) -> Health {
-        let count = |state| self.members.iter().filter(|member| member.state == state).count();
+        let count = |state| {
+            self.members
+                .iter()
+                .filter(|member| member.state == state)
+                .count()
+        };
         let is_changing = |member: &MemberReport| match member.state {
             MemberState::Ready => member.outdated,
-            // After an election, which is part of each update, the nodes are unknown for some seconds.
+            // After an election, which is part of each update, the nodes are unknown for some
+            // seconds.
             MemberState::Unknown => member.operation == Some(OperationKind::Update),
             _ => true,
         };
@@ -150,7 +163,9 @@ impl Report {
             () if self.paused.is_some() => Health::Paused,
             () if count(MemberState::NotReady) > 0 => Health::Degraded,
             () if self.members.iter().any(is_changing) => Health::Updating,
-            () if self.members.is_empty() || count(MemberState::Unknown) > 0 || !self.listed => Health::Unknown,
+            () if self.members.is_empty() || count(MemberState::Unknown) > 0 || !self.listed => {
+                Health::Unknown
+            }
             () if self.resources.iter().all(|one| one.ready) => Health::Healthy,
             () => Health::Updating,
         }
@@ -159,22 +174,31 @@ impl Report {
     /// Services of the Swarm that lack tasks.
     #[must_use]
     pub fn lacking_services(&self) -> &[ServiceShortage] {
-        self.services.as_ref().map_or(&[], |services| &services.lacking)
+        self.services
+            .as_ref()
+            .map_or(&[], |services| &services.lacking)
     }
 
     /// True if a problem does not end without a person.
     fn needs_person(&self) -> bool {
-        self.controller_down.is_some() || self.all_conditions().any(|condition| condition.action_required)
+        self.controller_down.is_some()
+            || self
+                .all_conditions()
+                .any(|condition| condition.action_required)
     }
 
     fn all_conditions(&self) -> impl Iterator<Item = &super::ConditionReport> {
-        self.conditions.iter().chain(self.members.iter().flat_map(|member| &member.conditions))
+        self.conditions
+            .iter()
+            .chain(self.members.iter().flat_map(|member| &member.conditions))
     }
 
     /// The cluster's health in one line: `Updating: 2 of 9 nodes up to date`.
     #[must_use]
     pub fn headline(&self) -> String {
-        let count = |holds: fn(&MemberReport) -> bool| self.members.iter().filter(|member| holds(member)).count();
+        let count = |holds: fn(&MemberReport) -> bool| {
+            self.members.iter().filter(|member| holds(member)).count()
+        };
         let nodes = |count: usize| match count {
             1 => "1 node".to_owned(),
             count => format!("{count} nodes"),
@@ -194,29 +218,50 @@ impl Report {
                 };
                 format!("{} ready and up to date{unmanaged}{services}", nodes(all))
             }
-            Health::Updating if self.leader_moves => "another manager becomes the Swarm leader".to_owned(),
+            Health::Updating if self.leader_moves => {
+                "another manager becomes the Swarm leader".to_owned()
+            }
             Health::Updating => {
-                let current = count(|member| member.state == MemberState::Ready && !member.outdated);
+                let current =
+                    count(|member| member.state == MemberState::Ready && !member.outdated);
                 format!("{current} of {} up to date", nodes(all))
             }
             Health::Degraded => {
-                format!("{} of {} NotReady", count(|member| member.state == MemberState::NotReady), nodes(all))
+                format!(
+                    "{} of {} NotReady",
+                    count(|member| member.state == MemberState::NotReady),
+                    nodes(all)
+                )
             }
             Health::Down => {
                 let managers = || self.members.iter().filter(|member| member.is_manager());
-                let (running, all) = (managers().filter(|member| member.is_running()).count(), managers().count());
+                let (running, all) = (
+                    managers().filter(|member| member.is_running()).count(),
+                    managers().count(),
+                );
                 if !self.listed {
                     return "Down: no manager answers".to_owned();
                 }
-                let why = if running > all / 2 { "the Swarm has no leader" } else { "quorum lost" };
-                format!("{why}, {running} of {all} managers running. Workers keep running their tasks.")
+                let why = if running > all / 2 {
+                    "the Swarm has no leader"
+                } else {
+                    "quorum lost"
+                };
+                format!(
+                    "{why}, {running} of {all} managers running. Workers keep running their tasks."
+                )
             }
             Health::ActionRequired | Health::Creating => format!("{ready} of {} ready", nodes(all)),
             Health::Paused => self.paused.clone().unwrap_or_default(),
-            Health::Unknown if !self.swarm_visible => "the Swarm is not reachable from this machine".to_owned(),
+            Health::Unknown if !self.swarm_visible => {
+                "the Swarm is not reachable from this machine".to_owned()
+            }
             Health::Unknown if !self.listed => "the provider did not list all machines".to_owned(),
             Health::Unknown if all == 0 => "the committed revision cannot be read".to_owned(),
-            Health::Unknown => format!("{ready} of {} ready; the others have not reported", nodes(all)),
+            Health::Unknown => format!(
+                "{ready} of {} ready; the others have not reported",
+                nodes(all)
+            ),
             Health::Destroyed => {
                 let volumes: Vec<&str> = self.volumes.iter().map(String::as_str).collect();
                 format!("volumes {} are kept", list(&volumes, MAX_ROWS_PER_GROUP))
@@ -230,17 +275,27 @@ impl Report {
     #[must_use]
     pub fn revision_line(&self) -> Option<String> {
         let revision = self.revision.as_ref()?.short();
-        let Some(commit) = &self.commit else { return Some(format!("Revision {revision}")) };
+        let Some(commit) = &self.commit else {
+            return Some(format!("Revision {revision}"));
+        };
         let age = short_duration(self.observed_wall_ms.saturating_sub(commit.at_wall_ms));
-        Some(format!("Revision {revision}, committed {age} ago by {}", commit.by))
+        Some(format!(
+            "Revision {revision}, committed {age} ago by {}",
+            commit.by
+        ))
     }
 
-    /// The controller that changes and repairs the cluster: `Controller managers.m1, idle`. None if none does: `causes` has the reason.
+    /// The controller that changes and repairs the cluster: `Controller managers.m1, idle`. None if
+    /// none does: `causes` has the reason.
     #[must_use]
     pub fn controller_line(&self) -> Option<String> {
         let is_up = self.unreachable.is_none() && self.controller_down.is_none();
         // Only the controller on the Swarm leader acts.
-        let holder = self.leader.as_ref().or(self.holder.as_ref()).filter(|_| is_up)?;
+        let holder = self
+            .leader
+            .as_ref()
+            .or(self.holder.as_ref())
+            .filter(|_| is_up)?;
         let state = match self.next {
             Next::Unknown => "state unknown",
             Next::Nothing | Next::NeedsPerson => "idle",
@@ -249,7 +304,8 @@ impl Report {
         Some(format!("Controller {holder}, {state}"))
     }
 
-    /// Returns problems and pending changes, one entry for each cause. Those that require action come first.
+    /// Returns problems and pending changes, one entry for each cause. Those that require action
+    /// come first.
     #[must_use]
     pub fn causes(&self) -> Vec<ConditionGroup> {
         let problem = |text: &str, command: &str| ConditionGroup {
@@ -257,10 +313,18 @@ impl Report {
             action_required: true,
             commands: vec![command.to_owned()],
         };
-        let note = |text: &str, command: &str| ConditionGroup { action_required: false, ..problem(text, command) };
+        let note = |text: &str, command: &str| ConditionGroup {
+            action_required: false,
+            ..problem(text, command)
+        };
         let mut causes = Vec::new();
         match self.health {
-            Health::Destroyed => return vec![note("to start the cluster again on its volumes", "kitc apply FILE")],
+            Health::Destroyed => {
+                return vec![note(
+                    "to start the cluster again on its volumes",
+                    "kitc apply FILE",
+                )];
+            }
             Health::Destroying | Health::NotCreated => return causes,
             Health::Creating => {
                 causes.push(note(
@@ -297,32 +361,65 @@ impl Report {
             }
         }
         // The headline says that the Swarm has no leader.
-        let is_new = |condition: &&super::ConditionReport| !SHOWN_ELSEWHERE.contains(&condition.code);
+        let is_new =
+            |condition: &&super::ConditionReport| !SHOWN_ELSEWHERE.contains(&condition.code);
         if self.health == Health::Paused {
-            causes.push(note("changes and repairs are on hold until the pause ends", "kitc resume"));
+            causes.push(note(
+                "changes and repairs are on hold until the pause ends",
+                "kitc resume",
+            ));
         }
         causes.extend(grouped(self.all_conditions().filter(is_new)));
         if let Some(leader) = &self.conditions_on {
-            let ip = self.members.iter().find(|member| member.address == *leader).and_then(|member| member.ip.as_ref());
+            let ip = self
+                .members
+                .iter()
+                .find(|member| member.address == *leader)
+                .and_then(|member| member.ip.as_ref());
             causes.push(ConditionGroup {
                 text: format!("the reasons are known on {leader}, the Swarm leader"),
                 action_required: false,
-                commands: vec![format!("kitc status --via ssh://USER@{}", ip.map_or("MANAGER", String::as_str))],
+                commands: vec![format!(
+                    "kitc status --via ssh://USER@{}",
+                    ip.map_or("MANAGER", String::as_str)
+                )],
             });
         }
         for resource in self.resources.iter().filter(|resource| !resource.ready) {
-            let state = if resource.id.is_some() { "is being created" } else { "is not created yet" };
+            let state = if resource.id.is_some() {
+                "is being created"
+            } else {
+                "is not created yet"
+            };
             let text = format!("{}: {state}", resource.address);
-            causes.push(ConditionGroup { text, action_required: false, commands: Vec::new() });
+            causes.push(ConditionGroup {
+                text,
+                action_required: false,
+                commands: Vec::new(),
+            });
         }
         for shortage in self.lacking_services().iter().take(MAX_ROWS_PER_GROUP) {
             // Docker allows no character in the name that a shell would interpret.
-            let commands = shortage.why.iter().map(|_| format!("docker service ps --no-trunc {}", shortage.service));
+            let commands = shortage
+                .why
+                .iter()
+                .map(|_| format!("docker service ps --no-trunc {}", shortage.service));
             let commands = commands.collect();
-            causes.push(ConditionGroup { text: shortage.to_string(), action_required: false, commands });
+            causes.push(ConditionGroup {
+                text: shortage.to_string(),
+                action_required: false,
+                commands,
+            });
         }
-        if let more @ 1.. = self.lacking_services().len().saturating_sub(MAX_ROWS_PER_GROUP) {
-            causes.push(note(&format!("{more} more services lack tasks"), "kitc status --format json"));
+        if let more @ 1.. = self
+            .lacking_services()
+            .len()
+            .saturating_sub(MAX_ROWS_PER_GROUP)
+        {
+            causes.push(note(
+                &format!("{more} more services lack tasks"),
+                "kitc status --format json",
+            ));
         }
         let next_step = self.next_step().map(|next| ConditionGroup {
             text: next.to_string(),
@@ -339,10 +436,13 @@ impl Report {
         causes.filter(|cause| !cause.contains("does not have a leader"))
     }
 
-    /// Returns what Kit does next, unless the cluster needs nothing, or another line says who must act.
+    /// Returns what Kit does next, unless the cluster needs nothing, or another line says who must
+    /// act.
     fn next_step(&self) -> Option<&Next> {
-        let is_unfinished =
-            matches!(self.health, Health::Updating | Health::Degraded | Health::Down | Health::ActionRequired);
+        let is_unfinished = matches!(
+            self.health,
+            Health::Updating | Health::Degraded | Health::Down | Health::ActionRequired
+        );
         let is_said = match self.next {
             Next::Acts { .. } => false,
             Next::NeedsPerson => true,
@@ -361,11 +461,20 @@ impl Report {
                 None => groups.push((&member.group, vec![member])),
             }
         }
-        let rows = |(group, members): (&str, Vec<&MemberReport>)| match all || members.len() <= MAX_ROWS_PER_GROUP {
-            true => members.into_iter().map(|member| member.row(self.observed_wall_ms)).collect(),
+        let rows = |(group, members): (&str, Vec<&MemberReport>)| match all
+            || members.len() <= MAX_ROWS_PER_GROUP
+        {
+            true => members
+                .into_iter()
+                .map(|member| member.row(self.observed_wall_ms))
+                .collect(),
             false => vec![summary(group, &members)],
         };
-        groups.into_iter().flat_map(rows).chain(self.unmanaged_nodes.iter().map(NodeReport::unmanaged_row)).collect()
+        groups
+            .into_iter()
+            .flat_map(rows)
+            .chain(self.unmanaged_nodes.iter().map(NodeReport::unmanaged_row))
+            .collect()
     }
 }
 
@@ -373,16 +482,29 @@ impl Report {
 fn summary(group: &str, members: &[&MemberReport]) -> Row {
     let mut counts: BTreeMap<String, usize> = BTreeMap::new();
     for member in members {
-        let outdated = if member.state == MemberState::Ready && member.outdated { ", outdated" } else { "" };
-        *counts.entry(format!("{}{outdated}", member.state.name())).or_default() += 1;
+        let outdated = if member.state == MemberState::Ready && member.outdated {
+            ", outdated"
+        } else {
+            ""
+        };
+        *counts
+            .entry(format!("{}{outdated}", member.state.name()))
+            .or_default() += 1;
     }
     let mut counts: Vec<(String, usize)> = counts.into_iter().collect();
     counts.sort_by_key(|(_, count)| std::cmp::Reverse(*count));
-    let counts: Vec<String> = counts.into_iter().map(|(status, count)| format!("{count} {status}")).collect();
+    let counts: Vec<String> = counts
+        .into_iter()
+        .map(|(status, count)| format!("{count} {status}"))
+        .collect();
     let none = || NONE.to_owned();
     Row {
         name: format!("{group} ({})", members.len()),
-        role: members.iter().map(|member| member.role()).max().map_or_else(none, str::to_owned),
+        role: members
+            .iter()
+            .map(|member| member.role())
+            .max()
+            .map_or_else(none, str::to_owned),
         status: counts.join("; "),
         ip: none(),
         public_ip: none(),
@@ -390,7 +512,9 @@ fn summary(group: &str, members: &[&MemberReport]) -> Row {
         machine: none(),
         volume: none(),
         age: none(),
-        ready: members.iter().all(|member| member.state == MemberState::Ready),
+        ready: members
+            .iter()
+            .all(|member| member.state == MemberState::Ready),
     }
 }
 
@@ -431,12 +555,17 @@ impl NodeReport {
 
 impl MemberReport {
     fn is_running(&self) -> bool {
-        self.machines.iter().any(|machine| machine.state == kit_model::MachineState::Running)
+        self.machines
+            .iter()
+            .any(|machine| machine.state == kit_model::MachineState::Running)
     }
 
     fn role(&self) -> &'static str {
         // The role in the Swarm counts, not that in the file.
-        let node = self.nodes.iter().max_by_key(|node| (node.leader, node.state == NodeState::Ready));
+        let node = self
+            .nodes
+            .iter()
+            .max_by_key(|node| (node.leader, node.state == NodeState::Ready));
         match (node, self.role) {
             (Some(node), _) => node.role_name(),
             (None, kit_model::Role::Manager) => "manager",
@@ -453,9 +582,15 @@ impl MemberReport {
     #[must_use]
     pub fn status(&self) -> String {
         let mut status = self.state.name().to_owned();
-        if self.conditions.iter().any(|condition| condition.action_required) {
+        if self
+            .conditions
+            .iter()
+            .any(|condition| condition.action_required)
+        {
             status.push_str(", action required");
-        } else if self.state == MemberState::NotReady && self.operation == Some(OperationKind::Repair) {
+        } else if self.state == MemberState::NotReady
+            && self.operation == Some(OperationKind::Repair)
+        {
             status.push_str(", repairing");
         }
         if self.state == MemberState::Ready && self.outdated {
@@ -464,7 +599,9 @@ impl MemberReport {
         for node in &self.nodes {
             match (self.role, node.role) {
                 (kit_model::Role::Worker, NodeRole::Manager) => status.push_str(", promoted"),
-                (kit_model::Role::Manager, NodeRole::Worker) if self.state == MemberState::NotReady => {
+                (kit_model::Role::Manager, NodeRole::Worker)
+                    if self.state == MemberState::NotReady =>
+                {
                     status.push_str(", demoted");
                 }
                 _ => {}
@@ -479,13 +616,21 @@ impl MemberReport {
     }
 
     fn row(&self, now_ms: u64) -> Row {
-        let ids: Vec<&str> = self.machines.iter().map(|machine| machine.id.as_str()).collect();
+        let ids: Vec<&str> = self
+            .machines
+            .iter()
+            .map(|machine| machine.id.as_str())
+            .collect();
         let newest = self.machines.last();
         let or_none = |value: Option<String>| value.unwrap_or_else(|| NONE.to_owned());
-        let volumes = self.volume.iter().chain(&self.data_volume).map(|volume| match &volume.size {
-            Some(size) => format!("{} {size}", volume.id),
-            None => volume.id.clone(),
-        });
+        let volumes =
+            self.volume
+                .iter()
+                .chain(&self.data_volume)
+                .map(|volume| match &volume.size {
+                    Some(size) => format!("{} {size}", volume.id),
+                    None => volume.id.clone(),
+                });
         let created = newest.and_then(|machine| machine.created_wall_ms);
         Row {
             name: self.address.to_string(),
@@ -494,7 +639,11 @@ impl MemberReport {
             ip: or_none(self.ip.clone()),
             public_ip: or_none(newest.and_then(|machine| Some(machine.public_ip?.to_string()))),
             type_name: or_none(newest.and_then(|machine| machine.type_name.clone())),
-            machine: if ids.is_empty() { NONE.to_owned() } else { ids.join(", ") },
+            machine: if ids.is_empty() {
+                NONE.to_owned()
+            } else {
+                ids.join(", ")
+            },
             volume: or_none(volumes.reduce(|all, next| format!("{all}, {next}"))),
             age: or_none(created.map(|created| short_duration(now_ms.saturating_sub(created)))),
             ready: self.state == MemberState::Ready,

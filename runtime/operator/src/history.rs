@@ -24,9 +24,11 @@ pub struct HistoryEntry {
     pub at_wall_ms: Option<u64>,
     /// Groups that were completely updated to it.
     pub good_for: Vec<String>,
-    /// Number of machines by group, or the minimum of a range. Empty if the revision cannot be read.
+    /// Number of machines by group, or the minimum of a range. Empty if the revision cannot be
+    /// read.
     pub groups: BTreeMap<String, u32>,
-    /// Values that differ from the previous revision. Empty for the first one, or if one of the two cannot be read.
+    /// Values that differ from the previous revision. Empty for the first one, or if one of the two
+    /// cannot be read.
     pub changed: Vec<ChangedValue>,
 }
 
@@ -37,13 +39,21 @@ impl Operator {
     /// If no manager answers, or nothing was committed yet.
     pub async fn history(&self, spec: Option<&Spec>) -> Result<Vec<HistoryEntry>, OperatorError> {
         let reached = self.reach_for(spec).await?;
-        let cluster_state = reached.cluster_state.clone().ok_or_else(|| self.not_formed())?.value;
+        let cluster_state = reached
+            .cluster_state
+            .clone()
+            .ok_or_else(|| self.not_formed())?
+            .value;
         let mut entries: Vec<HistoryEntry> = Vec::with_capacity(1 + cluster_state.history.len());
         let mut after: Option<Graph> = None;
         for revision in std::iter::once(&cluster_state.revision).chain(&cluster_state.history) {
             let bytes = self.revision_at(&reached, revision).await.ok();
-            let spec = bytes.as_deref().and_then(|bytes| spec_of(bytes, revision).ok());
-            let graph = bytes.as_deref().and_then(|bytes| Graph::from_bytes(bytes).ok());
+            let spec = bytes
+                .as_deref()
+                .and_then(|bytes| spec_of(bytes, revision).ok());
+            let graph = bytes
+                .as_deref()
+                .and_then(|bytes| Graph::from_bytes(bytes).ok());
             if let (Some(entry), Some(before), Some(after)) = (entries.last_mut(), &graph, &after) {
                 entry.changed = changed_values(before, after);
             }

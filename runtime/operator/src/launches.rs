@@ -1,4 +1,5 @@
-//! Machines that the provider accepts, and then terminates by itself. The request succeeded, so only a listing has the reason.
+//! Machines that the provider accepts, and then terminates by itself. The request succeeded, so
+//! only a listing has the reason.
 
 use std::collections::BTreeSet;
 
@@ -12,8 +13,8 @@ use crate::{Operator, Progress};
 pub(crate) struct SeenTerminations(Option<BTreeSet<MachineId>>);
 
 impl Operator {
-    /// Reports each machine that the provider has terminated since the first call. Earlier ones do not count: the operator may have removed
-    /// the cause since.
+    /// Reports each machine that the provider has terminated since the first call. Earlier ones do
+    /// not count: the operator may have removed the cause since.
     ///
     /// # Errors
     /// If only a person can remove the cause.
@@ -23,13 +24,27 @@ impl Operator {
         seen: &mut SeenTerminations,
         progress: &dyn Progress,
     ) -> Result<(), OperatorError> {
-        let mut terminated = inventory.machines.iter().filter_map(|it| Some((it, inventory.termination_reason(it)?)));
-        let seen = seen.0.get_or_insert_with(|| terminated.by_ref().map(|(it, _)| it.id.clone()).collect());
+        let mut terminated = inventory
+            .machines
+            .iter()
+            .filter_map(|it| Some((it, inventory.termination_reason(it)?)));
+        let seen = seen
+            .0
+            .get_or_insert_with(|| terminated.by_ref().map(|(it, _)| it.id.clone()).collect());
         for (machine, reason) in terminated.filter(|(machine, _)| seen.insert(machine.id.clone())) {
-            let message =
-                format!("{}: the provider terminated machine {}: {reason}", machine.ownership.address, machine.id);
-            match reason.split_once(':').and_then(|(code, _)| self.connection.provider().remedy(code)) {
-                Some(remedy) => return Err(OperatorError::new(codes::PROVIDER_SILENT, message).with_help(remedy)),
+            let message = format!(
+                "{}: the provider terminated machine {}: {reason}",
+                machine.ownership.address, machine.id
+            );
+            match reason
+                .split_once(':')
+                .and_then(|(code, _)| self.connection.provider().remedy(code))
+            {
+                Some(remedy) => {
+                    return Err(
+                        OperatorError::new(codes::PROVIDER_SILENT, message).with_help(remedy)
+                    );
+                }
                 None => progress.step(&message),
             }
         }

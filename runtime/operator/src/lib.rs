@@ -1,6 +1,7 @@
 //! Operations of the operator's process: it creates a cluster, changes its state, and shows it.
 //!
-//! Once the Swarm is initialized, the controllers create and delete machines. The operator's process does that only in `recover` and `destroy`.
+//! Once the Swarm is initialized, the controllers create and delete machines. The operator's
+//! process does that only in `recover` and `destroy`.
 //!
 //! ```
 //! use kit_operator::Clusters;
@@ -63,7 +64,9 @@ pub use changes::{ChangeKind, PlannedChange};
 pub use cluster_key::{key_of, new_key, store_key};
 pub use clusters::Clusters;
 pub use condition::{ConditionGroup, ConditionReport};
-pub use connection::{Connection, EngineLocation, MAX_PACE, Route, SimulatedCloud, check_pace, is_simulated, set_pace};
+pub use connection::{
+    Connection, EngineLocation, MAX_PACE, Route, SimulatedCloud, check_pace, is_simulated, set_pace,
+};
 pub use destroy::{DestroyPlan, Destroyed};
 pub use destroyed::DestroyOutcome;
 pub use dry_run::{ChangedValue, DryRun, PlannedStep, Refusal};
@@ -79,7 +82,8 @@ pub use rebalance::Rebalancing;
 pub use recover::Recovered;
 pub use remote_files::CopiedFiles;
 pub use report::{
-    ControllerReport, ControllerStatus, MachineReport, MemberReport, NodeReport, Report, ResourceReport, VolumeReport,
+    ControllerReport, ControllerStatus, MachineReport, MemberReport, NodeReport, Report,
+    ResourceReport, VolumeReport,
 };
 pub use swarm_services::ServicesReport;
 pub use vars::{Vars, VarsSource, VarsStore};

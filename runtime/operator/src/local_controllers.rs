@@ -25,7 +25,8 @@ pub struct ControllerSet {
 }
 
 impl ControllerSet {
-    /// Starts the controller of each of `members`. `if_running` selects what happens if another process runs one.
+    /// Starts the controller of each of `members`. `if_running` selects what happens if another
+    /// process runs one.
     ///
     /// # Errors
     /// If the directory of one cannot be created.
@@ -36,9 +37,20 @@ impl ControllerSet {
         if_running: IfRunning,
         hooks: Hooks,
     ) -> Result<Self, OperatorError> {
-        let (connection, events, stop) = (Arc::clone(connection), Arc::clone(events), watch::Sender::new(false));
-        let mut hosted =
-            Self { connection, events, if_running, hooks, members: BTreeSet::new(), tasks: JoinSet::new(), stop };
+        let (connection, events, stop) = (
+            Arc::clone(connection),
+            Arc::clone(events),
+            watch::Sender::new(false),
+        );
+        let mut hosted = Self {
+            connection,
+            events,
+            if_running,
+            hooks,
+            members: BTreeSet::new(),
+            tasks: JoinSet::new(),
+            stop,
+        };
         hosted.host(members)?;
         Ok(hosted)
     }
@@ -54,7 +66,10 @@ impl ControllerSet {
             }
             let directory = self.connection.member_directory(member);
             let state = StateDirectory::open(&directory).map_err(|error| {
-                OperatorError::new(codes::STATE_UNREADABLE, format!("cannot create {}: {error}", directory.display()))
+                OperatorError::new(
+                    codes::STATE_UNREADABLE,
+                    format!("cannot create {}: {error}", directory.display()),
+                )
             })?;
             let controller = Controller {
                 member: member.clone(),
@@ -64,7 +79,8 @@ impl ControllerSet {
                 events: Arc::clone(&self.events),
                 hooks: self.hooks,
             };
-            let (member, if_running, stopping) = (member.clone(), self.if_running, self.stop.subscribe());
+            let (member, if_running, stopping) =
+                (member.clone(), self.if_running, self.stop.subscribe());
             self.tasks.spawn(async move {
                 let end = controller.run(if_running, stopping).await;
                 (member, end)
@@ -84,7 +100,10 @@ impl ControllerSet {
                 codes::STATE_UNREADABLE,
                 format!("cannot lock the controller of {member}: {error}"),
             )),
-            Err(error) => Err(OperatorError::new(codes::STATE_UNREADABLE, format!("a controller crashed: {error}"))),
+            Err(error) => Err(OperatorError::new(
+                codes::STATE_UNREADABLE,
+                format!("a controller crashed: {error}"),
+            )),
         })
     }
 

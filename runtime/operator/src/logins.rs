@@ -1,7 +1,8 @@
 //! SSH logins to the machines of a cloud, found through its provider.
 //!
-//! The provider has the addresses, and the console output has the user and the host key. A login accepts only the key of its machine:
-//! clusters share private addresses, so the user's `known_hosts` may have the keys of several for one address.
+//! The provider has the addresses, and the console output has the user and the host key. A login
+//! accepts only the key of its machine: clusters share private addresses, so the user's
+//! `known_hosts` may have the keys of several for one address.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -18,7 +19,8 @@ use tokio::task::JoinSet;
 
 use crate::connection::Connection;
 
-/// Directory of a cluster with a `known_hosts` file for each machine. It outlasts the console output, of which EC2 keeps 64 KiB.
+/// Directory of a cluster with a `known_hosts` file for each machine. It outlasts the console
+/// output, of which EC2 keeps 64 KiB.
 const HOST_KEYS: &str = "host-keys";
 
 /// A host that no configuration of ssh names. Its settings are the user's defaults.
@@ -29,7 +31,9 @@ const UNCONFIGURED_HOST: &str = "unconfigured.invalid";
 pub(crate) enum LoginError {
     #[error("cannot read its console output: {0}")]
     Console(#[from] ProviderError),
-    #[error("its console output has no host key; if an older kitc created the machine, add `--via ssh://USER@MANAGER`")]
+    #[error(
+        "its console output has no host key; if an older kitc created the machine, add `--via ssh://USER@MANAGER`"
+    )]
     NoHostKey,
     /// `ssh -G` failed, with this message.
     #[error("cannot read the configuration of ssh: {0}")]
@@ -60,24 +64,47 @@ pub(crate) struct Logins {
 
 impl Logins {
     pub(crate) fn of(connection: &Connection) -> Self {
-        Self { provider: Arc::clone(connection.provider()), directory: connection.directory().join(HOST_KEYS) }
+        Self {
+            provider: Arc::clone(connection.provider()),
+            directory: connection.directory().join(HOST_KEYS),
+        }
     }
 
-    /// Returns the logins to a machine, the best first: its instance ID or private address if the user's configuration of ssh has a proxy
-    /// for that, such as Session Manager or a jump host; its public address; its private address, as through a VPN.
-    pub(crate) async fn all(&self, inventory: &Inventory, machine: &Machine) -> Result<Vec<SshLogin>, LoginError> {
+    /// Returns the logins to a machine, the best first: its instance ID or private address if the
+    /// user's configuration of ssh has a proxy for that, such as Session Manager or a jump host;
+    /// its public address; its private address, as through a VPN.
+    pub(crate) async fn all(
+        &self,
+        inventory: &Inventory,
+        machine: &Machine,
+    ) -> Result<Vec<SshLogin>, LoginError> {
         let (pinned, default_user) = self.pin_key(machine).await?;
-        let public_ip = inventory.details.get(machine.id.as_str()).and_then(|details| details.public_ip);
-        let defaults = SshSettings::of(UNCONFIGURED_HOST).await.map_err(LoginError::Configuration)?;
-        let ips = [public_ip, machine.ip].into_iter().flatten().map(|ip| (ip.to_string(), true));
+        let public_ip = inventory
+            .details
+            .get(machine.id.as_str())
+            .and_then(|details| details.public_ip);
+        let defaults = SshSettings::of(UNCONFIGURED_HOST)
+            .await
+            .map_err(LoginError::Configuration)?;
+        let ips = [public_ip, machine.ip]
+            .into_iter()
+            .flatten()
+            .map(|ip| (ip.to_string(), true));
         let mut logins = Vec::new();
         for (host, is_address) in std::iter::once((machine.id.to_string(), false)).chain(ips) {
-            let settings = SshSettings::of(&host).await.map_err(LoginError::Configuration)?;
-            let is_own = |name: &str| settings.get(name).is_some() && settings.get(name) != defaults.get(name);
+            let settings = SshSettings::of(&host)
+                .await
+                .map_err(LoginError::Configuration)?;
+            let is_own = |name: &str| {
+                settings.get(name).is_some() && settings.get(name) != defaults.get(name)
+            };
             let has_proxy = is_own("proxycommand") || is_own("proxyjump");
             if has_proxy || is_address {
                 let user = default_user.as_deref().filter(|_| !is_own("user"));
-                logins.push((has_proxy, SshLogin::direct(&host, user, None)?.with_pinned_key(pinned.clone())));
+                logins.push((
+                    has_proxy,
+                    SshLogin::direct(&host, user, None)?.with_pinned_key(pinned.clone()),
+                ));
             }
         }
         logins.sort_by_key(|(has_proxy, _)| !has_proxy);
@@ -85,15 +112,29 @@ impl Logins {
     }
 
     /// Returns the first login to a machine that works.
-    pub(crate) async fn working(&self, inventory: &Inventory, machine: &Machine) -> Result<SshLogin, LoginError> {
-        working_login(self.all(inventory, machine).await?).await.map_err(LoginError::Ssh)
+    pub(crate) async fn working(
+        &self,
+        inventory: &Inventory,
+        machine: &Machine,
+    ) -> Result<SshLogin, LoginError> {
+        working_login(self.all(inventory, machine).await?)
+            .await
+            .map_err(LoginError::Ssh)
     }
 
-    /// Returns the logins to all running managers, with the best login of each before the others, and the errors of managers without one.
-    pub(crate) async fn of_managers(&self, inventory: Inventory) -> (Vec<ManagerLogin>, BTreeMap<Address, String>) {
+    /// Returns the logins to all running managers, with the best login of each before the others,
+    /// and the errors of managers without one.
+    pub(crate) async fn of_managers(
+        &self,
+        inventory: Inventory,
+    ) -> (Vec<ManagerLogin>, BTreeMap<Address, String>) {
         let inventory = Arc::new(inventory);
         let mut reading = JoinSet::new();
-        for (order, machine) in running_managers(&inventory).into_iter().cloned().enumerate() {
+        for (order, machine) in running_managers(&inventory)
+            .into_iter()
+            .cloned()
+            .enumerate()
+        {
             let (logins, inventory) = (self.clone(), Arc::clone(&inventory));
             reading.spawn(async move { (order, logins.all(&inventory, &machine).await, machine) });
         }
@@ -103,7 +144,14 @@ impl Logins {
             match (logins, machine.ip) {
                 (Ok(logins), Some(ip)) => {
                     for (rank, login) in logins.into_iter().enumerate() {
-                        ranked.insert((rank, order), ManagerLogin { address: address.clone(), ip, login });
+                        ranked.insert(
+                            (rank, order),
+                            ManagerLogin {
+                                address: address.clone(),
+                                ip,
+                                login,
+                            },
+                        );
                     }
                 }
                 (Ok(_), None) => {}
@@ -113,15 +161,26 @@ impl Logins {
         (ranked.into_values().collect(), errors)
     }
 
-    /// Stores the host key from the console output of a machine, with the default user as its comment. Returns the file and that user.
-    /// Without a key in the output, the stored one stays.
+    /// Stores the host key from the console output of a machine, with the default user as its
+    /// comment. Returns the file and that user. Without a key in the output, the stored one stays.
     async fn pin_key(&self, machine: &Machine) -> Result<(PinnedKey, Option<String>), LoginError> {
         let alias = machine.id.to_string();
         let path = self.directory.join(file_name::of(&alias));
-        let not_stored = |source| LoginError::Store { path: path.clone(), source };
+        let not_stored = |source| LoginError::Store {
+            path: path.clone(),
+            source,
+        };
         let mut entry = fs::read_to_string(&path).ok();
-        let stored_user = entry.as_deref().and_then(|entry| entry.split_whitespace().nth(3)).map(str::to_owned);
-        let output = self.provider.console().ok_or(LoginError::NoHostKey)?.output(&machine.id).await;
+        let stored_user = entry
+            .as_deref()
+            .and_then(|entry| entry.split_whitespace().nth(3))
+            .map(str::to_owned);
+        let output = self
+            .provider
+            .console()
+            .ok_or(LoginError::NoHostKey)?
+            .output(&machine.id)
+            .await;
         let console = match output {
             Err(_) if entry.is_some() => ConsoleLog::default(),
             output => ConsoleLog::parse(&output?),
@@ -135,15 +194,34 @@ impl Logins {
             }
         }
         entry.ok_or(LoginError::NoHostKey)?;
-        Ok((PinnedKey { alias, file: std::path::absolute(&path).map_err(not_stored)? }, user))
+        Ok((
+            PinnedKey {
+                alias,
+                file: std::path::absolute(&path).map_err(not_stored)?,
+            },
+            user,
+        ))
     }
 }
 
-/// Returns the running machines of managers that have joined the Swarm, the oldest first: a new one may still boot.
+/// Returns the running machines of managers that have joined the Swarm, the oldest first: a new one
+/// may still boot.
 pub(crate) fn running_managers(inventory: &Inventory) -> Vec<&Machine> {
-    let is_manager = |machine: &&Machine| inventory.volume_of(&machine.ownership.address).is_some_and(|it| it.formed);
-    let running = inventory.machines.iter().filter(|machine| machine.state == MachineState::Running);
+    let is_manager = |machine: &&Machine| {
+        inventory
+            .volume_of(&machine.ownership.address)
+            .is_some_and(|it| it.formed)
+    };
+    let running = inventory
+        .machines
+        .iter()
+        .filter(|machine| machine.state == MachineState::Running);
     let mut managers: Vec<&Machine> = running.filter(is_manager).collect();
-    managers.sort_by_key(|machine| inventory.details.get(machine.id.as_str()).and_then(|it| it.created_wall_ms));
+    managers.sort_by_key(|machine| {
+        inventory
+            .details
+            .get(machine.id.as_str())
+            .and_then(|it| it.created_wall_ms)
+    });
     managers
 }

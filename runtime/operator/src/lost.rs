@@ -1,5 +1,5 @@
-//! A cluster that loses its quorum while an operator follows its first minutes. The managers that are left may never have read the
-//! cluster's state, and cannot repair it then.
+//! A cluster that loses its quorum while an operator follows its first minutes. The managers that
+//! are left may never have read the cluster's state, and cannot repair it then.
 
 use kit_model::{Address, Inventory, Spec};
 use kit_system::OperatorError;
@@ -13,15 +13,17 @@ pub(crate) struct Lost {
 }
 
 impl Operator {
-    /// Recovers the managers, as `kitc recover` does, once listings have shown for long enough that too few of those that joined have a
-    /// machine. Call it repeatedly while no manager answers.
+    /// Recovers the managers, as `kitc recover` does, once listings have shown for long enough that
+    /// too few of those that joined have a machine. Call it repeatedly while no manager answers.
     pub(crate) async fn recover_if_lost(
         &self,
         spec: &Spec,
         lost: &mut Lost,
         progress: &dyn Progress,
     ) -> Result<(), OperatorError> {
-        let Some(cluster_claim) = self.cluster_claim().await? else { return Ok(()) };
+        let Some(cluster_claim) = self.cluster_claim().await? else {
+            return Ok(());
+        };
         let inventory = self.list(&cluster_claim.uid, Some(spec)).await?;
         if !inventory.complete {
             return Ok(());
@@ -33,9 +35,15 @@ impl Operator {
         }
         let policy = self.connection.policy();
         // A manager that runs and knows the cluster does the same, a little earlier.
-        let others_ms = if running == 0 { 0 } else { 2 * policy.recovery_stagger_ms };
+        let others_ms = if running == 0 {
+            0
+        } else {
+            2 * policy.recovery_stagger_ms
+        };
         let now = self.connection.clock_now();
-        if now.since(*lost.since_ms.get_or_insert(now.boot_ms)) < policy.recovery_after_ms + others_ms {
+        if now.since(*lost.since_ms.get_or_insert(now.boot_ms))
+            < policy.recovery_after_ms + others_ms
+        {
             return Ok(());
         }
         progress.step(&format!(
@@ -47,11 +55,23 @@ impl Operator {
     }
 }
 
-/// Returns how many managers joined, by the marks of their volumes, and how many of these have a live machine.
+/// Returns how many managers joined, by the marks of their volumes, and how many of these have a
+/// live machine.
 fn joined(spec: &Spec, inventory: &Inventory) -> (usize, usize) {
-    let members = spec.manager_group().into_iter().flat_map(|group| &group.members);
-    let joined = members.filter(|address| inventory.volume_of(address).is_some_and(|volume| volume.formed));
-    let runs = |address: &&Address| inventory.machines_of(address).any(|machine| !machine.state.is_terminal());
+    let members = spec
+        .manager_group()
+        .into_iter()
+        .flat_map(|group| &group.members);
+    let joined = members.filter(|address| {
+        inventory
+            .volume_of(address)
+            .is_some_and(|volume| volume.formed)
+    });
+    let runs = |address: &&Address| {
+        inventory
+            .machines_of(address)
+            .any(|machine| !machine.state.is_terminal())
+    };
     let joined: Vec<&Address> = joined.collect();
     (joined.len(), joined.iter().copied().filter(runs).count())
 }

@@ -34,7 +34,9 @@ impl Operator {
     /// Returns the operations on the cluster of `connection`.
     #[must_use]
     pub fn new(connection: Connection) -> Self {
-        Self { connection: Arc::new(connection) }
+        Self {
+            connection: Arc::new(connection),
+        }
     }
 
     /// Returns a message about machines and volumes in the words of the cluster's provider.
@@ -58,18 +60,31 @@ impl Operator {
     /// # Errors
     /// If the provider does not answer.
     pub async fn cluster_claim(&self) -> Result<Option<ClusterClaim>, OperatorError> {
-        self.call_provider(self.connection.provider().cluster_claim(self.connection.cluster())).await
+        self.call_provider(
+            self.connection
+                .provider()
+                .cluster_claim(self.connection.cluster()),
+        )
+        .await
     }
 
     /// Returns the cluster's inventory.
     ///
     /// # Errors
     /// If the provider does not answer.
-    pub async fn list(&self, uid: &ClusterUid, spec: Option<&Spec>) -> Result<Inventory, OperatorError> {
-        let ips: BTreeSet<IpAddr> =
-            spec.iter().flat_map(|spec| spec.members.values()).filter_map(|member| member.ip).collect();
+    pub async fn list(
+        &self,
+        uid: &ClusterUid,
+        spec: Option<&Spec>,
+    ) -> Result<Inventory, OperatorError> {
+        let ips: BTreeSet<IpAddr> = spec
+            .iter()
+            .flat_map(|spec| spec.members.values())
+            .filter_map(|member| member.ip)
+            .collect();
         let ips: Vec<IpAddr> = ips.into_iter().collect();
-        self.call_provider(self.connection.provider().list(uid, &ips)).await
+        self.call_provider(self.connection.provider().list(uid, &ips))
+            .await
     }
 
     pub(crate) async fn call_provider<T>(
@@ -82,18 +97,27 @@ impl Operator {
 
     /// Converts an error of the provider, with its remedy.
     pub(crate) fn provider_error(&self, error: &ProviderError) -> OperatorError {
-        self.with_remedy(OperatorError::new(codes::PROVIDER_SILENT, error.to_string()), &error.code)
+        self.with_remedy(
+            OperatorError::new(codes::PROVIDER_SILENT, error.to_string()),
+            &error.code,
+        )
     }
 
     /// Adds what a person must do about the provider's error `code`, if the provider knows that.
     pub(crate) fn with_remedy(&self, error: OperatorError, code: &str) -> OperatorError {
         OperatorError {
-            help: self.connection.provider().remedy(code).map(str::to_owned).or(error.help.clone()),
+            help: self
+                .connection
+                .provider()
+                .remedy(code)
+                .map(str::to_owned)
+                .or(error.help.clone()),
             ..error
         }
     }
 
-    /// Returns the operator that works through a manager, which the provider finds. None if no manager runs, or if this one needs none.
+    /// Returns the operator that works through a manager, which the provider finds. None if no
+    /// manager runs, or if this one needs none.
     ///
     /// # Errors
     /// If the provider or none of the running managers answers.
@@ -101,14 +125,22 @@ impl Operator {
         Ok(self.connection.find_manager().await?.map(Self::new))
     }
 
-    /// Returns the provider's answer. After a timeout, a request that changes something may still take effect.
+    /// Returns the provider's answer. After a timeout, a request that changes something may still
+    /// take effect.
     pub(crate) async fn within_time_limit<T>(
         &self,
         request: impl Future<Output = Result<T, ProviderError>>,
     ) -> Result<T, ProviderError> {
         let time_limit = self.time_limit();
-        let silent =
-            |_| ProviderError::new("", format!("the provider did not answer within {} s", time_limit.as_secs()));
+        let silent = |_| {
+            ProviderError::new(
+                "",
+                format!(
+                    "the provider did not answer within {} s",
+                    time_limit.as_secs()
+                ),
+            )
+        };
         timeout(time_limit, request).await.map_err(silent)?
     }
 }

@@ -1,4 +1,5 @@
-//! Replacement of the only manager. A controller does not terminate its own machine, so the operator's process does it.
+//! Replacement of the only manager. A controller does not terminate its own machine, so the
+//! operator's process does it.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -16,19 +17,24 @@ use crate::{Operator, Progress};
 const POLL_INTERVAL: Duration = Duration::from_millis(1000);
 
 impl Operator {
-    /// Replaces the machine of the only manager, if it is outdated: approves the outage, terminates the machine that the cluster state lists for
-    /// that, and creates a new one until the manager answers. May be interrupted and repeated. Once the machine is terminated, `recover`
-    /// does the same.
+    /// Replaces the machine of the only manager, if it is outdated: approves the outage, terminates
+    /// the machine that the cluster state lists for that, and creates a new one until the manager
+    /// answers. May be interrupted and repeated. Once the machine is terminated, `recover` does the
+    /// same.
     ///
     /// # Errors
-    /// If the group has other managers, the provider refuses permanently, or it takes longer than `time_limit`.
+    /// If the group has other managers, the provider refuses permanently, or it takes longer than
+    /// `time_limit`.
     pub async fn carry_out_outage(
         &self,
         spec: &Spec,
         time_limit: Duration,
         progress: &dyn Progress,
     ) -> Result<(), OperatorError> {
-        let members = spec.manager_group().map(|group| group.members.as_slice()).unwrap_or_default();
+        let members = spec
+            .manager_group()
+            .map(|group| group.members.as_slice())
+            .unwrap_or_default();
         let [member] = members else {
             return Err(OperatorError::new(
                 codes::CHANGE_REFUSED,
@@ -36,7 +42,10 @@ impl Operator {
             )
             .with_help("leave out `--allow-outage`: managers are replaced one after another"));
         };
-        let cluster_claim = self.cluster_claim().await?.ok_or_else(|| self.not_formed())?;
+        let cluster_claim = self
+            .cluster_claim()
+            .await?
+            .ok_or_else(|| self.not_formed())?;
         let deadline = Instant::now() + time_limit;
         let mut attempts = RetryTracker::default();
         let mut first_absent: BTreeMap<Address, u64> = BTreeMap::new();
@@ -51,14 +60,22 @@ impl Operator {
                     return Ok(());
                 }
                 let approval = Approval::Outage(member.clone());
-                let pending_termination =
-                    cluster_state.value.operations.get(member).is_some_and(|it| !it.pending_termination.is_empty());
+                let pending_termination = cluster_state
+                    .value
+                    .operations
+                    .get(member)
+                    .is_some_and(|it| !it.pending_termination.is_empty());
                 if !pending_termination && !cluster_state.value.approvals.contains(&approval) {
                     // Only this address: a pause and failures of others stay.
-                    let what =
-                        Resume { address: Some(member.clone()), outages: vec![member.clone()], ..Resume::default() };
+                    let what = Resume {
+                        address: Some(member.clone()),
+                        outages: vec![member.clone()],
+                        ..Resume::default()
+                    };
                     self.resume(Some(spec), &what).await?;
-                    progress.step(&format!("{member}: replacement approved; the Swarm has no leader until it is back"));
+                    progress.step(&format!(
+                        "{member}: replacement approved; the Swarm has no leader until it is back"
+                    ));
                 }
                 last = Some(cluster_state.value);
             }
@@ -78,14 +95,19 @@ impl Operator {
                 )
                 .unwrap_or_default();
                 for step in &plan.steps {
-                    let outcome = self.send(&cluster_claim.uid, step, &mut attempts, progress).await;
+                    let outcome = self
+                        .send(&cluster_claim.uid, step, &mut attempts, progress)
+                        .await;
                     check_not_fatal(step, outcome.as_ref())?;
                 }
                 waits_for = match plan.blocked.first() {
                     Some(blocked) => format!("{member}: {}", blocked.reason),
                     None => format!("the new machine of {member}"),
                 };
-                waits_for = self.watch_boots(spec, &inventory, &mut boots, progress).await?.unwrap_or(waits_for);
+                waits_for = self
+                    .watch_boots(spec, &inventory, &mut boots, progress)
+                    .await?
+                    .unwrap_or(waits_for);
             }
             progress.waits_for(&self.translate(&waits_for));
             if Instant::now() >= deadline {
@@ -93,24 +115,42 @@ impl Operator {
                     "the only manager was not replaced within {} s; waiting for {waits_for}",
                     time_limit.as_secs()
                 );
-                return Err(OperatorError::new(codes::NOT_CONVERGED, message)
-                    .with_help("run the same command again; if no manager runs, run `kitc recover`"));
+                return Err(OperatorError::new(codes::NOT_CONVERGED, message).with_help(
+                    "run the same command again; if no manager runs, run `kitc recover`",
+                ));
             }
             sleep(POLL_INTERVAL).await;
         }
     }
 
     /// True if the member's machine is outdated, or must still be terminated.
-    async fn is_outage_due(&self, spec: &Spec, member: &Address, cluster_state: &ClusterState) -> bool {
-        let Ok(Some(cluster_claim)) = self.cluster_claim().await else { return true };
-        let Ok(inventory) = self.list(&cluster_claim.uid, Some(spec)).await else { return true };
-        let pending_termination = cluster_state.operations.get(member).map(|operation| &operation.pending_termination);
-        let mut live = inventory.machines_of(member).filter(|machine| !machine.state.is_terminal()).peekable();
+    async fn is_outage_due(
+        &self,
+        spec: &Spec,
+        member: &Address,
+        cluster_state: &ClusterState,
+    ) -> bool {
+        let Ok(Some(cluster_claim)) = self.cluster_claim().await else {
+            return true;
+        };
+        let Ok(inventory) = self.list(&cluster_claim.uid, Some(spec)).await else {
+            return true;
+        };
+        let pending_termination = cluster_state
+            .operations
+            .get(member)
+            .map(|operation| &operation.pending_termination);
+        let mut live = inventory
+            .machines_of(member)
+            .filter(|machine| !machine.state.is_terminal())
+            .peekable();
         !inventory.complete
             || live.peek().is_none()
             || live.any(|machine| {
                 Some(&machine.ownership.content) != spec.content_of(member)
-                    || pending_termination.is_some_and(|pending_termination| pending_termination.contains(&machine.id))
+                    || pending_termination.is_some_and(|pending_termination| {
+                        pending_termination.contains(&machine.id)
+                    })
             })
     }
 }

@@ -6,46 +6,80 @@ use kit_model::{Address, Inventory, MachineState};
 use crate::Operator;
 
 impl Operator {
-    /// Returns the outputs of `graph`. A runtime field stays a reference if the provider has no value for it, or does not answer.
+    /// Returns the outputs of `graph`. A runtime field stays a reference if the provider has no
+    /// value for it, or does not answer.
     pub async fn outputs(&self, graph: &Graph) -> Properties {
         let mut has_reference = false;
-        graph.outputs.values().for_each(|value| value.each_ref(&mut |_| has_reference = true));
+        graph
+            .outputs
+            .values()
+            .for_each(|value| value.each_ref(&mut |_| has_reference = true));
         let mut inventory = Inventory::default();
         if has_reference && let Ok(Some(claim)) = self.cluster_claim().await {
             inventory = self.list(&claim.uid, None).await.unwrap_or_default();
         }
-        graph.outputs.iter().map(|(name, value)| (name.clone(), resolve(value, &inventory))).collect()
+        graph
+            .outputs
+            .iter()
+            .map(|(name, value)| (name.clone(), resolve(value, &inventory)))
+            .collect()
     }
 }
 
 fn resolve(value: &Value, inventory: &Inventory) -> Value {
     match value {
-        Value::Ref(field) => runtime_field(field, inventory).map_or_else(|| value.clone(), Value::String),
-        Value::List(items) => Value::List(items.iter().map(|item| resolve(item, inventory)).collect()),
-        Value::Map(fields) => {
-            Value::Map(fields.iter().map(|(name, it)| (name.clone(), resolve(it, inventory))).collect())
+        Value::Ref(field) => {
+            runtime_field(field, inventory).map_or_else(|| value.clone(), Value::String)
         }
+        Value::List(items) => {
+            Value::List(items.iter().map(|item| resolve(item, inventory)).collect())
+        }
+        Value::Map(fields) => Value::Map(
+            fields
+                .iter()
+                .map(|(name, it)| (name.clone(), resolve(it, inventory)))
+                .collect(),
+        ),
         Value::Concat(parts) => {
-            let texts = parts.iter().map(|part| resolve(part, inventory).as_str().map(str::to_owned));
-            texts.collect::<Option<String>>().map_or_else(|| value.clone(), Value::String)
+            let texts = parts
+                .iter()
+                .map(|part| resolve(part, inventory).as_str().map(str::to_owned));
+            texts
+                .collect::<Option<String>>()
+                .map_or_else(|| value.clone(), Value::String)
         }
         _ => value.clone(),
     }
 }
 
-/// Returns the value of a field such as `net.vpc.id`, `managers.m1.volume.id` or `managers.m1.machine.public_ip`.
+/// Returns the value of a field such as `net.vpc.id`, `managers.m1.volume.id` or
+/// `managers.m1.machine.public_ip`.
 fn runtime_field(field: &str, inventory: &Inventory) -> Option<String> {
     let (owner, name) = field.rsplit_once('.')?;
-    if let Some(resource) = inventory.resources.iter().find(|resource| resource.address.as_str() == owner) {
+    if let Some(resource) = inventory
+        .resources
+        .iter()
+        .find(|resource| resource.address.as_str() == owner)
+    {
         return (name == "id").then(|| resource.id.to_string());
     }
     let (member, part) = owner.rsplit_once('.')?;
     let member = Address::from(member);
-    let machine = || inventory.machines_of(&member).find(|machine| machine.state == MachineState::Running);
+    let machine = || {
+        inventory
+            .machines_of(&member)
+            .find(|machine| machine.state == MachineState::Running)
+    };
     match (part, name) {
         ("volume", "id") => Some(inventory.volume_of(&member)?.id.to_string()),
         ("machine", "id") => Some(machine()?.id.to_string()),
-        ("machine", "public_ip") => Some(inventory.details.get(machine()?.id.as_str())?.public_ip?.to_string()),
+        ("machine", "public_ip") => Some(
+            inventory
+                .details
+                .get(machine()?.id.as_str())?
+                .public_ip?
+                .to_string(),
+        ),
         _ => None,
     }
 }

@@ -18,7 +18,8 @@ pub struct Quorum {
 }
 
 impl Quorum {
-    /// Counts the voting managers. Those whose machine does not run do not answer, even if the Swarm has not noticed yet.
+    /// Counts the voting managers. Those whose machine does not run do not answer, even if the
+    /// Swarm has not noticed yet.
     ///
     /// None just after an election, until the new leader has heard from each manager.
     pub(crate) fn of(swarm: &SwarmView, inventory: Option<&Inventory>) -> Option<Self> {
@@ -28,16 +29,31 @@ impl Quorum {
             return None;
         }
         let is_stopped = |node: &&Node| {
-            let machines = inventory.filter(|inventory| inventory.complete).zip(node.address.as_ref());
+            let machines = inventory
+                .filter(|inventory| inventory.complete)
+                .zip(node.address.as_ref());
             machines.is_some_and(|(inventory, address)| {
                 let mut machines = inventory.machines_of(address).peekable();
                 machines.peek().is_some()
-                    && machines.all(|it| !matches!(it.state, MachineState::Running | MachineState::Unknown))
+                    && machines.all(|it| {
+                        !matches!(it.state, MachineState::Running | MachineState::Unknown)
+                    })
             })
         };
-        let stopped = swarm.nodes.iter().filter(|node| node.is_healthy_voter()).filter(is_stopped).count();
-        let healthy = voters.healthy().saturating_sub(u32::try_from(stopped).unwrap_or(u32::MAX));
-        Some(Self { voters: voters.entries(), healthy, needed: voters.majority() })
+        let stopped = swarm
+            .nodes
+            .iter()
+            .filter(|node| node.is_healthy_voter())
+            .filter(is_stopped)
+            .count();
+        let healthy = voters
+            .healthy()
+            .saturating_sub(u32::try_from(stopped).unwrap_or(u32::MAX));
+        Some(Self {
+            voters: voters.entries(),
+            healthy,
+            needed: voters.majority(),
+        })
     }
 }
 
@@ -64,13 +80,15 @@ pub struct QuorumForecast {
     pub after: u32,
     /// The majority of the voting managers.
     pub needed: u32,
-    /// True just after an election, until the new leader has heard from each manager. `now` and `during` are then too low.
+    /// True just after an election, until the new leader has heard from each manager. `now` and
+    /// `during` are then too low.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub unknown: bool,
 }
 
 impl QuorumForecast {
-    /// `interrupts`: the change replaces or removes a manager. Kit does that one at a time, and keeps a majority if there is one.
+    /// `interrupts`: the change replaces or removes a manager. Kit does that one at a time, and
+    /// keeps a majority if there is one.
     pub(crate) fn of(swarm: &SwarmView, interrupts: bool, after: u32) -> Self {
         let voters = Voters::of(swarm);
         let (now, needed) = (voters.healthy(), voters.majority());
@@ -81,14 +99,29 @@ impl QuorumForecast {
             (true, 0 | 1) => 0,
             (true, _) => now.saturating_sub(1).max(needed).min(now),
         };
-        let unknown = swarm.nodes.iter().any(|node| node.manager.is_some() && node.is_unknown());
-        Self { now, during, after, needed, unknown }
+        let unknown = swarm
+            .nodes
+            .iter()
+            .any(|node| node.manager.is_some() && node.is_unknown());
+        Self {
+            now,
+            during,
+            after,
+            needed,
+            unknown,
+        }
     }
 }
 
 impl fmt::Display for QuorumForecast {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { now, during, after, needed, unknown } = self;
+        let Self {
+            now,
+            during,
+            after,
+            needed,
+            unknown,
+        } = self;
         if *unknown {
             return write!(
                 f,
@@ -101,7 +134,14 @@ impl fmt::Display for QuorumForecast {
             () => "safe",
         };
         let plural = if *now == 1 { "" } else { "s" };
-        write!(f, "Quorum: {verdict} ({now} manager{plural} now, {during} during the update, {after} after)")?;
-        if *after < 3 { write!(f, ". Afterwards no failure is tolerated") } else { Ok(()) }
+        write!(
+            f,
+            "Quorum: {verdict} ({now} manager{plural} now, {during} during the update, {after} after)"
+        )?;
+        if *after < 3 {
+            write!(f, ". Afterwards no failure is tolerated")
+        } else {
+            Ok(())
+        }
     }
 }

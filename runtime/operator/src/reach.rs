@@ -3,7 +3,9 @@
 use std::sync::Arc;
 
 use kit_controller::Context;
-use kit_model::{Address, ClusterState, HostState, Leadership, Spec, StateStore, StoreError, Versioned};
+use kit_model::{
+    Address, ClusterState, HostState, Leadership, Spec, StateStore, StoreError, Versioned,
+};
 use kit_system::{OperatorError, codes};
 use tokio::time::timeout;
 
@@ -30,10 +32,16 @@ impl Reached {
     }
 }
 
-/// Returns the members that may be managers: those of the managers' group, and all machines of members.
-pub(crate) fn candidates(spec: Option<&Spec>, inventory: Option<&kit_model::Inventory>) -> Vec<Address> {
-    let mut found: Vec<Address> =
-        spec.and_then(Spec::manager_group).map(|group| group.members.clone()).unwrap_or_default();
+/// Returns the members that may be managers: those of the managers' group, and all machines of
+/// members.
+pub(crate) fn candidates(
+    spec: Option<&Spec>,
+    inventory: Option<&kit_model::Inventory>,
+) -> Vec<Address> {
+    let mut found: Vec<Address> = spec
+        .and_then(Spec::manager_group)
+        .map(|group| group.members.clone())
+        .unwrap_or_default();
     let machines = inventory.iter().flat_map(|inventory| &inventory.machines);
     for machine in machines {
         let address = &machine.ownership.address;
@@ -46,8 +54,8 @@ pub(crate) fn candidates(spec: Option<&Spec>, inventory: Option<&kit_model::Inve
 }
 
 impl Operator {
-    /// Finds a manager through which the cluster state can be read. Prefers the Swarm leader: a follower that lost its connection may return an
-    /// old state.
+    /// Finds a manager through which the cluster state can be read. Prefers the Swarm leader: a
+    /// follower that lost its connection may return an old state.
     ///
     /// # Errors
     /// If none answers; with the error of each.
@@ -77,19 +85,31 @@ impl Operator {
         })
     }
 
-    /// Like [`Self::reach`]. If none of `candidates` answers, tries the other machines with the volume of a manager: the file may have renamed or
-    /// replaced all managers.
-    pub(crate) async fn reach_any_manager(&self, candidates: &[Address]) -> Result<Reached, OperatorError> {
+    /// Like [`Self::reach`]. If none of `candidates` answers, tries the other machines with the
+    /// volume of a manager: the file may have renamed or replaced all managers.
+    pub(crate) async fn reach_any_manager(
+        &self,
+        candidates: &[Address],
+    ) -> Result<Reached, OperatorError> {
         let error = match self.reach(candidates).await {
-            Err(error) if self.connection.manager().is_none() && self.connection.route() != Route::ProviderOnly => {
+            Err(error)
+                if self.connection.manager().is_none()
+                    && self.connection.route() != Route::ProviderOnly =>
+            {
                 error
             }
             result => return result,
         };
-        let Ok(Some(cluster_claim)) = self.cluster_claim().await else { return Err(error) };
-        let Ok(inventory) = self.list(&cluster_claim.uid, None).await else { return Err(error) };
+        let Ok(Some(cluster_claim)) = self.cluster_claim().await else {
+            return Err(error);
+        };
+        let Ok(inventory) = self.list(&cluster_claim.uid, None).await else {
+            return Err(error);
+        };
         let mut others = self::candidates(None, Some(&inventory));
-        others.retain(|member| !candidates.contains(member) && inventory.volume_of(member).is_some_and(|it| it.formed));
+        others.retain(|member| {
+            !candidates.contains(member) && inventory.volume_of(member).is_some_and(|it| it.formed)
+        });
         self.reach(&others).await.map_err(|_| error)
     }
 
@@ -107,14 +127,25 @@ impl Operator {
                 Leadership::Follower(leader) => leader,
                 other => return Err(other.why_no_leader().unwrap_or_default().to_owned()),
             };
-            let cluster_state = context.store.cluster_state().await.map_err(|error| match error {
-                StoreError::Unavailable(why) => why,
-                other => other.to_string(),
-            })?;
+            let cluster_state =
+                context
+                    .store
+                    .cluster_state()
+                    .await
+                    .map_err(|error| match error {
+                        StoreError::Unavailable(why) => why,
+                        other => other.to_string(),
+                    })?;
             Ok((leader, cluster_state))
         };
-        let (leader, cluster_state) =
-            timeout(time_limit, answer).await.map_err(|_| format!("no answer within {} s", time_limit.as_secs()))??;
-        Ok(Reached { via: via.clone(), leader, cluster_state, context })
+        let (leader, cluster_state) = timeout(time_limit, answer)
+            .await
+            .map_err(|_| format!("no answer within {} s", time_limit.as_secs()))??;
+        Ok(Reached {
+            via: via.clone(),
+            leader,
+            cluster_state,
+            context,
+        })
     }
 }

@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use kit_controller::describe_failure;
 use kit_model::{
-    Availability, ClusterState, DrainHazard, NodeId, ServiceChange, SwarmService, SwarmView, Versioned, Workload,
+    Availability, ClusterState, DrainHazard, NodeId, ServiceChange, SwarmService, SwarmView,
+    Versioned, Workload,
 };
 use kit_planner::{RebalanceObstacle, ServiceHealth, service_health, uneven_services};
 use kit_system::{OperatorError, codes};
@@ -33,11 +34,12 @@ pub enum Rebalancing {
 }
 
 impl Operator {
-    /// Restarts each service that Docker then spreads more evenly, within its disruption budget. `report` gets its name first. Each service
-    /// may lack tasks or wait for one for `time_limit`.
+    /// Restarts each service that Docker then spreads more evenly, within its disruption budget.
+    /// `report` gets its name first. Each service may lack tasks or wait for one for `time_limit`.
     ///
     /// # Errors
-    /// If no manager answers, Kit is changing nodes, or a service does not recover. The remaining services are not touched.
+    /// If no manager answers, Kit is changing nodes, or a service does not recover. The remaining
+    /// services are not touched.
     pub async fn rebalance(
         &self,
         is_dry_run: bool,
@@ -49,12 +51,24 @@ impl Operator {
             let swarm = self.settled_swarm().await?;
             let services = health_in(&swarm);
             // An earlier run was interrupted, or a drain that is no longer needed.
-            let is_emptied =
-                |id: &NodeId| swarm.nodes.iter().any(|it| it.id == *id && it.availability == Availability::Pause);
-            let is_left = |it: &&SwarmService| {
-                it.leaving.as_ref().is_some_and(|nodes| !nodes.iter().any(is_emptied)) && !is_paused(it)
+            let is_emptied = |id: &NodeId| {
+                swarm
+                    .nodes
+                    .iter()
+                    .any(|it| it.id == *id && it.availability == Availability::Pause)
             };
-            if let Some(service) = services.iter().map(|health| health.service).find(is_left).filter(|_| !is_dry_run) {
+            let is_left = |it: &&SwarmService| {
+                it.leaving
+                    .as_ref()
+                    .is_some_and(|nodes| !nodes.iter().any(is_emptied))
+                    && !is_paused(it)
+            };
+            if let Some(service) = services
+                .iter()
+                .map(|health| health.service)
+                .find(is_left)
+                .filter(|_| !is_dry_run)
+            {
                 self.finish_restart(&service.name, time_limit).await?;
                 continue;
             }
@@ -75,7 +89,9 @@ impl Operator {
                     break;
                 }
             }
-            let Some((service, change)) = next else { return Ok(()) };
+            let Some((service, change)) = next else {
+                return Ok(());
+            };
             self.change_service(service, change).await?;
             self.finish_restart(&service.name, time_limit).await?;
         }
@@ -84,25 +100,40 @@ impl Operator {
     /// Returns the Swarm with its tasks, unless Kit is changing nodes.
     async fn settled_swarm(&self) -> Result<SwarmView, OperatorError> {
         let (begun, mut view) = (Instant::now(), self.view(None).await?);
-        let is_busy =
-            |state: &Versioned<ClusterState>| !state.value.operations.is_empty() || !state.value.batches.is_empty();
+        let is_busy = |state: &Versioned<ClusterState>| {
+            !state.value.operations.is_empty() || !state.value.batches.is_empty()
+        };
         while view.cluster_state.as_ref().is_some_and(is_busy) && begun.elapsed() < SETTLES_WITHIN {
             sleep(self.connection.poll_interval()).await;
             view = self.view(None).await?;
         }
-        let state = &view.cluster_state.as_ref().ok_or_else(|| self.not_formed())?.value;
+        let state = &view
+            .cluster_state
+            .as_ref()
+            .ok_or_else(|| self.not_formed())?
+            .value;
         let later = |why: String| {
-            let error = OperatorError::new(codes::CHANGE_REFUSED, format!("cannot rebalance now: {why}"));
+            let error = OperatorError::new(
+                codes::CHANGE_REFUSED,
+                format!("cannot rebalance now: {why}"),
+            );
             error.with_help("run the same command again when `kitc status` is Healthy")
         };
         let changing = state.operations.keys().map(|address| address.as_str());
-        if let Some(name) = changing.chain(state.batches.iter().map(|batch| batch.group.as_str())).next() {
-            return Err(later(format!("Kit is creating, updating or repairing {name}")));
+        if let Some(name) = changing
+            .chain(state.batches.iter().map(|batch| batch.group.as_str()))
+            .next()
+        {
+            return Err(later(format!(
+                "Kit is creating, updating or repairing {name}"
+            )));
         }
         let swarm = view.swarm.clone().map_err(later)?;
         match &swarm.workload {
             Workload::Unreadable(why) => Err(later(why.clone())),
-            _ if has_unknown_tasks(&swarm) => Err(later("the Swarm does not know the state of all nodes".to_owned())),
+            _ if has_unknown_tasks(&swarm) => Err(later(
+                "the Swarm does not know the state of all nodes".to_owned(),
+            )),
             _ => Ok(swarm),
         }
     }
@@ -113,7 +144,12 @@ impl Operator {
         let (mut has_begun, mut progress) = (false, (begun, Vec::new()));
         loop {
             sleep(self.connection.poll_interval()).await;
-            let swarm = self.view(None).await.ok().and_then(|view| view.swarm.ok()).unwrap_or_default();
+            let swarm = self
+                .view(None)
+                .await
+                .ok()
+                .and_then(|view| view.swarm.ok())
+                .unwrap_or_default();
             let is_known = matches!(swarm.workload, Workload::Services(_));
             let services = health_in(&swarm);
             let failed = |why: String| {
@@ -129,7 +165,10 @@ impl Operator {
                     () if is_known => return Ok(()),
                     () if progress.0.elapsed() < time_limit => continue,
                     () => {
-                        return Err(failed(format!("cannot read the Swarm's services for {} s", time_limit.as_secs())));
+                        return Err(failed(format!(
+                            "cannot read the Swarm's services for {} s",
+                            time_limit.as_secs()
+                        )));
                     }
                 }
             };
@@ -142,28 +181,48 @@ impl Operator {
                 // Its owner has deployed it again.
                 () if service.leaving.is_none() && has_begun => return Ok(()),
                 () if is_paused(service) => {
-                    return Err(failed(format!("Docker paused the restart after a failure: {}", health.shortage())));
+                    return Err(failed(format!(
+                        "Docker paused the restart after a failure: {}",
+                        health.shortage()
+                    )));
                 }
                 () if has_begun && !service.is_updating && health.missing() == 0 => {
                     return self.change_service(service, ServiceChange::Restore).await;
                 }
                 () if progress.0.elapsed() >= time_limit => {
-                    return Err(failed(format!("no progress for {} s: {}", time_limit.as_secs(), health.shortage())));
+                    return Err(failed(format!(
+                        "no progress for {} s: {}",
+                        time_limit.as_secs(),
+                        health.shortage()
+                    )));
                 }
                 () => {}
             }
         }
     }
 
-    async fn change_service(&self, service: &SwarmService, change: ServiceChange) -> Result<(), OperatorError> {
+    async fn change_service(
+        &self,
+        service: &SwarmService,
+        change: ServiceChange,
+    ) -> Result<(), OperatorError> {
         let reached = self.reach_for(None).await?;
         let call = self.call(&service.address(), service.action(change));
-        let sent = timeout(self.time_limit(), reached.context.swarm.send(&call, &|| Ok(()))).await;
-        match sent.map_or_else(|elapsed| Some(elapsed.to_string()), |outcome| describe_failure(&outcome)) {
+        let sent = timeout(
+            self.time_limit(),
+            reached.context.swarm.send(&call, &|| Ok(())),
+        )
+        .await;
+        match sent.map_or_else(
+            |elapsed| Some(elapsed.to_string()),
+            |outcome| describe_failure(&outcome),
+        ) {
             None => Ok(()),
             Some(why) => {
-                let error =
-                    OperatorError::new(codes::NOT_CONVERGED, format!("cannot change service {}: {why}", service.name));
+                let error = OperatorError::new(
+                    codes::NOT_CONVERGED,
+                    format!("cannot change service {}: {why}", service.name),
+                );
                 Err(error.with_help("run the same command again"))
             }
         }

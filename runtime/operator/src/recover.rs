@@ -1,11 +1,12 @@
-//! Recovery of a cluster without quorum by the operator. If one manager still runs, its controller creates the others by itself, but does not
-//! detach a volume by force from a terminated machine.
+//! Recovery of a cluster without quorum by the operator. If one manager still runs, its controller
+//! creates the others by itself, but does not detach a volume by force from a terminated machine.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use kit_model::{
-    Action, Address, ClusterUid, Inventory, Leadership, MachineState, Outcome, Plan, Spec, Volume, short_duration,
+    Action, Address, ClusterUid, Inventory, Leadership, MachineState, Outcome, Plan, Spec, Volume,
+    short_duration,
 };
 use kit_planner::{RetryTracker, host_problem};
 use kit_system::{OperatorError, codes};
@@ -21,7 +22,8 @@ use crate::{Operator, Progress, Route, is_simulated};
 /// Timeout of a recovery: slow machines boot, and elect a leader. It grows with `start_timeout`.
 const TIME_LIMIT_MS: u64 = 900_000;
 
-/// Time in which a new machine starts its SSH server. After it, a recovery no longer waits for managers that it cannot log in to.
+/// Time in which a new machine starts its SSH server. After it, a recovery no longer waits for
+/// managers that it cannot log in to.
 const LOGIN_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// Interval between checks.
@@ -50,13 +52,14 @@ pub enum Recovered {
 }
 
 impl Operator {
-    /// Starts stopped managers and creates missing ones, with their IP addresses and volumes, until one answers. The Swarm and its nodes stay
-    /// the same. If enough managers run to elect a leader, it only waits for them. If their certificates expired, the manager in `recovery`
+    /// Starts stopped managers and creates missing ones, with their IP addresses and volumes, until
+    /// one answers. The Swarm and its nodes stay the same. If enough managers run to elect a
+    /// leader, it only waits for them. If their certificates expired, the manager in `recovery`
     /// starts the Swarm again.
     ///
     /// # Errors
-    /// If a manager answers, or enough run and none can be reached; if the Swarm was never initialized; after a timeout; or if certificates
-    /// expired and `recovery` has no manager.
+    /// If a manager answers, or enough run and none can be reached; if the Swarm was never
+    /// initialized; after a timeout; or if certificates expired and `recovery` has no manager.
     pub async fn recover(
         &self,
         spec: &Spec,
@@ -66,12 +69,20 @@ impl Operator {
         let (uid, inventory) = self.check_recovery(spec, recovery).await?;
         let voting = self.revision_with_removed_voters().await;
         let spec = voting.as_deref().unwrap_or(spec);
-        let recovered = match self.recover_hosts(&uid, spec, &inventory, recovery, progress).await? {
+        let recovered = match self
+            .recover_hosts(&uid, spec, &inventory, recovery, progress)
+            .await?
+        {
             Some(lost) => Recovered::StartedAgain(lost),
             None => {
                 let are_booting = self.has_hosts() && !inventory.problems.is_empty();
-                let start = if are_booting { Start::RebootedHosts } else { Start::AsFound };
-                self.recover_managers(&uid, spec, start, recovery, progress).await?
+                let start = if are_booting {
+                    Start::RebootedHosts
+                } else {
+                    Start::AsFound
+                };
+                self.recover_managers(&uid, spec, start, recovery, progress)
+                    .await?
             }
         };
         if let Recovered::StartedAgain(lost) = &recovered
@@ -79,8 +90,10 @@ impl Operator {
             && self.connection.route() != Route::ProviderOnly
         {
             // By choosing one manager, the operator approved that the others rejoin as new nodes.
-            self.change_state(Some(spec), None, &|cluster_state| Ok(kit_planner::allow_rejoin(cluster_state, lost)))
-                .await?;
+            self.change_state(Some(spec), None, &|cluster_state| {
+                Ok(kit_planner::allow_rejoin(cluster_state, lost))
+            })
+            .await?;
         }
         Ok(recovered)
     }
@@ -94,7 +107,10 @@ impl Operator {
         spec: &Spec,
         recovery: &Recovery,
     ) -> Result<(ClusterUid, Inventory), OperatorError> {
-        let cluster_claim = self.cluster_claim().await?.ok_or_else(|| self.not_formed())?;
+        let cluster_claim = self
+            .cluster_claim()
+            .await?
+            .ok_or_else(|| self.not_formed())?;
         // The quorum needs a removed manager until its demotion is committed.
         let voting = self.revision_with_removed_voters().await;
         let spec = voting.as_deref().unwrap_or(spec);
@@ -106,67 +122,110 @@ impl Operator {
         if let Some(destroyed) = self.if_destroyed(Some(spec)).await {
             return Err(destroyed);
         }
-        let mut answers = self.reach_for(Some(spec)).await.ok().map(|reached| reached.via);
+        let mut answers = self
+            .reach_for(Some(spec))
+            .await
+            .ok()
+            .map(|reached| reached.via);
         if self.connection.route() == Route::ProviderOnly {
-            answers = self.manager_with_leader(spec, &present_managers(spec, &inventory), recovery).await;
+            answers = self
+                .manager_with_leader(spec, &present_managers(spec, &inventory), recovery)
+                .await;
         }
         if let Some(manager) = answers {
             let message = format!("{manager} answers, so the cluster does not need a recovery");
-            return Err(OperatorError::new(codes::MANAGERS_RUN, message)
-                .with_help("the controllers repair the other managers; `kitc status` shows the progress"));
+            return Err(OperatorError::new(codes::MANAGERS_RUN, message).with_help(
+                "the controllers repair the other managers; `kitc status` shows the progress",
+            ));
         }
         // If no manager can be reached, those that run may have a leader.
         if let Some(electors) = electors(spec, &inventory)
             && let Some(causes) = self.login_errors(spec, &inventory, recovery).await
         {
-            let message = format!("{electors} are running, which is enough to elect a Swarm leader");
+            let message =
+                format!("{electors} are running, which is enough to elect a Swarm leader");
             return Err(OperatorError::new(codes::MANAGERS_RUN, message).with_causes(causes).with_help(
                 "only a login to them shows if they have a leader; `kitc explain KIT8030` says what that needs",
             ));
         }
         if self.has_hosts() {
-            self.check_recovery_is_needed(spec, &inventory, recovery).await?;
+            self.check_recovery_is_needed(spec, &inventory, recovery)
+                .await?;
         }
         Ok((cluster_claim.uid, inventory))
     }
 
-    /// Returns the error of each running manager, if this process sees only the provider, and can log in to none of them.
-    async fn login_errors(&self, spec: &Spec, inventory: &Inventory, recovery: &Recovery) -> Option<Vec<String>> {
+    /// Returns the error of each running manager, if this process sees only the provider, and can
+    /// log in to none of them.
+    async fn login_errors(
+        &self,
+        spec: &Spec,
+        inventory: &Inventory,
+        recovery: &Recovery,
+    ) -> Option<Vec<String>> {
         if self.connection.route() != Route::ProviderOnly || recovery.tunnel.is_some() {
             return None;
         }
         let mut errors = Vec::new();
         for member in present_managers(spec, inventory) {
-            for machine in inventory.machines_of(&member).filter(|machine| !machine.state.is_terminal()) {
+            for machine in inventory
+                .machines_of(&member)
+                .filter(|machine| !machine.state.is_terminal())
+            {
                 errors.push(format!(
                     "{member}: {}",
-                    Logins::of(&self.connection).working(inventory, machine).await.err()?
+                    Logins::of(&self.connection)
+                        .working(inventory, machine)
+                        .await
+                        .err()?
                 ));
             }
         }
         Some(errors)
     }
 
-    /// Starts a destroyed cluster again on its volumes, with the same Swarm and nodes. Returns once its managers answer and continue by
-    /// themselves.
+    /// Starts a destroyed cluster again on its volumes, with the same Swarm and nodes. Returns once
+    /// its managers answer and continue by themselves.
     ///
     /// # Errors
     /// If the provider refuses permanently, or no manager answers in time.
-    pub async fn restart(&self, spec: &Spec, progress: &dyn Progress) -> Result<Recovered, OperatorError> {
-        let cluster_claim = self.cluster_claim().await?.ok_or_else(|| self.not_formed())?;
+    pub async fn restart(
+        &self,
+        spec: &Spec,
+        progress: &dyn Progress,
+    ) -> Result<Recovered, OperatorError> {
+        let cluster_claim = self
+            .cluster_claim()
+            .await?
+            .ok_or_else(|| self.not_formed())?;
         // The file may have other managers than the Swarm.
-        let mut restarted =
-            self.cached(&cluster_claim.uid).await.map_or_else(|| spec.clone(), |(_, spec)| (*spec).clone());
-        // Its firewall may admit the operator's new address, which is needed before anything can be committed.
+        let mut restarted = self
+            .cached(&cluster_claim.uid)
+            .await
+            .map_or_else(|| spec.clone(), |(_, spec)| (*spec).clone());
+        // Its firewall may admit the operator's new address, which is needed before anything can be
+        // committed.
         for resource in &mut restarted.resources {
-            let in_file = spec.resources.iter().find(|in_file| in_file.address == resource.address);
-            if let Some(changed) =
-                in_file.filter(|it| self.connection.provider().can_change(&resource.instance, &it.instance))
-            {
+            let in_file = spec
+                .resources
+                .iter()
+                .find(|in_file| in_file.address == resource.address);
+            if let Some(changed) = in_file.filter(|it| {
+                self.connection
+                    .provider()
+                    .can_change(&resource.instance, &it.instance)
+            }) {
                 resource.clone_from(changed);
             }
         }
-        self.recover_managers(&cluster_claim.uid, &restarted, Start::Destroyed, &Recovery::default(), progress).await
+        self.recover_managers(
+            &cluster_claim.uid,
+            &restarted,
+            Start::Destroyed,
+            &Recovery::default(),
+            progress,
+        )
+        .await
     }
 
     async fn recover_managers(
@@ -182,11 +241,21 @@ impl Operator {
         let deadline = Instant::now() + time_limit;
         let restarts = start == Start::Destroyed;
         let policy = self.connection.policy();
-        // Time for managers that run to elect a leader. It exceeds the minute that the check of their certificates may take. Machines that
-        // this recovery starts must boot first.
-        let boot_ms = if self.has_hosts() { policy.host_boot_ms } else { policy.join_ms };
-        let boot_ms = spec.manager_group().map_or(boot_ms, |group| group.at_least_start_timeout(boot_ms));
-        let mut election_ms = if start == Start::AsFound { 2 * policy.after_election_ms } else { boot_ms };
+        // Time for managers that run to elect a leader. It exceeds the minute that the check of
+        // their certificates may take. Machines that this recovery starts must boot first.
+        let boot_ms = if self.has_hosts() {
+            policy.host_boot_ms
+        } else {
+            policy.join_ms
+        };
+        let boot_ms = spec
+            .manager_group()
+            .map_or(boot_ms, |group| group.at_least_start_timeout(boot_ms));
+        let mut election_ms = if start == Start::AsFound {
+            2 * policy.after_election_ms
+        } else {
+            boot_ms
+        };
         let mut enough_since_ms = None;
         let mut first_absent: BTreeMap<Address, u64> = BTreeMap::new();
         let mut created = BTreeSet::new();
@@ -196,24 +265,30 @@ impl Operator {
             if let Ok(reached) = self.reach(&candidates(Some(spec), None)).await {
                 enough_since_ms = None;
                 // The first leader commits that the destruction is over.
-                let is_over =
-                    reached.cluster_state.as_ref().is_some_and(|cluster_state| !cluster_state.value.destroying);
+                let is_over = reached
+                    .cluster_state
+                    .as_ref()
+                    .is_some_and(|cluster_state| !cluster_state.value.destroying);
                 if is_over || !restarts {
                     return Ok(match electing {
                         ElectionAbility::StartedAgain(lost) => Recovered::StartedAgain(lost),
-                        ElectionAbility::Unknown(_) | ElectionAbility::Able | ElectionAbility::Elected => {
-                            Recovered::Answers
-                        }
+                        ElectionAbility::Unknown(_)
+                        | ElectionAbility::Able
+                        | ElectionAbility::Elected => Recovered::Answers,
                     });
                 }
             }
             match self.list(uid, Some(spec)).await {
                 Ok(inventory) => {
                     let absent = self.confirmed_absent(spec, &inventory, &mut first_absent);
-                    // Once enough managers run, they elect a leader, and its controller repairs the others.
+                    // Once enough managers run, they elect a leader, and its controller repairs the
+                    // others.
                     let electors = electors(spec, &inventory);
                     let is_api_only = self.connection.route() == Route::ProviderOnly;
-                    let boot_problem = match self.watch_boots(spec, &inventory, &mut boots, progress).await {
+                    let boot_problem = match self
+                        .watch_boots(spec, &inventory, &mut boots, progress)
+                        .await
+                    {
                         // The other managers may be enough for a leader.
                         Err(error) if error.code == codes::NOT_FORMED => Some(error.in_one_line()),
                         problem => problem?,
@@ -221,36 +296,63 @@ impl Operator {
                     if running_since.is_some_and(|since: Instant| since.elapsed() >= LOGIN_TIMEOUT)
                         && electors.is_some()
                         && boot_problem.is_none()
-                        && self.login_errors(spec, &inventory, recovery).await.is_some()
+                        && self
+                            .login_errors(spec, &inventory, recovery)
+                            .await
+                            .is_some()
                     {
                         return Ok(Recovered::Runs);
                     }
                     // Only this check shows a leader of managers that are reached over SSH.
-                    if electors.is_some() && (is_api_only || matches!(electing, ElectionAbility::Unknown(_))) {
+                    if electors.is_some()
+                        && (is_api_only || matches!(electing, ElectionAbility::Unknown(_)))
+                    {
                         let since = *running_since.get_or_insert_with(Instant::now);
-                        electing = self.check_certificates(spec, &inventory, since, recovery, progress).await?;
+                        electing = self
+                            .check_certificates(spec, &inventory, since, recovery, progress)
+                            .await?;
                     }
                     if is_api_only {
                         match electing {
                             ElectionAbility::Unknown(_) | ElectionAbility::Able => {}
-                            // A slow machine of this recovery may still need `kitc`. The leader replaces one that never boots.
+                            // A slow machine of this recovery may still need `kitc`. The leader
+                            // replaces one that never boots.
                             ElectionAbility::Elected
                                 if created.iter().any(|member| !boots.has_started(member))
-                                    && running_since.is_some_and(|since| since.elapsed() < LOGIN_TIMEOUT) => {}
+                                    && running_since
+                                        .is_some_and(|since| since.elapsed() < LOGIN_TIMEOUT) => {}
                             ElectionAbility::Elected => return Ok(Recovered::Answers),
-                            ElectionAbility::StartedAgain(lost) => return Ok(Recovered::StartedAgain(lost)),
+                            ElectionAbility::StartedAgain(lost) => {
+                                return Ok(Recovered::StartedAgain(lost));
+                            }
                         }
                     }
                     let now = self.connection.clock_now();
                     enough_since_ms = electors.as_ref().and(enough_since_ms.or(Some(now.boot_ms)));
-                    let is_late = enough_since_ms.is_some_and(|since_ms| now.since(since_ms) >= election_ms);
-                    if is_late && matches!(electing, ElectionAbility::Unknown(_) | ElectionAbility::Able) {
+                    let is_late =
+                        enough_since_ms.is_some_and(|since_ms| now.since(since_ms) >= election_ms);
+                    if is_late
+                        && matches!(
+                            electing,
+                            ElectionAbility::Unknown(_) | ElectionAbility::Able
+                        )
+                    {
                         let Some(lost) = lost_volumes(spec, &inventory) else {
-                            return Err(self.no_election(spec, &inventory, recovery, election_ms).await);
+                            return Err(self
+                                .no_election(spec, &inventory, recovery, election_ms)
+                                .await);
                         };
-                        let member = recovery.force_new_cluster.as_ref().filter(|it| lost.survivors == [(*it).clone()]);
-                        self.force_new_cluster(spec, member.ok_or_else(|| lost.error(spec))?, recovery, progress)
-                            .await?;
+                        let member = recovery
+                            .force_new_cluster
+                            .as_ref()
+                            .filter(|it| lost.survivors == [(*it).clone()]);
+                        self.force_new_cluster(
+                            spec,
+                            member.ok_or_else(|| lost.error(spec))?,
+                            recovery,
+                            progress,
+                        )
+                        .await?;
                         electing = ElectionAbility::StartedAgain(Vec::new());
                         continue;
                     }
@@ -258,13 +360,20 @@ impl Operator {
                         Plan::default()
                     } else {
                         election_ms = boot_ms;
-                        let plan = if restarts { kit_planner::restart } else { kit_planner::recover };
+                        let plan = if restarts {
+                            kit_planner::restart
+                        } else {
+                            kit_planner::recover
+                        };
                         plan(spec, uid, &inventory, &absent, &mut attempts, now)
                     };
                     for step in &plan.steps {
                         let outcome = self.send(uid, step, &mut attempts, progress).await;
                         check_not_fatal(step, outcome.as_ref())?;
-                        if matches!((&step.action, outcome), (Action::CreateMachine(_), Some(Outcome::Done))) {
+                        if matches!(
+                            (&step.action, outcome),
+                            (Action::CreateMachine(_), Some(Outcome::Done))
+                        ) {
                             created.insert(step.address.clone());
                         }
                     }
@@ -273,8 +382,9 @@ impl Operator {
                             Some(address) => format!("{address}: {}", blocked.reason),
                             None => blocked.reason.to_string(),
                         },
-                        None => boot_problem
-                            .unwrap_or_else(|| electing.waits(electors.as_deref().unwrap_or("the managers"))),
+                        None => boot_problem.unwrap_or_else(|| {
+                            electing.waits(electors.as_deref().unwrap_or("the managers"))
+                        }),
                     };
                 }
                 Err(error) => waits_for = error.in_one_line(),
@@ -291,7 +401,8 @@ impl Operator {
         }
     }
 
-    /// Returns the error of managers whose machines have run for `waited_ms` without a leader, with the state of each.
+    /// Returns the error of managers whose machines have run for `waited_ms` without a leader, with
+    /// the state of each.
     async fn no_election(
         &self,
         spec: &Spec,
@@ -304,34 +415,54 @@ impl Operator {
         for member in &managers {
             let leadership = match self.connection.route() == Route::ProviderOnly {
                 true => match self.state_of(spec, member, recovery).await {
-                    Ok(_) => Leadership::NoLeader("its Docker is not running, or knows no leader".to_owned()),
+                    Ok(_) => Leadership::NoLeader(
+                        "its Docker is not running, or knows no leader".to_owned(),
+                    ),
                     Err(why) => Leadership::Unknown(why),
                 },
                 false => self.leadership_at(member).await,
             };
-            let Some(why) = leadership.why_no_leader() else { continue };
+            let Some(why) = leadership.why_no_leader() else {
+                continue;
+            };
             if matches!(leadership, Leadership::NoLeader(_)) {
                 causes.push(format!("{member}: {why}"));
             } else {
-                causes.push(format!("{member}: {}", host_problem(inventory, member).as_deref().unwrap_or(why)));
+                causes.push(format!(
+                    "{member}: {}",
+                    host_problem(inventory, member).as_deref().unwrap_or(why)
+                ));
                 failing.push(member.as_str());
             }
         }
-        let first = failing.first().copied().or(managers.first().map(Address::as_str)).unwrap_or("MEMBER");
+        let first = failing
+            .first()
+            .copied()
+            .or(managers.first().map(Address::as_str))
+            .unwrap_or("MEMBER");
         let mut help = match is_simulated(&spec.provider.kind) {
             true if failing.is_empty() => {
                 "`kitc simulate status` shows the faults of the simulated machines".to_owned()
             }
-            true => format!("`kitc simulate start-docker {}` starts their Docker", failing.join(" ")),
+            true => format!(
+                "`kitc simulate start-docker {}` starts their Docker",
+                failing.join(" ")
+            ),
             false => format!("`kitc logs {first}` shows the log of its Docker"),
         };
-        help.push_str(". The managers elect a leader by themselves once Docker works on most of them");
+        help.push_str(
+            ". The managers elect a leader by themselves once Docker works on most of them",
+        );
         if recovery.force_new_cluster.is_some() {
             help.push_str(". --force-new-cluster was not used: it is for expired certificates and for lost hosts");
         }
-        let why =
-            format!("enough managers are running, but they elected no leader within {}", short_duration(waited_ms));
-        OperatorError::new(codes::NO_MANAGER_ANSWERS, why).with_causes(causes).with_help(help)
+        let why = format!(
+            "enough managers are running, but they elected no leader within {}",
+            short_duration(waited_ms)
+        );
+        OperatorError::new(codes::NO_MANAGER_ANSWERS, why)
+            .with_causes(causes)
+            .with_help(help)
     }
 
     /// Returns the members whose machines are missing from this listing and from an earlier one.
@@ -345,18 +476,32 @@ impl Operator {
         if !inventory.complete {
             return BTreeSet::new();
         }
-        let members: BTreeSet<&Address> = spec.manager_group().iter().flat_map(|group| &group.members).collect();
+        let members: BTreeSet<&Address> = spec
+            .manager_group()
+            .iter()
+            .flat_map(|group| &group.members)
+            .collect();
         let absent: BTreeSet<Address> = members
             .into_iter()
-            .filter(|address| inventory.machines_of(address).all(|machine| machine.state.is_terminal()))
+            .filter(|address| {
+                inventory
+                    .machines_of(address)
+                    .all(|machine| machine.state.is_terminal())
+            })
             .cloned()
             .collect();
         first_absent.retain(|address, _| absent.contains(address));
         let now = self.connection.clock_now();
-        let distance = if inventory.strong { 0 } else { self.connection.policy().absence_ms };
+        let distance = if inventory.strong {
+            0
+        } else {
+            self.connection.policy().absence_ms
+        };
         absent
             .into_iter()
-            .filter(|address| now.since(*first_absent.entry(address.clone()).or_insert(now.boot_ms)) >= distance)
+            .filter(|address| {
+                now.since(*first_absent.entry(address.clone()).or_insert(now.boot_ms)) >= distance
+            })
             .collect()
     }
 }
@@ -370,15 +515,21 @@ struct LostVolumes {
 /// Returns the managers with and without a volume, if too few have one for any election.
 fn lost_volumes(spec: &Spec, inventory: &Inventory) -> Option<LostVolumes> {
     let group = spec.manager_group().filter(|_| inventory.complete)?;
-    let (survivors, lost): (Vec<_>, Vec<_>) =
-        group.members.iter().cloned().partition(|member| inventory.volume_of(member).is_some());
-    (survivors.len() < kit_planner::majority(group.count) as usize).then_some(LostVolumes { lost, survivors })
+    let (survivors, lost): (Vec<_>, Vec<_>) = group
+        .members
+        .iter()
+        .cloned()
+        .partition(|member| inventory.volume_of(member).is_some());
+    (survivors.len() < kit_planner::majority(group.count) as usize)
+        .then_some(LostVolumes { lost, survivors })
 }
 
 impl LostVolumes {
     fn error(&self, spec: &Spec) -> OperatorError {
         let lost = Vec::from_iter(self.lost.iter().map(Address::as_str)).join(", ");
-        let why = format!("the managers can never elect a leader, because the volumes of {lost} are gone");
+        let why = format!(
+            "the managers can never elect a leader, because the volumes of {lost} are gone"
+        );
         let help = match &self.survivors[..] {
             _ if is_simulated(&spec.provider.kind) => {
                 "a simulated Swarm cannot start again without a majority".to_owned()
@@ -398,8 +549,17 @@ impl LostVolumes {
 fn electors(spec: &Spec, inventory: &Inventory) -> Option<String> {
     let present = present_managers(spec, inventory);
     // The tag of its volume shows that a member is a voter.
-    let members = spec.manager_group().into_iter().flat_map(|group| &group.members);
-    let voters = members.filter(|address| inventory.volume_of(address).is_some_and(|volume| volume.formed)).count();
+    let members = spec
+        .manager_group()
+        .into_iter()
+        .flat_map(|group| &group.members);
+    let voters = members
+        .filter(|address| {
+            inventory
+                .volume_of(address)
+                .is_some_and(|volume| volume.formed)
+        })
+        .count();
     let voters = u32::try_from(voters).unwrap_or(u32::MAX);
     (present.len() >= kit_planner::majority(voters) as usize)
         .then(|| Vec::from_iter(present.iter().map(Address::as_str)).join(", "))
@@ -412,10 +572,13 @@ fn present_managers(spec: &Spec, inventory: &Inventory) -> Vec<Address> {
         .flat_map(|group| &group.members)
         .filter(|address| {
             let volume = inventory.volume_of(address).filter(|volume| volume.formed);
-            let holder = volume.and_then(Volume::holder).map(|holder| &holder.machine);
+            let holder = volume
+                .and_then(Volume::holder)
+                .map(|holder| &holder.machine);
             inventory.machines_of(address).any(|machine| {
                 machine.state == MachineState::Unknown
-                    || machine.state == MachineState::Running && holder.is_some_and(|holder| *holder == machine.id)
+                    || machine.state == MachineState::Running
+                        && holder.is_some_and(|holder| *holder == machine.id)
             })
         })
         .cloned()

@@ -1,5 +1,5 @@
-//! Copies of the files of controllers on other machines. With the docker provider, all managers are accessible. Over SSH, only the manager at
-//! the other end is.
+//! Copies of the files of controllers on other machines. With the docker provider, all managers are
+//! accessible. Over SSH, only the manager at the other end is.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -22,7 +22,9 @@ impl CopiedFiles {
     /// # Errors
     /// If it cannot be created.
     pub fn create() -> std::io::Result<Self> {
-        Ok(Self { directory: tempfile::Builder::new().prefix("kit-").tempdir()? })
+        Ok(Self {
+            directory: tempfile::Builder::new().prefix("kit-").tempdir()?,
+        })
     }
 
     /// Returns the path of the directory.
@@ -49,17 +51,26 @@ impl Operator {
     ///
     /// # Errors
     /// The last error.
-    pub async fn bring(&self, brought: &CopiedFiles, members: &[Address], names: &[&str]) -> Result<(), String> {
+    pub async fn bring(
+        &self,
+        brought: &CopiedFiles,
+        members: &[Address],
+        names: &[&str],
+    ) -> Result<(), String> {
         let mut outcome = Ok(());
         for member in members {
             let directory = brought.of(member);
             for name in names {
-                let answer = timeout(self.time_limit(), self.connection.remote_file(member, name)).await;
+                let answer =
+                    timeout(self.time_limit(), self.connection.remote_file(member, name)).await;
                 match answer.unwrap_or_else(|_| Err(format!("{member} did not answer in time"))) {
                     // A file that cannot be written is not shown.
                     Ok(Some(bytes)) => {
                         let path = directory.join(name);
-                        let _ = path.parent().map_or(Ok(()), fs::create_dir_all).and_then(|()| fs::write(&path, bytes));
+                        let _ = path
+                            .parent()
+                            .map_or(Ok(()), fs::create_dir_all)
+                            .and_then(|()| fs::write(&path, bytes));
                     }
                     Ok(None) => {}
                     Err(why) => outcome = Err(why),
@@ -69,7 +80,8 @@ impl Operator {
         outcome
     }
 
-    /// Copies the event logs of all managers. Through one manager, they are its own log and its copies of the others.
+    /// Copies the event logs of all managers. Through one manager, they are its own log and its
+    /// copies of the others.
     ///
     /// # Errors
     /// As [`Self::bring`].
@@ -78,7 +90,12 @@ impl Operator {
         for peer in self.connection.other_managers() {
             names.extend([EVENTS, FORMER_EVENTS].map(|name| format!("{PEERS}/{peer}/{name}")));
         }
-        self.bring(copies, &self.remote_managers().await, &Vec::from_iter(names.iter().map(String::as_str))).await
+        self.bring(
+            copies,
+            &self.remote_managers().await,
+            &Vec::from_iter(names.iter().map(String::as_str)),
+        )
+        .await
     }
 
     /// Returns the managers on other machines whose files are accessible.
@@ -86,8 +103,12 @@ impl Operator {
         if let Some(only) = self.connection.manager() {
             return vec![only.clone()];
         }
-        let Ok(Some(cluster_claim)) = self.cluster_claim().await else { return Vec::new() };
-        let Ok(inventory) = self.list(&cluster_claim.uid, None).await else { return Vec::new() };
+        let Ok(Some(cluster_claim)) = self.cluster_claim().await else {
+            return Vec::new();
+        };
+        let Ok(inventory) = self.list(&cluster_claim.uid, None).await else {
+            return Vec::new();
+        };
         super::reach::candidates(None, Some(&inventory))
     }
 }

@@ -1,7 +1,8 @@
 //! Removal of Kit and of the managers' keys from hosts that have left the cluster.
 //!
-//! Each commit first marks the hosts that its revision does not have. The leader removes a marked host once the committed revision does not have
-//! its member and its node is gone, so the operator's process may end at any time. `kitc apply` runs the same function before it returns.
+//! Each commit first marks the hosts that its revision does not have. The leader removes a marked
+//! host once the committed revision does not have its member and its node is gone, so the
+//! operator's process may end at any time. `kitc apply` runs the same function before it returns.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,59 +18,90 @@ use crate::Operator;
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 impl Operator {
-    /// Removes Kit from the marked hosts that have left the cluster, and the keys of such managers from all other hosts.
+    /// Removes Kit from the marked hosts that have left the cluster, and the keys of such managers
+    /// from all other hosts.
     ///
     /// # Errors
     /// If the provider does not answer, or a manager does not store the new list of hosts.
     pub async fn prune_hosts(&self, step: StepLog<'_>) -> Result<(), OperatorError> {
-        let Some(hosts) = self.connection.provider().hosts() else { return Ok(()) };
+        let Some(hosts) = self.connection.provider().hosts() else {
+            return Ok(());
+        };
         let mut members = hosts.removed_hosts();
         if members.is_empty() {
             return Ok(());
         }
         let view = self.view(None).await?;
-        let (Some(state), Some(spec), Ok(swarm), Ok(_)) =
-            (&view.cluster_state, view.committed(), &view.swarm, &view.inventory)
-        else {
+        let (Some(state), Some(spec), Ok(swarm), Ok(_)) = (
+            &view.cluster_state,
+            view.committed(),
+            &view.swarm,
+            &view.inventory,
+        ) else {
             return Ok(());
         };
         members.retain(|member| has_left(member, spec, &state.value, swarm));
         if members.is_empty() {
             return Ok(());
         }
-        hosts.prune_hosts(&members, step).await.map_err(|error| OperatorError::new(codes::HOST_REFUSED, error.message))
+        hosts
+            .prune_hosts(&members, step)
+            .await
+            .map_err(|error| OperatorError::new(codes::HOST_REFUSED, error.message))
     }
 
-    /// Runs [`Self::prune_hosts`] whenever `manager`, which is this machine, is the Swarm leader. Never returns.
+    /// Runs [`Self::prune_hosts`] whenever `manager`, which is this machine, is the Swarm leader.
+    /// Never returns.
     pub async fn prune_hosts_while_leading(self, manager: Address, events: Arc<dyn EventSink>) {
         let log = EventLog::in_directory(&self.connection.member_directory(&manager));
         let emit = |level: Level, message: &str| {
             let report = report(level, "removed-host", message);
-            let record = EventRecord::new(self.connection.clock_now().wall_ms, Some(manager.clone()), report);
+            let record = EventRecord::new(
+                self.connection.clock_now().wall_ms,
+                Some(manager.clone()),
+                report,
+            );
             log.event(&record);
             events.event(&record);
         };
         let mut last_error = None;
         loop {
             sleep(POLL_INTERVAL).await;
-            if self.connection.provider().hosts().is_none_or(|hosts| hosts.removed_hosts().is_empty())
+            if self
+                .connection
+                .provider()
+                .hosts()
+                .is_none_or(|hosts| hosts.removed_hosts().is_empty())
                 || self.leadership_at(&manager).await != Leadership::Leader
             {
                 continue;
             }
-            let error = self.prune_hosts(&|line| emit(Level::Info, line)).await.err();
+            let error = self
+                .prune_hosts(&|line| emit(Level::Info, line))
+                .await
+                .err();
             if let Some(error) = error.as_ref().filter(|_| error != last_error) {
-                emit(Level::Warn, &format!("cannot remove a host from the list yet: {}", error.in_one_line()));
+                emit(
+                    Level::Warn,
+                    &format!(
+                        "cannot remove a host from the list yet: {}",
+                        error.in_one_line()
+                    ),
+                );
             }
             last_error = error;
         }
     }
 }
 
-/// True if the controller has finished the removal of `member`. Until then, it needs the member's host in its listings.
+/// True if the controller has finished the removal of `member`. Until then, it needs the member's
+/// host in its listings.
 fn has_left(member: &Address, committed: &Spec, state: &ClusterState, swarm: &SwarmView) -> bool {
     state.paused.is_none()
         && committed.content_of(member).is_none()
         && state.intent(member).is_none()
-        && swarm.nodes.iter().all(|node| node.address.as_ref() != Some(member))
+        && swarm
+            .nodes
+            .iter()
+            .all(|node| node.address.as_ref() != Some(member))
 }

@@ -6,8 +6,9 @@ use std::time::Duration;
 
 use kit_controller::{PublishedStatus, STATUS_AT_LEAST_EVERY_MS, status_in};
 use kit_model::{
-    Address, Availability, BlockedCondition, ClusterState, Condition, HostProblem, Inventory, LeaseState, LoadBalancer,
-    MachineState, Node, NodeId, NodeRole, NodeState, OperationKind, Reachability, RevisionId, Role, Spec, VolumeState,
+    Address, Availability, BlockedCondition, ClusterState, Condition, HostProblem, Inventory,
+    LeaseState, LoadBalancer, MachineState, Node, NodeId, NodeRole, NodeState, OperationKind,
+    Reachability, RevisionId, Role, Spec, VolumeState,
 };
 use kit_planner::{ControllerRole, Drift, DriftKind, Next, Outlook, drift, outlook};
 use kit_system::OperatorError;
@@ -56,7 +57,8 @@ pub struct Report {
     pub unreachable_causes: Vec<String>,
     /// Why no controller changes and repairs the cluster: `is not running`.
     pub controller_down: Option<String>,
-    /// True while an update moves the Swarm's leadership to another manager, so that the former leader can be replaced.
+    /// True while an update moves the Swarm's leadership to another manager, so that the former
+    /// leader can be replaced.
     #[serde(skip)]
     pub leader_moves: bool,
     /// True if the managers run their controllers themselves, as on EC2 and Docker.
@@ -252,36 +254,69 @@ impl Operator {
 
     fn report_of(&self, view: &ClusterView, spec: Option<&Spec>) -> Report {
         let last_seen = view.cached.as_ref().map(|(cluster_state, _)| cluster_state);
-        let cluster_state = view.cluster_state.as_ref().or(last_seen).map(|cluster_state| &cluster_state.value);
+        let cluster_state = view
+            .cluster_state
+            .as_ref()
+            .or(last_seen)
+            .map(|cluster_state| &cluster_state.value);
         let cached = view.cached.as_ref().map(|(_, spec)| &**spec);
         let spec = view.committed().map(AsRef::as_ref).or(cached).or(spec);
         // A cluster whose manager answers exists.
         let destroyed = view.via.is_err()
-            && view.inventory.as_ref().is_ok_and(|seen| kept_volumes(seen, spec, cluster_state).is_some());
+            && view
+                .inventory
+                .as_ref()
+                .is_ok_and(|seen| kept_volumes(seen, spec, cluster_state).is_some());
         let outlook = outlook_of(view, spec.filter(|_| !destroyed));
         let mut conditions = Conditions::new();
-        // The node of a terminated machine has no proven slot while the Swarm still reports it as ready.
+        // The node of a terminated machine has no proven slot while the Swarm still reports it as
+        // ready.
         let is_former = |node: &kit_model::Node| {
-            let claimed = node.claim.as_ref().map(|claim| &claim.address).filter(|address| address.slot().is_some());
-            claimed.zip(cluster_state).is_some_and(|(address, state)| state.intent(address).is_some())
+            let claimed = node
+                .claim
+                .as_ref()
+                .map(|claim| &claim.address)
+                .filter(|address| address.slot().is_some());
+            claimed
+                .zip(cluster_state)
+                .is_some_and(|(address, state)| state.intent(address).is_some())
         };
         let nodes = || view.swarm.iter().flat_map(|swarm| &swarm.nodes);
         let unmanaged_nodes = || nodes().filter(|node| node.address.is_none() && !is_former(node));
         for blocked in &outlook.conditions {
-            conditions.entry(blocked.address.clone()).or_default().push(ConditionReport::from(blocked));
+            conditions
+                .entry(blocked.address.clone())
+                .or_default()
+                .push(ConditionReport::from(blocked));
         }
         // The cluster state has a stop, also if the plan of the leader is not known here.
-        conditions.values_mut().for_each(|all| all.retain(|condition| condition.code != SERVICE_HARMED));
-        if let Some(harm) = cluster_state.and_then(|cluster_state| cluster_state.guard.stopped.clone()) {
-            let blocked = BlockedCondition { address: None, reason: Condition::ServiceHarmed(harm) };
-            conditions.entry(None).or_default().push(ConditionReport::from(&blocked));
-        }
-        for node in unmanaged_nodes() {
-            let reason = Condition::UnmanagedNode { node: node.id.clone(), ip: node.ip };
+        conditions
+            .values_mut()
+            .for_each(|all| all.retain(|condition| condition.code != SERVICE_HARMED));
+        if let Some(harm) =
+            cluster_state.and_then(|cluster_state| cluster_state.guard.stopped.clone())
+        {
+            let blocked = BlockedCondition {
+                address: None,
+                reason: Condition::ServiceHarmed(harm),
+            };
             conditions
                 .entry(None)
                 .or_default()
-                .push(ConditionReport::from(&BlockedCondition { address: None, reason }));
+                .push(ConditionReport::from(&blocked));
+        }
+        for node in unmanaged_nodes() {
+            let reason = Condition::UnmanagedNode {
+                node: node.id.clone(),
+                ip: node.ip,
+            };
+            conditions
+                .entry(None)
+                .or_default()
+                .push(ConditionReport::from(&BlockedCondition {
+                    address: None,
+                    reason,
+                }));
         }
         if let (Some(spec), Ok(inventory)) = (spec, &view.inventory) {
             add_ip_conflicts(&mut conditions, spec, inventory);
@@ -291,11 +326,17 @@ impl Operator {
         }
         let found = spec
             .zip(view.inventory.as_ref().ok())
-            .map(|(spec, inventory)| drift(spec, inventory, view.swarm.as_ref().ok(), cluster_state));
+            .map(|(spec, inventory)| {
+                drift(spec, inventory, view.swarm.as_ref().ok(), cluster_state)
+            });
         let is_known = view.cluster_state.is_some() && view.swarm.is_ok();
         let converged = is_known && found.as_ref().is_some_and(Vec::is_empty);
-        let differences: Option<BTreeMap<Address, Drift>> =
-            found.map(|found| found.into_iter().filter_map(|one| Some((one.address.clone()?, one))).collect());
+        let differences: Option<BTreeMap<Address, Drift>> = found.map(|found| {
+            found
+                .into_iter()
+                .filter_map(|one| Some((one.address.clone()?, one)))
+                .collect()
+        });
         let input = ReportInput::of(view, cluster_state, &conditions, differences.as_ref());
         let mut members: Vec<MemberReport> = Vec::new();
         for group in spec.iter().flat_map(|spec| spec.groups.values()) {
@@ -304,32 +345,60 @@ impl Operator {
                 input.member(address, ip, Some(group.role))
             }));
         }
-        let is_wanted = |address: &Address| spec.is_some_and(|spec| spec.content_of(address).is_some());
-        let surplus: Vec<Address> = input.addresses().filter(|address| !is_wanted(address)).cloned().collect();
-        members.extend(surplus.into_iter().map(|address| input.member(address, None, None)));
+        let is_wanted =
+            |address: &Address| spec.is_some_and(|spec| spec.content_of(address).is_some());
+        let surplus: Vec<Address> = input
+            .addresses()
+            .filter(|address| !is_wanted(address))
+            .cloned()
+            .collect();
+        members.extend(
+            surplus
+                .into_iter()
+                .map(|address| input.member(address, None, None)),
+        );
         let mut report = Report {
             cluster: self.connection.cluster().to_owned(),
             health: Health::Unknown,
             converged,
-            uid: view.cluster_claim.as_ref().map(|cluster_claim| cluster_claim.uid.to_string()),
+            uid: view
+                .cluster_claim
+                .as_ref()
+                .map(|cluster_claim| cluster_claim.uid.to_string()),
             formed: view.inventory.as_ref().is_ok_and(kit_planner::is_formed),
-            listed: view.inventory.as_ref().is_ok_and(|inventory| inventory.complete),
+            listed: view
+                .inventory
+                .as_ref()
+                .is_ok_and(|inventory| inventory.complete),
             leader: view.leader.clone(),
-            quorum: view.swarm.as_ref().ok().and_then(|swarm| Quorum::of(swarm, view.inventory.as_ref().ok())),
+            quorum: view
+                .swarm
+                .as_ref()
+                .ok()
+                .and_then(|swarm| Quorum::of(swarm, view.inventory.as_ref().ok())),
             via: view.via.clone().ok(),
             swarm_visible: self.connection.route() != Route::ProviderOnly,
             unreachable: view.via.as_ref().err().map(|error| error.message.clone()),
-            unreachable_causes: view.via.as_ref().err().map(|error| error.causes.clone()).unwrap_or_default(),
+            unreachable_causes: view
+                .via
+                .as_ref()
+                .err()
+                .map(|error| error.causes.clone())
+                .unwrap_or_default(),
             controller_down: controller_down(view),
             controllers_elsewhere: view.remote_controllers,
             leader_moves: view.via.is_err()
                 && self.state_changed_within(LEADER_MOVES_WITHIN)
-                && spec.zip(view.inventory.as_ref().ok()).is_some_and(|(spec, inventory)| is_rolling(spec, inventory)),
+                && spec
+                    .zip(view.inventory.as_ref().ok())
+                    .is_some_and(|(spec, inventory)| is_rolling(spec, inventory)),
             conditions_on: conditions_on(view, &members),
             needs_recovery: outlook.needs_recovery(),
             next: outlook.next,
             revision: cluster_state.map(|cluster_state| cluster_state.revision.clone()),
-            commit: cluster_state.and_then(|cluster_state| cluster_state.commits.get(&cluster_state.revision)).cloned(),
+            commit: cluster_state
+                .and_then(|cluster_state| cluster_state.commits.get(&cluster_state.revision))
+                .cloned(),
             epoch: cluster_state.map(|cluster_state| cluster_state.epoch.0),
             holder: cluster_state
                 .and_then(|cluster_state| cluster_state.holder.as_ref())
@@ -347,10 +416,18 @@ impl Operator {
             conditions: conditions_of_no_member(conditions, &members, converged),
             members,
             unmanaged_nodes: unmanaged_nodes().map(node_report).collect(),
-            services: view.swarm.as_ref().ok().and_then(ServicesReport::from_swarm),
+            services: view
+                .swarm
+                .as_ref()
+                .ok()
+                .and_then(ServicesReport::from_swarm),
             resources: resources_of(view, spec),
             autoscaling: view.autoscaling(),
-            load_balancers: view.inventory.as_ref().map(|seen| seen.load_balancers.clone()).unwrap_or_default(),
+            load_balancers: view
+                .inventory
+                .as_ref()
+                .map(|seen| seen.load_balancers.clone())
+                .unwrap_or_default(),
             unmanaged: view
                 .inventory
                 .iter()
@@ -362,10 +439,18 @@ impl Operator {
             observed_wall_ms: view.at.wall_ms,
         };
         for member in &mut report.members {
-            let messages = member.conditions.iter_mut().map(|condition| &mut condition.message);
-            messages.chain(&mut member.drift).for_each(|message| *message = self.translate(message));
+            let messages = member
+                .conditions
+                .iter_mut()
+                .map(|condition| &mut condition.message);
+            messages
+                .chain(&mut member.drift)
+                .for_each(|message| *message = self.translate(message));
         }
-        report.conditions.iter_mut().for_each(|condition| condition.message = self.translate(&condition.message));
+        report
+            .conditions
+            .iter_mut()
+            .for_each(|condition| condition.message = self.translate(&condition.message));
         report.health = report.health_of();
         report
     }
@@ -373,32 +458,62 @@ impl Operator {
 
 type Conditions = BTreeMap<Option<Address>, Vec<ConditionReport>>;
 
-/// Returns what the planner says about the controllers that run. With a known leader, only its controller counts.
+/// Returns what the planner says about the controllers that run. With a known leader, only its
+/// controller counts.
 fn outlook_of(view: &ClusterView, spec: Option<&Spec>) -> Outlook {
-    let is_asked =
-        |published: &&PublishedStatus| view.leader.as_ref().is_none_or(|leader| *leader == published.controller);
-    let reports =
-        view.controllers.values().filter(is_asked).filter(|published| is_up(view, published)).map(|published| {
+    let is_asked = |published: &&PublishedStatus| {
+        view.leader
+            .as_ref()
+            .is_none_or(|leader| *leader == published.controller)
+    };
+    let reports = view
+        .controllers
+        .values()
+        .filter(is_asked)
+        .filter(|published| is_up(view, published))
+        .map(|published| {
             // Earlier versions do not report the time of their plan.
-            let planned_ms = published.status.planned_wall_ms.unwrap_or(published.wall_ms);
-            (&published.status, view.at.wall_ms.saturating_sub(planned_ms))
+            let planned_ms = published
+                .status
+                .planned_wall_ms
+                .unwrap_or(published.wall_ms);
+            (
+                &published.status,
+                view.at.wall_ms.saturating_sub(planned_ms),
+            )
         });
-    outlook(view.via.is_ok(), &Vec::from_iter(reports), spec.zip(view.inventory.as_ref().ok()))
+    outlook(
+        view.via.is_ok(),
+        &Vec::from_iter(reports),
+        spec.zip(view.inventory.as_ref().ok()),
+    )
 }
 
-/// Adds a condition for each member whose IP address is in use by something else. The provider's list shows that without a controller.
+/// Adds a condition for each member whose IP address is in use by something else. The provider's
+/// list shows that without a controller.
 fn add_ip_conflicts(conditions: &mut Conditions, spec: &Spec, inventory: &Inventory) {
     for other in &inventory.unmanaged {
-        let members = spec.members.iter().filter(|(_, member)| member.ip == Some(other.ip));
+        let members = spec
+            .members
+            .iter()
+            .filter(|(_, member)| member.ip == Some(other.ip));
         for address in members.map(|(address, _)| Some(address.clone())) {
-            let reason = Condition::IpHeldByUnmanaged { what: other.what.clone() };
-            let blocked = BlockedCondition { address: address.clone(), reason };
-            conditions.entry(address).or_insert_with(|| vec![ConditionReport::from(&blocked)]);
+            let reason = Condition::IpHeldByUnmanaged {
+                what: other.what.clone(),
+            };
+            let blocked = BlockedCondition {
+                address: address.clone(),
+                reason,
+            };
+            conditions
+                .entry(address)
+                .or_insert_with(|| vec![ConditionReport::from(&blocked)]);
         }
     }
 }
 
-/// Adds failed boots of hosts, and hosts that do not answer this machine, unless a controller reports them.
+/// Adds failed boots of hosts, and hosts that do not answer this machine, unless a controller
+/// reports them.
 fn add_host_problems(conditions: &mut Conditions, inventory: &Inventory, has_leader: bool) {
     for machine in &inventory.machines {
         let address = Some(machine.ownership.address.clone());
@@ -410,21 +525,35 @@ fn add_host_problems(conditions: &mut Conditions, inventory: &Inventory, has_lea
                 } else {
                     "Kit restarts no host without a Swarm leader"
                 };
-                Condition::HostUnreachable { why: why.clone(), because: because.to_owned() }
+                Condition::HostUnreachable {
+                    why: why.clone(),
+                    because: because.to_owned(),
+                }
             }
             None if inventory.busy.get(&machine.id) == Some(&kit_model::HostWork::Setup) => {
-                Condition::HostBusy { work: kit_model::HostWork::Setup }
+                Condition::HostBusy {
+                    work: kit_model::HostWork::Setup,
+                }
             }
             _ => continue,
         };
         // The controller decides if a person is needed.
-        let report = ConditionReport::from(&BlockedCondition { address: address.clone(), reason });
+        let report = ConditionReport::from(&BlockedCondition {
+            address: address.clone(),
+            reason,
+        });
         let reported = conditions.entry(address).or_default();
         let is_about_host = |condition: &ConditionReport| {
             HOST_DOES_NOT_ANSWER.contains(&condition.code) || condition.code == report.code
         };
         if !reported.iter().any(is_about_host) {
-            reported.insert(0, ConditionReport { action_required: false, ..report });
+            reported.insert(
+                0,
+                ConditionReport {
+                    action_required: false,
+                    ..report
+                },
+            );
         }
     }
 }
@@ -432,19 +561,34 @@ fn add_host_problems(conditions: &mut Conditions, inventory: &Inventory, has_lea
 /// Codes of the conditions of a host that does not answer.
 const HOST_DOES_NOT_ANSWER: [&str; 2] = ["KIT7063", "KIT7064"];
 
-/// Conditions that belong to no member. In a converged cluster those of groups and resources are outdated, except the error of a hook.
-fn conditions_of_no_member(conditions: Conditions, members: &[MemberReport], converged: bool) -> Vec<ConditionReport> {
+/// Conditions that belong to no member. In a converged cluster those of groups and resources are
+/// outdated, except the error of a hook.
+fn conditions_of_no_member(
+    conditions: Conditions,
+    members: &[MemberReport],
+    converged: bool,
+) -> Vec<ConditionReport> {
     let of_members: BTreeSet<&Address> = members.iter().map(|member| &member.address).collect();
     let hook_failed = Condition::HookFailed { why: String::new() }.code();
     let is_current = |condition: &ConditionReport| match &condition.address {
         None => true,
-        Some(address) => condition.code == hook_failed || (!converged && !of_members.contains(address)),
+        Some(address) => {
+            condition.code == hook_failed || (!converged && !of_members.contains(address))
+        }
     };
-    conditions.into_values().flatten().filter(is_current).collect()
+    conditions
+        .into_values()
+        .flatten()
+        .filter(is_current)
+        .collect()
 }
 
 fn resources_of(view: &ClusterView, spec: Option<&Spec>) -> Vec<ResourceReport> {
-    let live = view.inventory.as_ref().map(|inventory| inventory.resources.as_slice()).unwrap_or_default();
+    let live = view
+        .inventory
+        .as_ref()
+        .map(|inventory| inventory.resources.as_slice())
+        .unwrap_or_default();
     spec.iter()
         .flat_map(|spec| &spec.resources)
         .map(|resource| {
@@ -475,58 +619,94 @@ fn controllers_of(view: &ClusterView) -> Vec<ControllerReport> {
         .collect()
 }
 
-/// Time in which another manager becomes the Swarm leader, with some reserve. The controller writes the cluster state right before.
+/// Time in which another manager becomes the Swarm leader, with some reserve. The controller writes
+/// the cluster state right before.
 const LEADER_MOVES_WITHIN: Duration = Duration::from_secs(60);
 
-/// True if an update replaces managers, and the machines of all of them run. After a failure, one does not.
+/// True if an update replaces managers, and the machines of all of them run. After a failure, one
+/// does not.
 fn is_rolling(spec: &Spec, inventory: &Inventory) -> bool {
-    let managers = spec.manager_group().map(|group| group.members.as_slice()).unwrap_or_default();
-    let machine = |address| inventory.machines_of(address).find(|machine| machine.state == MachineState::Running);
+    let managers = spec
+        .manager_group()
+        .map(|group| group.members.as_slice())
+        .unwrap_or_default();
+    let machine = |address| {
+        inventory
+            .machines_of(address)
+            .find(|machine| machine.state == MachineState::Running)
+    };
     let machines: Option<Vec<_>> = managers.iter().map(machine).collect();
     machines.is_some_and(|machines| {
-        machines.iter().any(|machine| spec.content_of(&machine.ownership.address) != Some(&machine.ownership.content))
+        machines.iter().any(|machine| {
+            spec.content_of(&machine.ownership.address) != Some(&machine.ownership.content)
+        })
     })
 }
 
-/// Age at which a controller's last report counts as stale: several times the interval between reports.
+/// Age at which a controller's last report counts as stale: several times the interval between
+/// reports.
 const STALE_MS: u64 = 6 * STATUS_AT_LEAST_EVERY_MS;
 
-/// Why no controller changes and repairs the cluster, as far as the reports on this machine show. The text follows "Controller".
+/// Why no controller changes and repairs the cluster, as far as the reports on this machine show.
+/// The text follows "Controller".
 fn controller_down(view: &ClusterView) -> Option<String> {
     let now_ms = view.at.wall_ms;
     if !view.inventory.as_ref().is_ok_and(kit_planner::is_formed) {
         return None;
     }
-    if view.remote_controllers && view.leader.as_ref().is_none_or(|leader| !view.controllers.contains_key(leader)) {
+    if view.remote_controllers
+        && view
+            .leader
+            .as_ref()
+            .is_none_or(|leader| !view.controllers.contains_key(leader))
+    {
         return None;
     }
-    let Some(last) = view.controllers.values().map(|controller| controller.wall_ms).max() else {
+    let Some(last) = view
+        .controllers
+        .values()
+        .map(|controller| controller.wall_ms)
+        .max()
+    else {
         return Some("never started".to_owned());
     };
-    if !view.controllers.values().any(|controller| is_up(view, controller)) {
+    if !view
+        .controllers
+        .values()
+        .any(|controller| is_up(view, controller))
+    {
         let age = kit_model::short_duration(now_ms.saturating_sub(last));
-        let has_process =
-            |controller: &PublishedStatus| view.seen_elsewhere.contains(&controller.controller) || runs(controller);
+        let has_process = |controller: &PublishedStatus| {
+            view.seen_elsewhere.contains(&controller.controller) || runs(controller)
+        };
         return Some(match view.controllers.values().any(has_process) {
             true => format!("not responding since {age}"),
             false => format!("not running since {age}"),
         });
     }
     let leader = view.leader.as_ref()?;
-    let leads_up = view.controllers.get(leader).is_some_and(|controller| is_up(view, controller));
+    let leads_up = view
+        .controllers
+        .get(leader)
+        .is_some_and(|controller| is_up(view, controller));
     (!leads_up).then(|| format!("not running on {leader}, the Swarm leader"))
 }
 
 /// The leader, if only its machine has the conditions of pending members.
 fn conditions_on(view: &ClusterView, members: &[MemberReport]) -> Option<Address> {
-    let is_hidden = |leader: &&Address| view.remote_controllers && !view.controllers.contains_key(*leader);
+    let is_hidden =
+        |leader: &&Address| view.remote_controllers && !view.controllers.contains_key(*leader);
     let leader = view.leader.as_ref().filter(is_hidden)?;
-    members.iter().any(|member| member.state != MemberState::Ready).then(|| leader.clone())
+    members
+        .iter()
+        .any(|member| member.state != MemberState::Ready)
+        .then(|| leader.clone())
 }
 
 /// True if a controller reported its state recently. On this machine its process must run, too.
 fn is_up(view: &ClusterView, published: &PublishedStatus) -> bool {
-    (view.seen_elsewhere.contains(&published.controller) || runs(published)) && is_recent(published, view.at.wall_ms)
+    (view.seen_elsewhere.contains(&published.controller) || runs(published))
+        && is_recent(published, view.at.wall_ms)
 }
 
 fn is_recent(published: &PublishedStatus, now_ms: u64) -> bool {
@@ -566,10 +746,15 @@ impl Operator {
         let published = match status_in(&self.connection.member_directory(member)) {
             Ok(Some(published)) => published,
             Ok(None) => return Some(failed(format!("the controller of {member} is starting"))),
-            Err(error) => return Some(failed(format!("cannot read the state of the controller of {member}: {error}"))),
+            Err(error) => {
+                return Some(failed(format!(
+                    "cannot read the state of the controller of {member}: {error}"
+                )));
+            }
         };
         if published.process != std::process::id() {
-            return (!runs(&published)).then(|| failed(format!("the controller of {member} is starting")));
+            return (!runs(&published))
+                .then(|| failed(format!("the controller of {member} is starting")));
         }
         let age_ms = now_ms.saturating_sub(published.wall_ms);
         let running = runs(&published) && is_recent(&published, now_ms);
@@ -577,10 +762,17 @@ impl Operator {
             member: member.clone(),
             running,
             error: (!running).then(|| {
-                format!("the controller of {member} has not responded since {}", kit_model::short_duration(age_ms))
+                format!(
+                    "the controller of {member} has not responded since {}",
+                    kit_model::short_duration(age_ms)
+                )
             }),
             role: Some(published.status.role),
-            leads: running && matches!(published.status.role, ControllerRole::LeaseHolder | ControllerRole::Waiting),
+            leads: running
+                && matches!(
+                    published.status.role,
+                    ControllerRole::LeaseHolder | ControllerRole::Waiting
+                ),
             age_ms: Some(age_ms),
         })
     }
@@ -588,7 +780,9 @@ impl Operator {
 
 /// True if the controller's process runs on this machine.
 fn runs(published: &PublishedStatus) -> bool {
-    std::path::Path::new("/proc").join(published.process.to_string()).exists()
+    std::path::Path::new("/proc")
+        .join(published.process.to_string())
+        .exists()
 }
 
 /// Machines, volumes and nodes by address, and what else a member's report is made from.
@@ -652,28 +846,47 @@ impl<'a> ReportInput<'a> {
                     VolumeState::Creating | VolumeState::Available | VolumeState::Unknown => None,
                 };
                 let size = details(volume.id.as_str()).size;
-                let report = VolumeReport { id: volume.id.to_string(), size, held_by, formed: volume.formed };
+                let report = VolumeReport {
+                    id: volume.id.to_string(),
+                    size,
+                    held_by,
+                    formed: volume.formed,
+                };
                 input.volumes.insert(&volume.ownership.address, report);
             }
         }
         for node in view.swarm.iter().flat_map(|swarm| &swarm.nodes) {
             if let Some(address) = &node.address {
-                input.nodes.entry(address).or_default().push(node_report(node));
+                input
+                    .nodes
+                    .entry(address)
+                    .or_default()
+                    .push(node_report(node));
             }
         }
         input
     }
 
     fn addresses(&self) -> impl Iterator<Item = &'a Address> {
-        let all: BTreeSet<&'a Address> = self.machines.keys().chain(self.nodes.keys()).copied().collect();
+        let all: BTreeSet<&'a Address> = self
+            .machines
+            .keys()
+            .chain(self.nodes.keys())
+            .copied()
+            .collect();
         all.into_iter()
     }
 
-    /// `ip` is the address in the file. `role` is none for a member that the revision no longer contains.
+    /// `ip` is the address in the file. `role` is none for a member that the revision no longer
+    /// contains.
     fn member(&self, address: Address, ip: Option<IpAddr>, role: Option<Role>) -> MemberReport {
-        let operation =
-            self.cluster_state.and_then(|cluster_state| cluster_state.intent(&address)).map(|intent| intent.kind);
-        let drift = self.differences.and_then(|differences| differences.get(&address));
+        let operation = self
+            .cluster_state
+            .and_then(|cluster_state| cluster_state.intent(&address))
+            .map(|intent| intent.kind);
+        let drift = self
+            .differences
+            .and_then(|differences| differences.get(&address));
         let state = match drift.map(|drift| drift.kind) {
             // Before the first commit, the members are not known.
             _ if role.is_none() && self.cluster_state.is_none() => MemberState::Pending,
@@ -690,8 +903,10 @@ impl<'a> ReportInput<'a> {
                 None => MemberState::Pending,
             },
         };
-        // A member that is ready without an operation only waits for its turn. Of an unknown one nothing is known now.
-        let says_more = state != MemberState::Unknown && (state != MemberState::Ready || operation.is_some());
+        // A member that is ready without an operation only waits for its turn. Of an unknown one
+        // nothing is known now.
+        let says_more =
+            state != MemberState::Unknown && (state != MemberState::Ready || operation.is_some());
         let waits_for_service = |condition: &ConditionReport| {
             drift.is_some() && condition.code == Condition::TasksUnknown { why: None }.code()
         };
@@ -700,11 +915,23 @@ impl<'a> ReportInput<'a> {
                 || waits_for_service(condition)
                 || condition.action_required && (state != MemberState::Ready || drift.is_some())
         };
-        let conditions = self.conditions.get(&Some(address.clone())).into_iter().flatten().filter(is_current).cloned();
+        let conditions = self
+            .conditions
+            .get(&Some(address.clone()))
+            .into_iter()
+            .flatten()
+            .filter(is_current)
+            .cloned();
         let mut conditions: Vec<ConditionReport> = conditions.collect();
         for reason in self.deviations(&address, ip, role) {
-            if !conditions.iter().any(|condition| condition.code == reason.code()) {
-                conditions.push(ConditionReport::from(&BlockedCondition { address: Some(address.clone()), reason }));
+            if !conditions
+                .iter()
+                .any(|condition| condition.code == reason.code())
+            {
+                conditions.push(ConditionReport::from(&BlockedCondition {
+                    address: Some(address.clone()),
+                    reason,
+                }));
             }
         }
         MemberReport {
@@ -712,7 +939,12 @@ impl<'a> ReportInput<'a> {
             role: role.unwrap_or(Role::Plain),
             state,
             outdated: drift.is_some_and(|drift| drift.kind == DriftKind::Outdated),
-            ip: self.ips.get(&address).copied().or(ip).map(|ip| ip.to_string()),
+            ip: self
+                .ips
+                .get(&address)
+                .copied()
+                .or(ip)
+                .map(|ip| ip.to_string()),
             machines: self.machines.get(&address).cloned().unwrap_or_default(),
             volume: self.volumes.get(&address).cloned(),
             data_volume: self.volumes.get(&address.data_volume()).cloned(),
@@ -728,29 +960,59 @@ impl<'a> ReportInput<'a> {
         }
     }
 
-    /// Returns where a member differs from the file in ways that Kit does not correct: a promoted worker, and a wrong IP address.
-    fn deviations(&self, address: &Address, ip: Option<IpAddr>, role: Option<Role>) -> Vec<Condition> {
+    /// Returns where a member differs from the file in ways that Kit does not correct: a promoted
+    /// worker, and a wrong IP address.
+    fn deviations(
+        &self,
+        address: &Address,
+        ip: Option<IpAddr>,
+        role: Option<Role>,
+    ) -> Vec<Condition> {
         let nodes = self.nodes.get(address).into_iter().flatten();
-        let promoted = nodes.filter(|node| role == Some(Role::Worker) && node.role == NodeRole::Manager);
-        let promoted = promoted.map(|node| Condition::PromotedByHand { node: NodeId::from(node.id.as_str()) });
-        let wrong_ip = self.ips.get(address).copied().zip(ip).filter(|(actual, wanted)| actual != wanted);
-        promoted.chain(wrong_ip.map(|(actual, wanted)| Condition::WrongIp { actual, wanted })).collect()
+        let promoted =
+            nodes.filter(|node| role == Some(Role::Worker) && node.role == NodeRole::Manager);
+        let promoted = promoted.map(|node| Condition::PromotedByHand {
+            node: NodeId::from(node.id.as_str()),
+        });
+        let wrong_ip = self
+            .ips
+            .get(address)
+            .copied()
+            .zip(ip)
+            .filter(|(actual, wanted)| actual != wanted);
+        promoted
+            .chain(wrong_ip.map(|(actual, wanted)| Condition::WrongIp { actual, wanted }))
+            .collect()
     }
 
     /// True if the member was ready before, as far as its remains show.
     fn has_existed(&self, address: &Address) -> bool {
-        let is_down = |machine: &MachineReport| !matches!(machine.state, MachineState::Pending | MachineState::Running);
+        let is_down = |machine: &MachineReport| {
+            !matches!(machine.state, MachineState::Pending | MachineState::Running)
+        };
         self.terminated.contains(address)
             || self.nodes.contains_key(address)
-            || self.volumes.get(address).is_some_and(|volume| volume.formed)
-            || self.machines.get(address).into_iter().flatten().any(is_down)
+            || self
+                .volumes
+                .get(address)
+                .is_some_and(|volume| volume.formed)
+            || self
+                .machines
+                .get(address)
+                .into_iter()
+                .flatten()
+                .any(is_down)
     }
 }
 
 fn node_report(node: &Node) -> NodeReport {
     NodeReport {
         id: node.id.to_string(),
-        role: if node.manager.is_some() { NodeRole::Manager } else { node.role },
+        role: if node.manager.is_some() {
+            NodeRole::Manager
+        } else {
+            node.role
+        },
         ip: node.ip,
         state: node.state,
         availability: node.availability,

@@ -1,12 +1,13 @@
-//! Declared resources and volumes of a new revision. The operator creates and changes them before the commit, because the managers may not do
-//! that.
+//! Declared resources and volumes of a new revision. The operator creates and changes them before
+//! the commit, because the managers may not do that.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use kit_controller::describe_failure;
 use kit_model::{
-    Action, ClusterUid, ErrorClass, Generation, GroupSpec, Outcome, ResourceSpec, Spec, Token, VolumeSpec,
+    Action, ClusterUid, ErrorClass, Generation, GroupSpec, Outcome, ResourceSpec, Spec, Token,
+    VolumeSpec,
 };
 use kit_planner::RetryTracker;
 use kit_system::{OperatorError, codes};
@@ -20,32 +21,56 @@ use crate::{Operator, Progress};
 const TIME_LIMIT: Duration = Duration::from_secs(600);
 
 impl Operator {
-    /// Checks that the provider can create the new machines of a revision, such as that their image exists. Others are not checked: a change of the
-    /// firewall must work although their image was deleted.
+    /// Checks that the provider can create the new machines of a revision, such as that their image
+    /// exists. Others are not checked: a change of the firewall must work although their image was
+    /// deleted.
     ///
     /// # Errors
     /// If it cannot.
-    pub(crate) async fn check_machines(&self, spec: &Spec, changes: &[PlannedChange]) -> Result<(), OperatorError> {
+    pub(crate) async fn check_machines(
+        &self,
+        spec: &Spec,
+        changes: &[PlannedChange],
+    ) -> Result<(), OperatorError> {
         // The result does not depend on the cluster's ID, which may not exist yet.
         let uid = ClusterUid::from("00000000-0000-0000-0000-000000000000");
         let mut known = BTreeSet::new();
         let mut machines = Vec::new();
-        let creates = |change: &&PlannedChange| matches!(change.change, ChangeKind::Create | ChangeKind::Replace);
+        let creates = |change: &&PlannedChange| {
+            matches!(change.change, ChangeKind::Create | ChangeKind::Replace)
+        };
         for address in changes.iter().filter(creates).map(|change| &change.address) {
             // Members of a group usually have the same configuration.
-            if !known.insert((address.group().to_owned(), spec.content_of(address).cloned())) {
+            if !known.insert((
+                address.group().to_owned(),
+                spec.content_of(address).cloned(),
+            )) {
                 continue;
             }
             let token = Token::of_generation(&uid, address, Generation(0));
-            machines.extend(kit_planner::machine_request(&uid, spec, address, Generation(0), token));
+            machines.extend(kit_planner::machine_request(
+                &uid,
+                spec,
+                address,
+                Generation(0),
+                token,
+            ));
         }
-        self.connection.provider().check_machines(spec, &machines).await.map_err(|(address, why)| {
-            OperatorError::new(codes::CANNOT_APPLY, format!("the machine of {address} cannot be created: {why}"))
-        })
+        self.connection
+            .provider()
+            .check_machines(spec, &machines)
+            .await
+            .map_err(|(address, why)| {
+                OperatorError::new(
+                    codes::CANNOT_APPLY,
+                    format!("the machine of {address} cannot be created: {why}"),
+                )
+            })
     }
 
-    /// Creates the resources that `new` adds to `committed`, and changes others and the volumes to their new configuration. Also restores a load
-    /// balancer that was deleted, or whose change was interrupted. May be repeated.
+    /// Creates the resources that `new` adds to `committed`, and changes others and the volumes to
+    /// their new configuration. Also restores a load balancer that was deleted, or whose change was
+    /// interrupted. May be repeated.
     ///
     /// # Errors
     /// If the provider refuses a request, or does not finish in time.
@@ -57,17 +82,27 @@ impl Operator {
     ) -> Result<(), OperatorError> {
         let is_known = |one: &ResourceSpec| {
             !one.is_load_balancer()
-                && committed.resources.iter().any(|known| known.address == one.address && known.content == one.content)
+                && committed
+                    .resources
+                    .iter()
+                    .any(|known| known.address == one.address && known.content == one.content)
         };
         let is_same = |volume: VolumeSpec<'_>| {
-            committed.volume(&volume.address).is_none_or(|before| before.properties == volume.properties)
+            committed
+                .volume(&volume.address)
+                .is_none_or(|before| before.properties == volume.properties)
         };
         let mut machines = new.groups.values().flat_map(GroupSpec::addresses);
-        let has_same_tags = machines.all(|address| kit_planner::changed_tags(committed, new, &address).is_empty());
+        let has_same_tags =
+            machines.all(|address| kit_planner::changed_tags(committed, new, &address).is_empty());
         if new.resources.iter().all(is_known) && new.volumes().all(is_same) && has_same_tags {
             return Ok(());
         }
-        let uid = self.cluster_claim().await?.ok_or_else(|| self.not_formed())?.uid;
+        let uid = self
+            .cluster_claim()
+            .await?
+            .ok_or_else(|| self.not_formed())?
+            .uid;
         let deadline = Instant::now() + TIME_LIMIT;
         let mut attempts = RetryTracker::default();
         let mut waits_for = String::new();
@@ -81,20 +116,30 @@ impl Operator {
                 return Ok(());
             }
             for step in &plan.steps {
-                let Some(outcome) = self.send(&uid, step, &mut attempts, progress).await else { continue };
+                let Some(outcome) = self.send(&uid, step, &mut attempts, progress).await else {
+                    continue;
+                };
                 if let Outcome::Refused(error) = &outcome
                     && matches!(error.class, ErrorClass::Fatal | ErrorClass::Conflict)
                 {
                     let help = "nothing was committed, but the steps above may have taken effect. Correct the file and apply it";
                     return Err(step_refused(step, error).with_help(help));
                 }
-                if outcome == Outcome::Done && !matches!(step.action, Action::CreateResource { .. }) {
+                if outcome == Outcome::Done && !matches!(step.action, Action::CreateResource { .. })
+                {
                     done.push(step.action.clone());
                 }
-                waits_for = format!("{}: {}", step.address, describe_failure(&outcome).unwrap_or_default());
+                waits_for = format!(
+                    "{}: {}",
+                    step.address,
+                    describe_failure(&outcome).unwrap_or_default()
+                );
             }
             if Instant::now() >= deadline {
-                let why = format!("resources are not ready after {} s: {waits_for}", TIME_LIMIT.as_secs());
+                let why = format!(
+                    "resources are not ready after {} s: {waits_for}",
+                    TIME_LIMIT.as_secs()
+                );
                 return Err(OperatorError::new(codes::PROVIDER_SILENT, why)
                     .with_help("nothing was committed; run the same command again to continue"));
             }

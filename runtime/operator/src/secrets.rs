@@ -24,7 +24,8 @@ impl Operator {
         Ok(())
     }
 
-    /// Stores `secrets` in the cluster's Swarm, by fingerprint, before the revision that uses them is committed.
+    /// Stores `secrets` in the cluster's Swarm, by fingerprint, before the revision that uses them
+    /// is committed.
     ///
     /// # Errors
     /// If the Swarm does not answer, or one is missing that a machine of `spec` reads.
@@ -33,7 +34,10 @@ impl Operator {
         if needed.is_empty() {
             return Ok(());
         }
-        let known: Vec<String> = needed.iter().filter_map(|(_, fingerprint)| fingerprint.cloned()).collect();
+        let known: Vec<String> = needed
+            .iter()
+            .filter_map(|(_, fingerprint)| fingerprint.cloned())
+            .collect();
         let missing = self.connection.store_secrets(secrets, &known).await?;
         let is_missing = |(_, fingerprint): &&(&str, Option<&String>)| {
             fingerprint.is_none_or(|fingerprint| missing.contains(fingerprint))
@@ -45,15 +49,20 @@ impl Operator {
     }
 }
 
-/// Returns the names and fingerprints of the secrets that machines of `spec` read. Simulated machines run no script.
+/// Returns the names and fingerprints of the secrets that machines of `spec` read. Simulated
+/// machines run no script.
 fn needed(spec: &Spec) -> Vec<(&str, Option<&String>)> {
     if is_simulated(&spec.provider.kind) {
         return Vec::new();
     }
-    spec.secrets().into_iter().map(|name| (name, spec.fingerprints.get(name))).collect()
+    spec.secrets()
+        .into_iter()
+        .map(|name| (name, spec.fingerprints.get(name)))
+        .collect()
 }
 
 fn missing_secret(name: &str) -> OperatorError {
     let why = format!("a setup script reads the secret {name}, which the cluster does not have");
-    OperatorError::new(codes::CANNOT_APPLY, why).with_help(format!("add `--secret {name}=@FILE` to the command"))
+    OperatorError::new(codes::CANNOT_APPLY, why)
+        .with_help(format!("add `--secret {name}=@FILE` to the command"))
 }

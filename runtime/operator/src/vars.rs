@@ -1,7 +1,7 @@
 //! Values that operators set for a cluster (`meta.vars`): strings by name.
 //!
-//! They are stored in a file in the cluster's directory, with a version and a hash. They can be set before the cluster is created, because its
-//! file may need them.
+//! They are stored in a file in the cluster's directory, with a version and a hash. They can be set
+//! before the cluster is created, because its file may need them.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -43,7 +43,9 @@ impl VarsStore {
     /// Returns the store of `cluster`. `clusters` is the directory for clusters.
     #[must_use]
     pub fn of(clusters: &Path, cluster: &str) -> Self {
-        Self { directory: clusters.join(file_name::of(cluster)) }
+        Self {
+            directory: clusters.join(file_name::of(cluster)),
+        }
     }
 
     fn path(&self) -> PathBuf {
@@ -58,19 +60,29 @@ impl VarsStore {
         let path = self.path();
         let bytes = atomic_file::read_limited(&path, 2 * MAX_VARS_BYTES)
             .map_err(|error| unreadable(&path, &error.to_string()))?;
-        let Some(bytes) = bytes else { return Ok(Vars::default()) };
+        let Some(bytes) = bytes else {
+            return Ok(Vars::default());
+        };
         let (version, content) = open_envelope(&path, &bytes, KIND)
             .map_err(|error| OperatorError::new(codes::STATE_UNREADABLE, error.to_string()))?;
-        let version = version.parse().map_err(|_| unreadable(&path, "its version is not a number"))?;
-        let values = serde_json::from_slice(content).map_err(|error| unreadable(&path, &error.to_string()))?;
+        let version = version
+            .parse()
+            .map_err(|_| unreadable(&path, "its version is not a number"))?;
+        let values = serde_json::from_slice(content)
+            .map_err(|error| unreadable(&path, &error.to_string()))?;
         Ok(Vars { version, values })
     }
 
-    /// Sets the values in `changes`, and deletes those that are none. Applies all changes or none, and returns the new values.
+    /// Sets the values in `changes`, and deletes those that are none. Applies all changes or none,
+    /// and returns the new values.
     ///
     /// # Errors
-    /// If a name is invalid, the values are too large, or the file cannot be read or written. Then nothing is changed.
-    pub async fn change(&self, changes: &[(String, Option<String>)]) -> Result<Vars, OperatorError> {
+    /// If a name is invalid, the values are too large, or the file cannot be read or written. Then
+    /// nothing is changed.
+    pub async fn change(
+        &self,
+        changes: &[(String, Option<String>)],
+    ) -> Result<Vars, OperatorError> {
         for (name, _) in changes {
             if !is_name(name) {
                 return Err(OperatorError::new(codes::BAD_VARS, format!("invalid name {name:?}"))
@@ -80,8 +92,9 @@ impl VarsStore {
         let path = self.path();
         let failed = |error: &std::io::Error| unreadable(&path, &error.to_string());
         private_directory::create(&self.directory).map_err(|error| failed(&error))?;
-        let _lock =
-            FileLock::take(&self.directory.join("vars.lock"), LOCK_TIMEOUT).await.map_err(|error| failed(&error))?;
+        let _lock = FileLock::take(&self.directory.join("vars.lock"), LOCK_TIMEOUT)
+            .await
+            .map_err(|error| failed(&error))?;
         let mut vars = self.read()?;
         let before = vars.values.clone();
         for (name, value) in changes {
@@ -93,7 +106,8 @@ impl VarsStore {
         if vars.values == before {
             return Ok(vars);
         }
-        let content = serde_json::to_vec(&vars.values).map_err(|error| unreadable(&path, &error.to_string()))?;
+        let content = serde_json::to_vec(&vars.values)
+            .map_err(|error| unreadable(&path, &error.to_string()))?;
         if content.len() > MAX_VARS_BYTES {
             return Err(OperatorError::new(
                 codes::BAD_VARS,
@@ -114,13 +128,18 @@ impl VarsStore {
 fn is_name(text: &str) -> bool {
     let is_word = |word: &str| {
         word.starts_with(|first: char| first.is_ascii_alphabetic() || first == '_')
-            && word.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_')
+            && word
+                .bytes()
+                .all(|byte| byte.is_ascii_alphanumeric() || byte == b'_')
     };
     text.len() <= MAX_NAME_BYTES && text.split('.').all(is_word)
 }
 
 fn unreadable(path: &Path, why: &str) -> OperatorError {
-    OperatorError::new(codes::STATE_UNREADABLE, format!("{}: {why}", path.display()))
+    OperatorError::new(
+        codes::STATE_UNREADABLE,
+        format!("{}: {why}", path.display()),
+    )
 }
 
 /// The data source `meta.vars`.
@@ -133,7 +152,9 @@ impl VarsSource {
     /// Returns the data source. `clusters` is the directory for clusters.
     #[must_use]
     pub fn new(clusters: impl Into<PathBuf>) -> Self {
-        Self { clusters: clusters.into() }
+        Self {
+            clusters: clusters.into(),
+        }
     }
 }
 
@@ -144,15 +165,22 @@ impl MetadataSource for VarsSource {
 
     fn look_up(&self, question: &MetadataQuery) -> Result<MetadataAnswer, MetadataError> {
         let Some(cluster) = &question.cluster else {
-            return Err(MetadataError::new("`meta.vars` needs the name of the cluster, which is not known yet"));
+            return Err(MetadataError::new(
+                "`meta.vars` needs the name of the cluster, which is not known yet",
+            ));
         };
-        let vars = VarsStore::of(&self.clusters, cluster).read().map_err(|error| MetadataError::new(error.message))?;
+        let vars = VarsStore::of(&self.clusters, cluster)
+            .read()
+            .map_err(|error| MetadataError::new(error.message))?;
         Ok(match vars.values.get(&question.path) {
             Some(text) => MetadataAnswer::text(
                 text.clone(),
                 format!("the values of cluster {cluster} (version {})", vars.version),
             ),
-            None => MetadataAnswer::absent(format!("{} is not set for cluster {cluster}", question.path)),
+            None => MetadataAnswer::absent(format!(
+                "{} is not set for cluster {cluster}",
+                question.path
+            )),
         })
     }
 }
@@ -170,22 +198,41 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let store = VarsStore::of(directory.path(), "demo");
         assert_eq!(store.read().unwrap(), Vars::default());
-        let first = store.change(&[set("size", "3"), set("db.zone", "a")]).await.unwrap();
+        let first = store
+            .change(&[set("size", "3"), set("db.zone", "a")])
+            .await
+            .unwrap();
         assert_eq!((first.version, first.values.len()), (1, 2));
-        assert_eq!(store.change(&[set("size", "3")]).await.unwrap().version, 1, "nothing has changed");
-        let second = VarsStore::of(directory.path(), "demo").change(&[("size".to_owned(), None)]).await.unwrap();
+        assert_eq!(
+            store.change(&[set("size", "3")]).await.unwrap().version,
+            1,
+            "nothing has changed"
+        );
+        let second = VarsStore::of(directory.path(), "demo")
+            .change(&[("size".to_owned(), None)])
+            .await
+            .unwrap();
         assert_eq!((second.version, second.values.len()), (2, 1));
         assert_eq!(store.read().unwrap(), second);
-        assert_eq!(VarsStore::of(directory.path(), "other").read().unwrap(), Vars::default());
+        assert_eq!(
+            VarsStore::of(directory.path(), "other").read().unwrap(),
+            Vars::default()
+        );
     }
 
     #[tokio::test]
     async fn changes_are_atomic() {
         let directory = tempfile::tempdir().unwrap();
         let store = VarsStore::of(directory.path(), "demo");
-        let refused = store.change(&[set("size", "3"), set("no name", "3")]).await.unwrap_err();
+        let refused = store
+            .change(&[set("size", "3"), set("no name", "3")])
+            .await
+            .unwrap_err();
         assert_eq!(refused.code, codes::BAD_VARS);
-        let refused = store.change(&[set("size", &"x".repeat(MAX_VARS_BYTES))]).await.unwrap_err();
+        let refused = store
+            .change(&[set("size", &"x".repeat(MAX_VARS_BYTES))])
+            .await
+            .unwrap_err();
         assert_eq!(refused.code, codes::BAD_VARS);
         assert_eq!(store.read().unwrap(), Vars::default());
     }
@@ -200,8 +247,15 @@ mod tests {
             let mut damaged = whole.clone();
             damaged[at] ^= 1;
             std::fs::write(store.path(), &damaged).unwrap();
-            assert_eq!(store.read().unwrap_err().code, codes::STATE_UNREADABLE, "byte {at}");
-            assert_eq!(store.change(&[set("size", "4")]).await.unwrap_err().code, codes::STATE_UNREADABLE);
+            assert_eq!(
+                store.read().unwrap_err().code,
+                codes::STATE_UNREADABLE,
+                "byte {at}"
+            );
+            assert_eq!(
+                store.change(&[set("size", "4")]).await.unwrap_err().code,
+                codes::STATE_UNREADABLE
+            );
             assert_eq!(std::fs::read(store.path()).unwrap(), damaged);
         }
     }

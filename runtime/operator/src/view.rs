@@ -4,10 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use kit_controller::{MEMORY, PublishedState, PublishedStatus, STATUS, StateDirectory, memory_in, spec_of, status_in};
+use kit_controller::{
+    MEMORY, PublishedState, PublishedStatus, STATUS, StateDirectory, memory_in, spec_of, status_in,
+};
 use kit_model::{
-    Address, ClusterClaim, ClusterState, ClusterUid, HostState, Inventory, IpNet, Leadership, Now, Spec,
-    StateStore as _, SwarmView, Versioned, overlap,
+    Address, ClusterClaim, ClusterState, ClusterUid, HostState, Inventory, IpNet, Leadership, Now,
+    Spec, StateStore as _, SwarmView, Versioned, overlap,
 };
 use kit_planner::{Specs, identify_nodes};
 use kit_system::OperatorError;
@@ -17,7 +19,8 @@ use crate::reach::candidates;
 use crate::remote_files::CopiedFiles;
 use crate::{Operator, Route};
 
-/// Observed state of a cluster. A source that did not answer has an error, and never counts as empty.
+/// Observed state of a cluster. A source that did not answer has an error, and never counts as
+/// empty.
 #[derive(Debug, Clone)]
 pub struct ClusterView {
     /// Start time of the observation.
@@ -38,7 +41,8 @@ pub struct ClusterView {
     pub overlay_pools: Vec<IpNet>,
     /// The revisions in the cluster state that could be read.
     pub specs: Specs,
-    /// The latest cluster state in a cache on this machine, with its specification. Only for display, while no manager answers.
+    /// The latest cluster state in a cache on this machine, with its specification. Only for
+    /// display, while no manager answers.
     pub cached: Option<(Versioned<ClusterState>, Arc<Spec>)>,
     /// Status of the controllers.
     pub controllers: BTreeMap<Address, PublishedStatus>,
@@ -60,14 +64,26 @@ impl ClusterView {
     /// Returns warnings that do not depend on a change of the revision.
     #[must_use]
     pub fn warnings(&self, spec: &Spec) -> Vec<String> {
-        let of_services = self.swarm.iter().flat_map(super::swarm_services::service_warnings);
-        let own = self.drain_warning(spec).into_iter().chain(self.restore_warning());
-        self.overlay_warnings(spec).into_iter().chain(own).chain(of_services).collect()
+        let of_services = self
+            .swarm
+            .iter()
+            .flat_map(super::swarm_services::service_warnings);
+        let own = self
+            .drain_warning(spec)
+            .into_iter()
+            .chain(self.restore_warning());
+        self.overlay_warnings(spec)
+            .into_iter()
+            .chain(own)
+            .chain(of_services)
+            .collect()
     }
 
     /// Returns a warning if a service has temporary settings that no controller will take back.
     fn restore_warning(&self) -> Option<String> {
-        let kit_model::Workload::Services(services) = &self.swarm.as_ref().ok()?.workload else { return None };
+        let kit_model::Workload::Services(services) = &self.swarm.as_ref().ok()?.workload else {
+            return None;
+        };
         let service = services.iter().find(|service| service.leaving.is_some())?;
         (!self.cluster_state.as_ref()?.value.guard.moving).then(|| {
             format!(
@@ -79,22 +95,37 @@ impl ClusterView {
 
     /// Returns a warning if operators have drained all nodes that `spec` keeps.
     fn drain_warning(&self, spec: &Spec) -> Option<String> {
-        let (nodes, state) = (&self.swarm.as_ref().ok()?.nodes, &self.cluster_state.as_ref()?.value);
-        let drained = nodes.iter().filter(|node| node.availability == kit_model::Availability::Drain);
-        let drained: BTreeSet<&Address> = drained.filter_map(|node| node.address.as_ref()).collect();
-        let is_drained = |address: &Address| drained.contains(address) && state.intent(address).is_none();
+        let (nodes, state) = (
+            &self.swarm.as_ref().ok()?.nodes,
+            &self.cluster_state.as_ref()?.value,
+        );
+        let drained = nodes
+            .iter()
+            .filter(|node| node.availability == kit_model::Availability::Drain);
+        let drained: BTreeSet<&Address> =
+            drained.filter_map(|node| node.address.as_ref()).collect();
+        let is_drained =
+            |address: &Address| drained.contains(address) && state.intent(address).is_none();
         let in_swarm = |role| matches!(role, kit_model::Role::Manager | kit_model::Role::Worker);
-        let groups = spec.groups.values().filter(|group| group.tasks && in_swarm(group.role));
+        let groups = spec
+            .groups
+            .values()
+            .filter(|group| group.tasks && in_swarm(group.role));
         let mut addresses = groups.flat_map(kit_model::GroupSpec::addresses);
         let first = addresses.next().filter(is_drained)?;
-        addresses
-            .all(|it| is_drained(&it))
-            .then(|| format!("all remaining nodes are drained, such as {first}, so no service can run"))
+        addresses.all(|it| is_drained(&it)).then(|| {
+            format!("all remaining nodes are drained, such as {first}, so no service can run")
+        })
     }
 
     fn overlay_warnings(&self, spec: &Spec) -> Vec<String> {
-        let Some(network) = spec.network() else { return Vec::new() };
-        let overlapping = self.overlay_pools.iter().filter(|pool| overlap(pool, &network));
+        let Some(network) = spec.network() else {
+            return Vec::new();
+        };
+        let overlapping = self
+            .overlay_pools
+            .iter()
+            .filter(|pool| overlap(pool, &network));
         let warning = |pool: &IpNet| {
             format!(
                 "overlay networks use addresses of {pool}, which overlaps the machines' network {network}: containers cannot reach \
@@ -120,7 +151,11 @@ impl Operator {
             return Ok(ClusterView {
                 at,
                 cluster_claim,
-                inventory: Ok(Inventory { complete: true, at, ..Inventory::default() }),
+                inventory: Ok(Inventory {
+                    complete: true,
+                    at,
+                    ..Inventory::default()
+                }),
                 via: Err(no_manager),
                 leader: None,
                 cluster_state: None,
@@ -142,7 +177,11 @@ impl Operator {
         let candidates = self.candidates(&claimed.uid, spec, first.as_ref()).await;
         let reached = self.reach_any_manager(&candidates).await;
         let mut specs = Specs::new();
-        let mut swarm = Err(reached.as_ref().err().map(|error| error.in_one_line()).unwrap_or_default());
+        let mut swarm = Err(reached
+            .as_ref()
+            .err()
+            .map(|error| error.in_one_line())
+            .unwrap_or_default());
         let (mut cluster_state, mut leader) = (None, None);
         let mut overlay_pools = Vec::new();
         if let Ok(reached) = &reached {
@@ -151,7 +190,8 @@ impl Operator {
             if let Some(cluster_state) = &cluster_state {
                 for revision in cluster_state.value.revisions() {
                     if specs.get(revision).is_none()
-                        && let Ok(Ok(bytes)) = timeout(self.time_limit(), reached.store().revision(revision)).await
+                        && let Ok(Ok(bytes)) =
+                            timeout(self.time_limit(), reached.store().revision(revision)).await
                         && let Ok(spec) = spec_of(&bytes, revision)
                     {
                         specs.insert(Arc::new(spec));
@@ -165,14 +205,20 @@ impl Operator {
             let pools = timeout(self.time_limit(), reached.context.swarm.overlay_pools()).await;
             overlay_pools = pools.ok().and_then(Result::ok).unwrap_or_default();
         }
-        let committed =
-            cluster_state.as_ref().and_then(|cluster_state| specs.get(&cluster_state.value.revision)).map(Arc::as_ref);
-        let inventory = self.list(&claimed.uid, committed.or(spec)).await.map_err(|error| error.message);
+        let committed = cluster_state
+            .as_ref()
+            .and_then(|cluster_state| specs.get(&cluster_state.value.revision))
+            .map(Arc::as_ref);
+        let inventory = self
+            .list(&claimed.uid, committed.or(spec))
+            .await
+            .map_err(|error| error.message);
         if let (Ok(nodes), Ok(inventory)) = (&mut swarm, &inventory) {
             *nodes = identify_nodes(nodes, inventory);
         }
         let mut controllers = BTreeMap::new();
-        // All controllers that ever ran here: one of a simulated machine continues when that is gone.
+        // All controllers that ever ran here: one of a simulated machine continues when that is
+        // gone.
         for directory in self.member_directories() {
             if let Ok(Some(published)) = status_in(&directory) {
                 controllers.insert(published.controller.clone(), published);
@@ -185,12 +231,23 @@ impl Operator {
         {
             let through = self.connection.manager();
             // Only the leader knows why a change waits. With `--via`, there may be no way to it.
-            let found_leader = leader.as_ref().filter(|_| self.connection.found_login().is_some());
+            let found_leader = leader
+                .as_ref()
+                .filter(|_| self.connection.found_login().is_some());
             let reachable: BTreeSet<&Address> = through.into_iter().chain(found_leader).collect();
             let reachable: Vec<Address> = reachable.into_iter().cloned().collect();
-            let members = if through.is_some() { &reachable } else { &candidates };
-            // The times in this state are those of the machine's boot clock, which differs from that of this machine.
-            let files: &[&str] = if through.is_some() { &[STATUS] } else { &[STATUS, MEMORY] };
+            let members = if through.is_some() {
+                &reachable
+            } else {
+                &candidates
+            };
+            // The times in this state are those of the machine's boot clock, which differs from
+            // that of this machine.
+            let files: &[&str] = if through.is_some() {
+                &[STATUS]
+            } else {
+                &[STATUS, MEMORY]
+            };
             // The report shows which controllers have no status.
             let _ = self.bring(&brought, members, files).await;
             for member in members {
@@ -201,15 +258,31 @@ impl Operator {
                 memories.extend(memory_in(&brought.of(member)).ok().flatten());
             }
         }
-        if let (Ok(swarm), Some(published)) = (&mut swarm, leader.as_ref().and_then(|leader| controllers.get(leader))) {
+        if let (Ok(swarm), Some(published)) = (
+            &mut swarm,
+            leader.as_ref().and_then(|leader| controllers.get(leader)),
+        ) {
             swarm.services.clone_from(&published.status.services);
         }
-        let cached = if cluster_state.is_none() { self.cached(&claimed.uid).await } else { None };
-        let holder = cluster_state.as_ref().and_then(|cluster_state| cluster_state.value.holder.as_ref());
+        let cached = if cluster_state.is_none() {
+            self.cached(&claimed.uid).await
+        } else {
+            None
+        };
+        let holder = cluster_state
+            .as_ref()
+            .and_then(|cluster_state| cluster_state.value.holder.as_ref());
         let memory = holder
             .and_then(|holder| {
-                let here = || memory_in(&self.connection.member_directory(&holder.member)).ok().flatten();
-                memories.into_iter().find(|memory| memory.controller == holder.member).or_else(here)
+                let here = || {
+                    memory_in(&self.connection.member_directory(&holder.member))
+                        .ok()
+                        .flatten()
+                };
+                memories
+                    .into_iter()
+                    .find(|memory| memory.controller == holder.member)
+                    .or_else(here)
             })
             .filter(|memory| Some(&memory.boot_id) == holder.map(|holder| &holder.boot_id));
         Ok(ClusterView {
@@ -230,7 +303,8 @@ impl Operator {
         })
     }
 
-    /// Returns the members that may be managers. Without `spec` and machines, those of the last committed revision that this machine knows.
+    /// Returns the members that may be managers. Without `spec` and machines, those of the last
+    /// committed revision that this machine knows.
     pub(crate) async fn candidates(
         &self,
         uid: &ClusterUid,
@@ -247,20 +321,39 @@ impl Operator {
 
     /// True if the cached cluster state changed within `time`.
     pub(crate) fn state_changed_within(&self, time: Duration) -> bool {
-        let caches = self.member_directories().into_iter().chain([self.own_cache()]);
-        let changed = caches.filter_map(|path| path.join("head.json").metadata().ok()?.modified().ok()?.elapsed().ok());
+        let caches = self
+            .member_directories()
+            .into_iter()
+            .chain([self.own_cache()]);
+        let changed = caches.filter_map(|path| {
+            path.join("head.json")
+                .metadata()
+                .ok()?
+                .modified()
+                .ok()?
+                .elapsed()
+                .ok()
+        });
         changed.min().is_some_and(|age| age < time)
     }
 
     /// Returns the latest cluster state in the caches on this machine, with its specification.
-    pub(crate) async fn cached(&self, uid: &ClusterUid) -> Option<(Versioned<ClusterState>, Arc<Spec>)> {
+    pub(crate) async fn cached(
+        &self,
+        uid: &ClusterUid,
+    ) -> Option<(Versioned<ClusterState>, Arc<Spec>)> {
         let (cluster_state, bytes) = self.cached_revision(uid).await?;
-        let spec = Arc::new(spec_of(&bytes, &cluster_state.value.revision).ok()?).scaled(&cluster_state.value);
+        let spec = Arc::new(spec_of(&bytes, &cluster_state.value.revision).ok()?)
+            .scaled(&cluster_state.value);
         Some((cluster_state, spec))
     }
 
-    /// Returns the latest cluster state in the caches of controllers and operators on this machine, with its revision.
-    pub(crate) async fn cached_revision(&self, uid: &ClusterUid) -> Option<(Versioned<ClusterState>, Arc<[u8]>)> {
+    /// Returns the latest cluster state in the caches of controllers and operators on this machine,
+    /// with its revision.
+    pub(crate) async fn cached_revision(
+        &self,
+        uid: &ClusterUid,
+    ) -> Option<(Versioned<ClusterState>, Arc<[u8]>)> {
         let caches = self.caches();
         let cluster_state = caches
             .iter()
@@ -276,14 +369,25 @@ impl Operator {
     fn caches(&self) -> Vec<StateDirectory> {
         let members = self.member_directories().into_iter();
         // Opening a missing directory would create it.
-        let places = members.chain([self.own_cache()]).filter(|path| path.join("head.json").exists());
-        places.filter_map(|path| StateDirectory::open(path).ok()).collect()
+        let places = members
+            .chain([self.own_cache()])
+            .filter(|path| path.join("head.json").exists());
+        places
+            .filter_map(|path| StateDirectory::open(path).ok())
+            .collect()
     }
 
-    /// Returns a former revision, if the cached cluster state shows that managers of it are being removed and may still vote.
+    /// Returns a former revision, if the cached cluster state shows that managers of it are being
+    /// removed and may still vote.
     pub(crate) async fn revision_with_removed_voters(&self) -> Option<Arc<Spec>> {
         let uid = self.cluster_claim().await.ok()??.uid;
-        let (Versioned { value: cluster_state, .. }, committed) = self.cached(&uid).await?;
+        let (
+            Versioned {
+                value: cluster_state,
+                ..
+            },
+            committed,
+        ) = self.cached(&uid).await?;
         let mut specs = Specs::from_iter([Arc::clone(&committed)]);
         let (caches, former_revisions) = (self.caches(), specs.missing(&cluster_state));
         if former_revisions.is_empty() {
@@ -301,15 +405,26 @@ impl Operator {
 
     /// Returns the managers of the last committed revision that this machine knows.
     pub async fn committed_managers(&self) -> Vec<Address> {
-        let Ok(Some(cluster_claim)) = self.cluster_claim().await else { return Vec::new() };
+        let Ok(Some(cluster_claim)) = self.cluster_claim().await else {
+            return Vec::new();
+        };
         let committed = self.cached(&cluster_claim.uid).await.map(|(_, spec)| spec);
-        committed.iter().flat_map(|spec| spec.manager_group()).flat_map(|group| group.members.clone()).collect()
+        committed
+            .iter()
+            .flat_map(|spec| spec.manager_group())
+            .flat_map(|group| group.members.clone())
+            .collect()
     }
 
     /// Returns the directories of controllers on this machine.
     fn member_directories(&self) -> Vec<std::path::PathBuf> {
         let members = std::fs::read_dir(self.connection.directory().join("members"));
-        members.into_iter().flatten().flatten().map(|entry| entry.path()).collect()
+        members
+            .into_iter()
+            .flatten()
+            .flatten()
+            .map(|entry| entry.path())
+            .collect()
     }
 
     /// Returns the directory in which operators on this machine cache the cluster state.
@@ -317,12 +432,18 @@ impl Operator {
         self.connection.directory().join("operator")
     }
 
-    /// Caches a cluster state, and its revision if available, for display while no manager answers. Errors are ignored.
+    /// Caches a cluster state, and its revision if available, for display while no manager answers.
+    /// Errors are ignored.
     pub async fn remember(&self, cluster_state: &Versioned<ClusterState>, revision: Option<&[u8]>) {
-        let Ok(state) = StateDirectory::open(self.own_cache()) else { return };
+        let Ok(state) = StateDirectory::open(self.own_cache()) else {
+            return;
+        };
         let _ = state.cache_state(cluster_state);
         if let Some(bytes) = revision {
-            let _ = state.revisions().put_revision(&cluster_state.value.revision, bytes).await;
+            let _ = state
+                .revisions()
+                .put_revision(&cluster_state.value.revision, bytes)
+                .await;
         }
         let named: Vec<_> = cluster_state.value.revisions().cloned().collect();
         let _ = state.revisions().prune_unnamed(&named);
@@ -346,7 +467,10 @@ impl Operator {
 }
 
 /// Returns a revision from the first cache that has it.
-async fn read_revision(caches: &[StateDirectory], revision: &kit_model::RevisionId) -> Option<Arc<[u8]>> {
+async fn read_revision(
+    caches: &[StateDirectory],
+    revision: &kit_model::RevisionId,
+) -> Option<Arc<[u8]>> {
     for cache in caches {
         if let Ok(bytes) = cache.revisions().revision(revision).await {
             return Some(bytes);

@@ -1,7 +1,8 @@
 //! Measures one planning run for a large cluster, and prints the plan:
 //! `cargo run --release -p kit-planner --example ten_thousand [MACHINES [MISSING]]`.
 //!
-//! Every MISSING-th worker has no machine; 0, the default, means none. `cargo bench --bench figures` measures the whole process.
+//! Every MISSING-th worker has no machine; 0, the default, means none.
+//! `cargo bench --bench figures` measures the whole process.
 #![allow(
     clippy::print_stdout,
     clippy::print_stderr,
@@ -19,7 +20,9 @@ use cluster::TestCluster;
 use kit_model::Address;
 
 fn main() {
-    let mut numbers = std::env::args().skip(1).filter_map(|text| text.parse::<u32>().ok());
+    let mut numbers = std::env::args()
+        .skip(1)
+        .filter_map(|text| text.parse::<u32>().ok());
     let count = numbers.next().unwrap_or(10_000);
     let missing = numbers.next().unwrap_or(0);
     let workers = count.saturating_sub(3);
@@ -36,7 +39,14 @@ fn main() {
     let (mut state, inventory, now) = cluster.observe();
     let specs: kit_planner::Specs = cluster.specs.values().cloned().collect();
     let begun = std::time::Instant::now();
-    state.observe(&cluster.specs["A"], &inventory, &cluster.swarm, &cluster.state, now, &cluster.policy);
+    state.observe(
+        &cluster.specs["A"],
+        &inventory,
+        &cluster.swarm,
+        &cluster.state,
+        now,
+        &cluster.policy,
+    );
     let plan = kit_planner::plan(
         &specs,
         &inventory,
@@ -49,5 +59,8 @@ fn main() {
     );
     let took = begun.elapsed();
     print!("{}", cluster::render(&cluster, &plan));
-    eprintln!("{count} machines: observed and planned in {:.2} ms", took.as_secs_f64() * 1000.0);
+    eprintln!(
+        "{count} machines: observed and planned in {:.2} ms",
+        took.as_secs_f64() * 1000.0
+    );
 }

@@ -1,8 +1,10 @@
-//! Boot decisions of a machine: whether its disk may be formatted, whether Docker may start on its volume, and how it joins the Swarm.
+//! Boot decisions of a machine: whether its disk may be formatted, whether Docker may start on its
+//! volume, and how it joins the Swarm.
 
 use kit_graph::sha256_hex;
 use kit_model::{
-    Address, BootDisk, BootDocument, BootReport, ClusterState, ClusterUid, Generation, NewNodeReason, NodeId,
+    Address, BootDisk, BootDocument, BootReport, ClusterState, ClusterUid, Generation,
+    NewNodeReason, NodeId,
 };
 use serde::{Deserialize, Serialize};
 
@@ -16,7 +18,8 @@ pub struct VolumeRecord {
     /// Its node in the Swarm, once it has joined.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node: Option<NodeId>,
-    /// Generation of the machine that discarded the Swarm state of a removed node. Each machine does so at most once.
+    /// Generation of the machine that discarded the Swarm state of a removed node. Each machine
+    /// does so at most once.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub discarded_by: Option<Generation>,
 }
@@ -92,7 +95,8 @@ pub enum SwarmEntry {
     As(NodeId),
     /// Initializes the Swarm.
     Init,
-    /// Restarts the Swarm from the Raft state on its volume, as this node and the only manager. Only an operator requests it.
+    /// Restarts the Swarm from the Raft state on its volume, as this node and the only manager.
+    /// Only an operator requests it.
     ForceNewCluster(NodeId),
     /// Joins as a new node with its ticket.
     Join,
@@ -120,7 +124,8 @@ pub enum BootRefusal {
     },
 }
 
-/// Returns true if a quorum recovery may use the cached cluster state of a volume. One from before the removal of its node is too old.
+/// Returns true if a quorum recovery may use the cached cluster state of a volume. One from before
+/// the removal of its node is too old.
 #[must_use]
 pub fn may_restore(document: &BootDocument, state: &ClusterState) -> bool {
     !document.new_node || state.epoch.0 >= document.generation.0
@@ -133,8 +138,12 @@ pub fn boot(document: &BootDocument, found: &Found) -> BootStep {
         return BootStep::Refuse(BootRefusal::NoVolume);
     }
     let recorded = match &found.record {
-        FoundRecord::Unreadable(why) => return BootStep::Refuse(BootRefusal::Unreadable(why.clone())),
-        FoundRecord::Valid(record) if record.uid != document.uid || record.address != document.address => {
+        FoundRecord::Unreadable(why) => {
+            return BootStep::Refuse(BootRefusal::Unreadable(why.clone()));
+        }
+        FoundRecord::Valid(record)
+            if record.uid != document.uid || record.address != document.address =>
+        {
             return BootStep::Refuse(BootRefusal::Another(record.clone()));
         }
         FoundRecord::Valid(record) => Some(record),
@@ -159,17 +168,27 @@ pub fn boot(document: &BootDocument, found: &Found) -> BootStep {
         node: node.cloned(),
         discarded_by: recorded.and_then(|record| record.discarded_by),
     };
-    if document.new_node && recorded.is_some_and(|record| record.discarded_by != Some(document.generation)) {
-        return BootStep::DiscardSwarm(VolumeRecord { discarded_by: Some(document.generation), ..record(None) });
+    if document.new_node
+        && recorded.is_some_and(|record| record.discarded_by != Some(document.generation))
+    {
+        return BootStep::DiscardSwarm(VolumeRecord {
+            discarded_by: Some(document.generation),
+            ..record(None)
+        });
     }
     match &found.swarm {
         FoundSwarm::Unreadable(why) => BootStep::Refuse(BootRefusal::Unreadable(why.clone())),
         FoundSwarm::Node { node, .. } if known.is_some_and(|known| known != node) => {
             let record = known.unwrap_or(node).clone();
-            BootStep::Refuse(BootRefusal::AnotherNode { record, found: node.clone() })
+            BootStep::Refuse(BootRefusal::AnotherNode {
+                record,
+                found: node.clone(),
+            })
         }
         // Docker would fail at every start.
-        FoundSwarm::Node { raft_lost: true, .. } => BootStep::StayOff(NewNodeReason::RaftLost),
+        FoundSwarm::Node {
+            raft_lost: true, ..
+        } => BootStep::StayOff(NewNodeReason::RaftLost),
         FoundSwarm::Node { expires_s, .. } if *expires_s <= found.now_s => {
             BootStep::StayOff(NewNodeReason::CertificateExpired)
         }
@@ -192,13 +211,18 @@ pub fn boot(document: &BootDocument, found: &Found) -> BootStep {
     }
 }
 
-/// Returns the boot step of a manager that restarts the Swarm with `--force-new-cluster`. Docker gives its node a new certificate.
+/// Returns the boot step of a manager that restarts the Swarm with `--force-new-cluster`. Docker
+/// gives its node a new certificate.
 #[must_use]
 pub fn boot_new_cluster(document: &BootDocument, found: &Found) -> BootStep {
     let step = boot(document, found);
     let returns = matches!(
         step,
-        BootStep::StayOff(NewNodeReason::CertificateExpired) | BootStep::Start { entry: SwarmEntry::As(_), .. }
+        BootStep::StayOff(NewNodeReason::CertificateExpired)
+            | BootStep::Start {
+                entry: SwarmEntry::As(_),
+                ..
+            }
     );
     match &found.swarm {
         FoundSwarm::Node { node, .. } if returns && document.manager => BootStep::Start {
@@ -227,8 +251,18 @@ impl DiskName {
         let digits = hash.trim_start_matches("sha256:");
         let part = |from: usize, to: usize| digits.get(from..to).unwrap_or_default();
         // Version 8: a UUID with custom content.
-        let uuid = format!("{}-{}-8{}-8{}-{}", part(0, 8), part(8, 12), part(13, 16), part(17, 20), part(20, 32));
-        Self { label: format!("kit-{}", part(0, 12)), uuid }
+        let uuid = format!(
+            "{}-{}-8{}-8{}-{}",
+            part(0, 8),
+            part(8, 12),
+            part(13, 16),
+            part(17, 20),
+            part(20, 32)
+        );
+        Self {
+            label: format!("kit-{}", part(0, 12)),
+            uuid,
+        }
     }
 }
 
@@ -266,39 +300,55 @@ pub enum DiskStep {
     Refuse(String),
 }
 
-/// Returns the next step for `disk` with the content `found`. Only a new and blank disk of the right size is formatted.
+/// Returns the next step for `disk` with the content `found`. Only a new and blank disk of the
+/// right size is formatted.
 ///
-/// `name` belongs to the member, and `bytes` is the actual size. `was_mounted` is true if this machine mounted the disk before: then it is
-/// not new, although the boot document still says so.
+/// `name` belongs to the member, and `bytes` is the actual size. `was_mounted` is true if this
+/// machine mounted the disk before: then it is not new, although the boot document still says so.
 #[must_use]
-pub fn disk(disk: &BootDisk, name: &DiskName, found: &FoundDisk, bytes: u64, was_mounted: bool) -> DiskStep {
+pub fn disk(
+    disk: &BootDisk,
+    name: &DiskName,
+    found: &FoundDisk,
+    bytes: u64,
+    was_mounted: bool,
+) -> DiskStep {
     match found {
-        FoundDisk::Blank if was_mounted => {
-            DiskStep::Refuse("it is blank, but this machine mounted its file system before".to_owned())
-        }
+        FoundDisk::Blank if was_mounted => DiskStep::Refuse(
+            "it is blank, but this machine mounted its file system before".to_owned(),
+        ),
         FoundDisk::Blank if disk.is_new && disk.bytes.is_some_and(|expected| expected != bytes) => {
             let expected = disk.bytes.unwrap_or_default();
-            DiskStep::Refuse(format!("it is blank and has {bytes} bytes; the disk of this member has {expected}"))
+            DiskStep::Refuse(format!(
+                "it is blank and has {bytes} bytes; the disk of this member has {expected}"
+            ))
         }
         FoundDisk::Blank if disk.is_new => DiskStep::Format,
-        FoundDisk::Blank => DiskStep::Refuse("it is blank, but had the state of this member before".to_owned()),
-        FoundDisk::Written => DiskStep::Refuse("it has data without a known file system".to_owned()),
-        FoundDisk::DamagedSuperblock { uuid } if *uuid == name.uuid => {
-            DiskStep::Refuse("its file system belongs to this member, but its first superblock is lost".to_owned())
+        FoundDisk::Blank => {
+            DiskStep::Refuse("it is blank, but had the state of this member before".to_owned())
         }
-        FoundDisk::DamagedSuperblock { .. } => DiskStep::Refuse(
-            "its ext4 file system does not belong to this member, and its first superblock is lost".to_owned(),
+        FoundDisk::Written => {
+            DiskStep::Refuse("it has data without a known file system".to_owned())
+        }
+        FoundDisk::DamagedSuperblock { uuid } if *uuid == name.uuid => DiskStep::Refuse(
+            "its file system belongs to this member, but its first superblock is lost".to_owned(),
         ),
-        FoundDisk::Signed { kind, uuid, .. } if *uuid == name.uuid && kind == "ext4" => DiskStep::Mount,
-        FoundDisk::Signed { kind, label, .. } if label.starts_with("kit-") => {
-            DiskStep::Refuse(format!("it belongs to another member or cluster ({kind} with the label {label})"))
+        FoundDisk::DamagedSuperblock { .. } => DiskStep::Refuse(
+            "its ext4 file system does not belong to this member, and its first superblock is lost"
+                .to_owned(),
+        ),
+        FoundDisk::Signed { kind, uuid, .. } if *uuid == name.uuid && kind == "ext4" => {
+            DiskStep::Mount
         }
+        FoundDisk::Signed { kind, label, .. } if label.starts_with("kit-") => DiskStep::Refuse(
+            format!("it belongs to another member or cluster ({kind} with the label {label})"),
+        ),
         FoundDisk::Signed { kind, label, .. } if label.is_empty() => {
             DiskStep::Refuse(format!("it has {kind} data that Kit did not create"))
         }
-        FoundDisk::Signed { kind, label, .. } => {
-            DiskStep::Refuse(format!("it has {kind} data with the label {label} that Kit did not create"))
-        }
+        FoundDisk::Signed { kind, label, .. } => DiskStep::Refuse(format!(
+            "it has {kind} data with the label {label} that Kit did not create"
+        )),
     }
 }
 
@@ -330,7 +380,12 @@ mod tests {
 
     fn says(uid: &str, address: &str, node: Option<&str>) -> FoundRecord {
         let (uid, address, node) = (uid.into(), address.into(), node.map(NodeId::from));
-        FoundRecord::Valid(VolumeRecord { uid, address, node, discarded_by: None })
+        FoundRecord::Valid(VolumeRecord {
+            uid,
+            address,
+            node,
+            discarded_by: None,
+        })
     }
 
     fn ours(node: Option<&str>) -> FoundRecord {
@@ -338,7 +393,11 @@ mod tests {
     }
 
     fn node(id: &str, expires_s: u64, raft_lost: bool) -> FoundSwarm {
-        FoundSwarm::Node { node: id.into(), expires_s, raft_lost }
+        FoundSwarm::Node {
+            node: id.into(),
+            expires_s,
+            raft_lost,
+        }
     }
 
     /// Describes a step, and whether a record is written first.
@@ -346,24 +405,44 @@ mod tests {
         let written = |record: &Option<VolumeRecord>| match record {
             None => String::new(),
             Some(VolumeRecord { node: None, .. }) => ", claimed".to_owned(),
-            Some(VolumeRecord { node: Some(node), .. }) => format!(", written down as {node}"),
+            Some(VolumeRecord {
+                node: Some(node), ..
+            }) => format!(", written down as {node}"),
         };
         match step {
-            BootStep::Start { finding: BootReport::CanRejoin, record, entry: SwarmEntry::As(node) } => {
+            BootStep::Start {
+                finding: BootReport::CanRejoin,
+                record,
+                entry: SwarmEntry::As(node),
+            } => {
                 format!("returns as {node}{}", written(&record))
             }
-            BootStep::Start { finding: BootReport::NewNode(_), record, entry: SwarmEntry::Init } => {
+            BootStep::Start {
+                finding: BootReport::NewNode(_),
+                record,
+                entry: SwarmEntry::Init,
+            } => {
                 format!("begins{}", written(&record))
             }
-            BootStep::Start { finding: BootReport::NewNode(_), record, entry: SwarmEntry::Join } => {
+            BootStep::Start {
+                finding: BootReport::NewNode(_),
+                record,
+                entry: SwarmEntry::Join,
+            } => {
                 format!("waits{}", written(&record))
             }
             BootStep::StayOff(reason) => format!("off: {reason}"),
             BootStep::Refuse(BootRefusal::NoVolume) => "refused: no volume".to_owned(),
-            BootStep::Refuse(BootRefusal::Another(record)) => format!("refused: of {} {}", record.uid, record.address),
-            BootStep::Refuse(BootRefusal::Unclaimed(what)) => format!("refused: unclaimed with {what}"),
+            BootStep::Refuse(BootRefusal::Another(record)) => {
+                format!("refused: of {} {}", record.uid, record.address)
+            }
+            BootStep::Refuse(BootRefusal::Unclaimed(what)) => {
+                format!("refused: unclaimed with {what}")
+            }
             BootStep::Refuse(BootRefusal::Unreadable(why)) => format!("refused: {why}"),
-            BootStep::Refuse(BootRefusal::AnotherNode { record, found }) => format!("refused: {record}, not {found}"),
+            BootStep::Refuse(BootRefusal::AnotherNode { record, found }) => {
+                format!("refused: {record}, not {found}")
+            }
             other => format!("{other:?}"),
         }
     }
@@ -371,7 +450,13 @@ mod tests {
     #[test]
     fn new_cluster_starts_only_from_own_raft_state() {
         let entered = |record: FoundRecord, swarm: FoundSwarm| {
-            let found = Found { mounted: true, record, other: None, swarm, now_s: NOW_S };
+            let found = Found {
+                mounted: true,
+                record,
+                other: None,
+                swarm,
+                now_s: NOW_S,
+            };
             match boot_new_cluster(&document(false), &found) {
                 BootStep::Start { entry, .. } => format!("{entry:?}"),
                 step => describe(step),
@@ -380,29 +465,56 @@ mod tests {
         let again = format!("{:?}", SwarmEntry::ForceNewCluster("n".into()));
         assert_eq!(entered(ours(Some("n")), node("n", NOW_S, false)), again);
         assert_eq!(entered(ours(Some("n")), node("n", NOW_S + 1, false)), again);
-        assert_eq!(entered(ours(Some("n")), node("n", NOW_S, true)), "off: its Raft state is lost");
-        assert_eq!(entered(ours(Some("n")), node("o", NOW_S, false)), "refused: n, not o");
+        assert_eq!(
+            entered(ours(Some("n")), node("n", NOW_S, true)),
+            "off: its Raft state is lost"
+        );
+        assert_eq!(
+            entered(ours(Some("n")), node("o", NOW_S, false)),
+            "refused: n, not o"
+        );
         assert_eq!(entered(ours(None), FoundSwarm::None), "Join");
     }
 
     #[test]
     fn machine_without_manager_addresses_does_not_join() {
-        let plain = BootDocument { manager: false, has_volume: false, ..document(false) };
-        let found =
-            Found { mounted: false, record: FoundRecord::None, other: None, swarm: FoundSwarm::None, now_s: NOW_S };
+        let plain = BootDocument {
+            manager: false,
+            has_volume: false,
+            ..document(false)
+        };
+        let found = Found {
+            mounted: false,
+            record: FoundRecord::None,
+            other: None,
+            swarm: FoundSwarm::None,
+            now_s: NOW_S,
+        };
         let enters = |document: &BootDocument| match boot(document, &found) {
             BootStep::Start { entry, .. } => entry,
             other => panic!("{other:?}"),
         };
         assert_eq!(enters(&plain), SwarmEntry::NoSwarm);
-        let worker = BootDocument { manager_ips: vec![[10, 0, 0, 1].into()], ..plain };
+        let worker = BootDocument {
+            manager_ips: vec![[10, 0, 0, 1].into()],
+            ..plain
+        };
         assert_eq!(enters(&worker), SwarmEntry::Join);
     }
 
     #[test]
     fn removed_node_state_is_discarded_once() {
-        let document = BootDocument { new_node: true, ..document(false) };
-        let found = |record, swarm| Found { mounted: true, record, other: None, swarm, now_s: NOW_S };
+        let document = BootDocument {
+            new_node: true,
+            ..document(false)
+        };
+        let found = |record, swarm| Found {
+            mounted: true,
+            record,
+            other: None,
+            swarm,
+            now_s: NOW_S,
+        };
         let states = [
             node("n", NOW_S + 1, false),
             node("n", NOW_S, false),
@@ -413,21 +525,41 @@ mod tests {
         ];
         for state in states {
             let step = boot(&document, &found(ours(Some("n")), state.clone()));
-            let BootStep::DiscardSwarm(record) = step else { panic!("{step:?} of {state:?}") };
-            assert_eq!((&record.node, record.discarded_by), (&None, Some(Generation(3))));
+            let BootStep::DiscardSwarm(record) = step else {
+                panic!("{step:?} of {state:?}")
+            };
+            assert_eq!(
+                (&record.node, record.discarded_by),
+                (&None, Some(Generation(3)))
+            );
             let record = FoundRecord::Valid(record);
-            assert_eq!(describe(boot(&document, &found(record.clone(), FoundSwarm::None))), "waits");
+            assert_eq!(
+                describe(boot(&document, &found(record.clone(), FoundSwarm::None))),
+                "waits"
+            );
             // Later boots find the state of the new node.
-            let again = boot(&document, &found(record.clone(), node("o", NOW_S + 1, false)));
+            let again = boot(
+                &document,
+                &found(record.clone(), node("o", NOW_S + 1, false)),
+            );
             assert_eq!(describe(again), "returns as o, written down as o");
         }
         // The volume of another cluster, or one without an owner, is not changed.
         assert_eq!(
-            describe(boot(&document, &found(says("v", "managers.m1", None), FoundSwarm::None))),
+            describe(boot(
+                &document,
+                &found(says("v", "managers.m1", None), FoundSwarm::None)
+            )),
             "refused: of v managers.m1"
         );
-        let unclaimed = boot(&document, &found(FoundRecord::None, node("n", NOW_S + 1, false)));
-        assert_eq!(describe(unclaimed), "refused: unclaimed with the state of the node n");
+        let unclaimed = boot(
+            &document,
+            &found(FoundRecord::None, node("n", NOW_S + 1, false)),
+        );
+        assert_eq!(
+            describe(unclaimed),
+            "refused: unclaimed with the state of the node n"
+        );
     }
 
     #[test]
@@ -438,35 +570,138 @@ mod tests {
         let torn = |why: &str| FoundSwarm::Unreadable(why.to_owned());
         let table = [
             // owner, Swarm state, other files; the first manager, other machines
-            (Nothing, empty.clone(), None, ["begins, claimed", "waits, claimed"]),
+            (
+                Nothing,
+                empty.clone(),
+                None,
+                ["begins, claimed", "waits, claimed"],
+            ),
             (ours(None), empty.clone(), None, ["begins", "waits"]),
-            (ours(None), empty.clone(), Some("image"), ["begins", "waits"]),
-            (ours(Some("n")), empty.clone(), Some("image"), ["waits", "waits"]),
-            (ours(Some("n")), node("n", fresh, false), Some("image"), ["returns as n", "returns as n"]),
-            (ours(None), node("n", fresh, false), None, ["returns as n, written down as n"; 2]),
-            (ours(Some("n")), node("o", fresh, false), None, ["refused: n, not o"; 2]),
-            (ours(Some("n")), node("n", old, false), None, ["off: its certificate expired while it was away"; 2]),
-            (ours(Some("n")), node("n", fresh, true), None, ["off: its Raft state is lost"; 2]),
-            (ours(Some("n")), node("o", old, true), None, ["refused: n, not o"; 2]),
+            (
+                ours(None),
+                empty.clone(),
+                Some("image"),
+                ["begins", "waits"],
+            ),
+            (
+                ours(Some("n")),
+                empty.clone(),
+                Some("image"),
+                ["waits", "waits"],
+            ),
+            (
+                ours(Some("n")),
+                node("n", fresh, false),
+                Some("image"),
+                ["returns as n", "returns as n"],
+            ),
+            (
+                ours(None),
+                node("n", fresh, false),
+                None,
+                ["returns as n, written down as n"; 2],
+            ),
+            (
+                ours(Some("n")),
+                node("o", fresh, false),
+                None,
+                ["refused: n, not o"; 2],
+            ),
+            (
+                ours(Some("n")),
+                node("n", old, false),
+                None,
+                ["off: its certificate expired while it was away"; 2],
+            ),
+            (
+                ours(Some("n")),
+                node("n", fresh, true),
+                None,
+                ["off: its Raft state is lost"; 2],
+            ),
+            (
+                ours(Some("n")),
+                node("o", old, true),
+                None,
+                ["refused: n, not o"; 2],
+            ),
             (ours(Some("n")), torn("torn"), None, ["refused: torn"; 2]),
-            (Nothing, empty.clone(), Some("a.txt"), ["refused: unclaimed with a.txt"; 2]),
-            (Nothing, node("n", fresh, false), None, ["refused: unclaimed with the state of the node n"; 2]),
-            (Nothing, torn("torn"), None, ["refused: unclaimed with the state of a Swarm"; 2]),
-            (says("v", "managers.m1", Some("n")), node("n", fresh, false), None, ["refused: of v managers.m1"; 2]),
-            (says("u", "managers.m2", None), empty.clone(), None, ["refused: of u managers.m2"; 2]),
-            (FoundRecord::Unreadable("cut off".to_owned()), empty, None, ["refused: cut off"; 2]),
+            (
+                Nothing,
+                empty.clone(),
+                Some("a.txt"),
+                ["refused: unclaimed with a.txt"; 2],
+            ),
+            (
+                Nothing,
+                node("n", fresh, false),
+                None,
+                ["refused: unclaimed with the state of the node n"; 2],
+            ),
+            (
+                Nothing,
+                torn("torn"),
+                None,
+                ["refused: unclaimed with the state of a Swarm"; 2],
+            ),
+            (
+                says("v", "managers.m1", Some("n")),
+                node("n", fresh, false),
+                None,
+                ["refused: of v managers.m1"; 2],
+            ),
+            (
+                says("u", "managers.m2", None),
+                empty.clone(),
+                None,
+                ["refused: of u managers.m2"; 2],
+            ),
+            (
+                FoundRecord::Unreadable("cut off".to_owned()),
+                empty,
+                None,
+                ["refused: cut off"; 2],
+            ),
         ];
         for (record, swarm, other, [seed, any]) in table {
             let other = other.map(str::to_owned);
-            let found = Found { mounted: true, record, other, swarm, now_s: NOW_S };
-            assert_eq!(describe(boot(&document(true), &found)), seed, "a seed with {found:?}");
+            let found = Found {
+                mounted: true,
+                record,
+                other,
+                swarm,
+                now_s: NOW_S,
+            };
+            assert_eq!(
+                describe(boot(&document(true), &found)),
+                seed,
+                "a seed with {found:?}"
+            );
             assert_eq!(describe(boot(&document(false), &found)), any, "{found:?}");
             // Without its volume, the machine refuses.
-            let found = Found { mounted: false, ..found };
-            assert_eq!(describe(boot(&document(true), &found)), "refused: no volume", "{found:?}");
-            let without = BootDocument { has_volume: false, ..document(false) };
-            let any = if any == "refused: unclaimed with a.txt" { "waits, claimed" } else { any };
-            assert_eq!(describe(boot(&without, &found)), any, "a machine without a volume, {found:?}");
+            let found = Found {
+                mounted: false,
+                ..found
+            };
+            assert_eq!(
+                describe(boot(&document(true), &found)),
+                "refused: no volume",
+                "{found:?}"
+            );
+            let without = BootDocument {
+                has_volume: false,
+                ..document(false)
+            };
+            let any = if any == "refused: unclaimed with a.txt" {
+                "waits, claimed"
+            } else {
+                any
+            };
+            assert_eq!(
+                describe(boot(&without, &found)),
+                any,
+                "a machine without a volume, {found:?}"
+            );
         }
     }
 }
@@ -495,24 +730,48 @@ mod disk_tests {
         };
         let damaged_superblock = |uuid: &str| FoundDisk::DamagedSuperblock { uuid: uuid.into() };
         let other = DiskName::of(&"u".into(), &"managers.m2".into());
-        let (blank, mounted) = ("it is blank, but had", "it is blank, but this machine mounted");
+        let (blank, mounted) = (
+            "it is blank, but had",
+            "it is blank, but this machine mounted",
+        );
         let table = [
-            // content; the step for a new disk, a formed one, and one that this machine mounted before
+            // content; the step for a new disk, a formed one, and one that this machine mounted
+            // before
             (FoundDisk::Blank, ["format", blank, mounted]),
             (FoundDisk::Written, ["without a known file system"; 3]),
-            (damaged_superblock(&name.uuid), ["belongs to this member, but"; 3]),
-            (damaged_superblock(&other.uuid), ["does not belong to this member"; 3]),
+            (
+                damaged_superblock(&name.uuid),
+                ["belongs to this member, but"; 3],
+            ),
+            (
+                damaged_superblock(&other.uuid),
+                ["does not belong to this member"; 3],
+            ),
             (signed("ext4", &name.label, &name.uuid), ["mount"; 3]),
-            (signed("xfs", &name.label, &name.uuid), ["another member"; 3]),
-            (signed("ext4", &other.label, &other.uuid), ["another member"; 3]),
+            (
+                signed("xfs", &name.label, &name.uuid),
+                ["another member"; 3],
+            ),
+            (
+                signed("ext4", &other.label, &other.uuid),
+                ["another member"; 3],
+            ),
             (signed("ext4", "", "x"), ["has ext4 data that"; 3]),
-            (signed("ext4", "data", "x"), ["ext4 data with the label data"; 3]),
+            (
+                signed("ext4", "data", "x"),
+                ["ext4 data with the label data"; 3],
+            ),
             (signed("gpt", "", ""), ["has gpt data"; 3]),
         ];
         for (found, expected) in table {
             let ownership = [(true, false), (false, false), (true, true)];
             for ((is_new, was_mounted), expected) in ownership.into_iter().zip(expected) {
-                let it = BootDisk { serial: "s".into(), device: None, bytes: None, is_new };
+                let it = BootDisk {
+                    serial: "s".into(),
+                    device: None,
+                    bytes: None,
+                    is_new,
+                };
                 let step = describe(disk(&it, &name, &found, BYTES, was_mounted));
                 assert!(step.contains(expected), "{found:?}, new: {is_new}: {step}");
             }
@@ -522,12 +781,27 @@ mod disk_tests {
     #[test]
     fn blank_disk_of_another_size_is_refused() {
         let name = DiskName::of(&"u".into(), &"managers.m1".into());
-        let it = BootDisk { serial: "s".into(), device: None, bytes: Some(BYTES), is_new: true };
-        assert_eq!(disk(&it, &name, &FoundDisk::Blank, BYTES, false), DiskStep::Format);
+        let it = BootDisk {
+            serial: "s".into(),
+            device: None,
+            bytes: Some(BYTES),
+            is_new: true,
+        };
+        assert_eq!(
+            disk(&it, &name, &FoundDisk::Blank, BYTES, false),
+            DiskStep::Format
+        );
         let step = describe(disk(&it, &name, &FoundDisk::Blank, BYTES - 1, false));
-        assert!(step.contains("1073741823 bytes; the disk of this member has 1073741824"), "{step}");
+        assert!(
+            step.contains("1073741823 bytes; the disk of this member has 1073741824"),
+            "{step}"
+        );
         // A file system with the member's name is mounted, even if an operator enlarged the volume.
-        let own = FoundDisk::Signed { kind: "ext4".into(), label: name.label.clone(), uuid: name.uuid.clone() };
+        let own = FoundDisk::Signed {
+            kind: "ext4".into(),
+            label: name.label.clone(),
+            uuid: name.uuid.clone(),
+        };
         assert_eq!(disk(&it, &name, &own, 2 * BYTES, false), DiskStep::Mount);
     }
 

@@ -1,11 +1,11 @@
-//! Availability and disruption budgets of the Swarm's services. The planner, the forecast of `kitc plan`, `kitc status` and `kitc drain`
-//! all count tasks here.
+//! Availability and disruption budgets of the Swarm's services. The planner, the forecast of
+//! `kitc plan`, `kitc status` and `kitc drain` all count tasks here.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use kit_model::{
-    Amount, Availability, NODE_LABELS, Node, NodeId, NodeState, ServiceMode, ServiceShortage, Spec, SwarmService,
-    SwarmView, Task, TaskState,
+    Amount, Availability, NODE_LABELS, Node, NodeId, NodeState, ServiceMode, ServiceShortage, Spec,
+    SwarmService, SwarmView, Task, TaskState,
 };
 
 /// Tasks of one service, counted on the nodes that can serve.
@@ -19,7 +19,8 @@ pub struct ServiceHealth<'a> {
     pub running: u32,
     /// Tasks that no node fits.
     pub unplaced: u32,
-    /// Tasks that will probably run soon: they start for the first time, or Docker has yet to move them.
+    /// Tasks that will probably run soon: they start for the first time, or Docker has yet to move
+    /// them.
     pub(crate) coming: u32,
     /// Number of wanted tasks on each node that is ready and not drained.
     by_node: BTreeMap<&'a NodeId, u32>,
@@ -27,8 +28,8 @@ pub struct ServiceHealth<'a> {
     destinations: Vec<&'a Node>,
 }
 
-/// Returns the health of all services except jobs. `is_lost` is true for a node whose machine is known to be gone, although the Swarm
-/// may still report it as ready.
+/// Returns the health of all services except jobs. `is_lost` is true for a node whose machine is
+/// known to be gone, although the Swarm may still report it as ready.
 pub fn service_health<'a>(
     swarm: &'a SwarmView,
     services: &'a [SwarmService],
@@ -37,11 +38,21 @@ pub fn service_health<'a>(
     if services.is_empty() {
         return Vec::new();
     }
-    let serves = |node: &&Node| node.state == NodeState::Ready && node.availability != Availability::Drain;
-    let serving: BTreeMap<&NodeId, &Node> =
-        swarm.nodes.iter().filter(serves).filter(|node| !is_lost(node)).map(|node| (&node.id, node)).collect();
-    let long_running = services.iter().filter(|service| service.mode != ServiceMode::Job);
-    long_running.map(|service| ServiceHealth::count(service, &serving)).collect()
+    let serves =
+        |node: &&Node| node.state == NodeState::Ready && node.availability != Availability::Drain;
+    let serving: BTreeMap<&NodeId, &Node> = swarm
+        .nodes
+        .iter()
+        .filter(serves)
+        .filter(|node| !is_lost(node))
+        .map(|node| (&node.id, node))
+        .collect();
+    let long_running = services
+        .iter()
+        .filter(|service| service.mode != ServiceMode::Job);
+    long_running
+        .map(|service| ServiceHealth::count(service, &serving))
+        .collect()
 }
 
 fn count<T>(items: impl Iterator<Item = T>) -> u32 {
@@ -50,24 +61,38 @@ fn count<T>(items: impl Iterator<Item = T>) -> u32 {
 
 impl<'a> ServiceHealth<'a> {
     fn count(service: &'a SwarmService, serving: &BTreeMap<&'a NodeId, &'a Node>) -> Self {
-        let is_serving = |task: &Task| task.node.as_ref().is_some_and(|node| serving.contains_key(node));
+        let is_serving = |task: &Task| {
+            task.node
+                .as_ref()
+                .is_some_and(|node| serving.contains_key(node))
+        };
         // The tasks of a global service do not move, so those of other nodes are not missed.
-        let counts = |task: &&Task| task.is_wanted() && (service.mode != ServiceMode::Global || is_serving(task));
+        let counts = |task: &&Task| {
+            task.is_wanted() && (service.mode != ServiceMode::Global || is_serving(task))
+        };
         let tasks = || service.tasks.iter().filter(counts);
         let mut by_node = BTreeMap::new();
-        for node in tasks().filter(|task| is_serving(task)).filter_map(|task| task.node.as_ref()) {
+        for node in tasks()
+            .filter(|task| is_serving(task))
+            .filter_map(|task| task.node.as_ref())
+        {
             *by_node.entry(node).or_default() += 1;
         }
-        let is_coming =
-            |task: &&Task| task.state == TaskState::Starting || (task.state == TaskState::Running && !is_serving(task));
-        let accepts = |node: &&Node| node.availability == Availability::Active && service.fits(&node.id);
+        let is_coming = |task: &&Task| {
+            task.state == TaskState::Starting
+                || (task.state == TaskState::Running && !is_serving(task))
+        };
+        let accepts =
+            |node: &&Node| node.availability == Availability::Active && service.fits(&node.id);
         Self {
             service,
             wanted: match service.mode {
                 ServiceMode::Replicated(replicas) => replicas,
                 ServiceMode::Global | ServiceMode::Job => count(by_node.keys()),
             },
-            running: count(tasks().filter(|task| task.state == TaskState::Running && is_serving(task))),
+            running: count(
+                tasks().filter(|task| task.state == TaskState::Running && is_serving(task)),
+            ),
             unplaced: count(tasks().filter(|task| task.state == TaskState::Unplaced)),
             coming: count(tasks().filter(is_coming)),
             by_node,
@@ -109,7 +134,12 @@ impl<'a> ServiceHealth<'a> {
     #[must_use]
     pub fn shortage(&self) -> ServiceShortage {
         let error_of = |state: TaskState| {
-            self.service.tasks.iter().rev().filter(|task| task.state == state).find_map(|task| task.error.clone())
+            self.service
+                .tasks
+                .iter()
+                .rev()
+                .filter(|task| task.state == state)
+                .find_map(|task| task.error.clone())
         };
         let failure = || error_of(TaskState::Failed).filter(|_| self.broken() > 0);
         ServiceShortage {
@@ -124,28 +154,42 @@ impl<'a> ServiceHealth<'a> {
         self.by_node.iter().map(|(node, tasks)| (*node, *tasks))
     }
 
-    /// True if it starts first, and still needs its tasks on `node`. Without another node that fits, it cannot leave.
+    /// True if it starts first, and still needs its tasks on `node`. Without another node that
+    /// fits, it cannot leave.
     #[must_use]
     pub fn must_leave(&self, node: &NodeId) -> bool {
         if !self.service.starts_first() {
             return false;
         }
-        let runs_here = |task: &&Task| task.state == TaskState::Running && task.node.as_ref() == Some(node);
+        let runs_here =
+            |task: &&Task| task.state == TaskState::Running && task.node.as_ref() == Some(node);
         let here = count(self.service.tasks.iter().filter(runs_here));
         here > 0
             && self.running.saturating_sub(here) < self.wanted
-            && (self.service.is_leaving(node) || self.destinations_with_room().any(|other| other.id != *node))
+            && (self.service.is_leaving(node)
+                || self.destinations_with_room().any(|other| other.id != *node))
     }
 
     /// Returns why it has not left a node in time.
     #[must_use]
     pub fn failed_move(&self) -> ServiceShortage {
-        let why = match self.service.tasks.iter().rev().find_map(|task| task.error.as_ref()) {
-            _ if self.service.leaving.is_none() => "an update of it is still running, so Kit cannot move it".to_owned(),
+        let why = match self
+            .service
+            .tasks
+            .iter()
+            .rev()
+            .find_map(|task| task.error.as_ref())
+        {
+            _ if self.service.leaving.is_none() => {
+                "an update of it is still running, so Kit cannot move it".to_owned()
+            }
             Some(error) => format!("it does not start on another node: {error}"),
             None => "it does not become healthy on another node".to_owned(),
         };
-        ServiceShortage { why: Some(why), ..self.shortage() }
+        ServiceShortage {
+            why: Some(why),
+            ..self.shortage()
+        }
     }
 
     /// Nodes that accept its tasks.
@@ -153,36 +197,51 @@ impl<'a> ServiceHealth<'a> {
         self.destinations.iter().copied()
     }
 
-    /// Nodes that accept another task of it, as far as Kit can tell. It does not know their CPUs, memory and ports.
+    /// Nodes that accept another task of it, as far as Kit can tell. It does not know their CPUs,
+    /// memory and ports.
     pub(crate) fn destinations_with_room(&self) -> impl Iterator<Item = &'a Node> {
-        self.destinations().filter(|node| self.service.max_per_node.is_none_or(|max| self.tasks_on(&node.id) < max))
+        self.destinations().filter(|node| {
+            self.service
+                .max_per_node
+                .is_none_or(|max| self.tasks_on(&node.id) < max)
+        })
     }
 
-    /// Returns the number of its tasks on the fullest node, once they are spread over `nodes` nodes.
+    /// Returns the number of its tasks on the fullest node, once they are spread over `nodes`
+    /// nodes.
     pub(crate) fn most_per_node(&self, nodes: u32) -> u32 {
         match self.service.mode {
-            ServiceMode::Replicated(replicas) => {
-                replicas.div_ceil(nodes.max(1)).min(self.service.max_per_node.unwrap_or(u32::MAX))
-            }
+            ServiceMode::Replicated(replicas) => replicas
+                .div_ceil(nodes.max(1))
+                .min(self.service.max_per_node.unwrap_or(u32::MAX)),
             ServiceMode::Global | ServiceMode::Job => 1,
         }
     }
 
-    /// Returns the number of tasks that it has lost with the `drained` nodes, and that [`Self::missing`] does not count: those of a global
-    /// service.
+    /// Returns the number of tasks that it has lost with the `drained` nodes, and that
+    /// [`Self::missing`] does not count: those of a global service.
     pub(crate) fn left_behind(&self, drained: &[&Node]) -> u32 {
         let is_global = self.service.mode == ServiceMode::Global;
-        count(drained.iter().filter(|node| is_global && self.service.fits(&node.id)))
+        count(
+            drained
+                .iter()
+                .filter(|node| is_global && self.service.fits(&node.id)),
+        )
     }
 
-    /// True if `node` may be drained together with `wave`, while the service has already lost `lost` tasks.
+    /// True if `node` may be drained together with `wave`, while the service has already lost
+    /// `lost` tasks.
     ///
-    /// One node alone may always be drained if nothing is lost, even with more tasks than the budget: Kit cannot move a part of them.
+    /// One node alone may always be drained if nothing is lost, even with more tasks than the
+    /// budget: Kit cannot move a part of them.
     pub(crate) fn allows(&self, node: &Node, wave: &[&Node], lost: u32) -> bool {
         // A node that has just become ready may get its global task before the drain arrives.
-        let is_due = |node: &Node| self.service.mode == ServiceMode::Global && self.service.fits(&node.id);
+        let is_due =
+            |node: &Node| self.service.mode == ServiceMode::Global && self.service.fits(&node.id);
         let at_stake = |node: &Node| {
-            self.tasks_on(&node.id).max(u32::from(is_due(node) && node.availability == Availability::Active))
+            self.tasks_on(&node.id).max(u32::from(
+                is_due(node) && node.availability == Availability::Active,
+            ))
         };
         let own = at_stake(node);
         let taken: u32 = wave.iter().map(|other| at_stake(other)).sum();
@@ -194,14 +253,21 @@ impl<'a> ServiceHealth<'a> {
         }
         // With too few nodes left, the tasks crowd on one, and its drain takes them all.
         let all = count(self.destinations());
-        let away = count(wave.iter().copied().chain([node]).filter(|node| self.service.fits(&node.id)));
+        let away = count(
+            wave.iter()
+                .copied()
+                .chain([node])
+                .filter(|node| self.service.fits(&node.id)),
+        );
         if self.service.starts_first() && away >= all {
             return false;
         }
-        self.most_per_node(all.saturating_sub(away)) <= self.budget().max(self.most_per_node(all.saturating_sub(1)))
+        self.most_per_node(all.saturating_sub(away))
+            <= self.budget().max(self.most_per_node(all.saturating_sub(1)))
     }
 
-    /// Returns why the service may end permanently if the nodes `leaving` are replaced or removed, as `spec` wants it.
+    /// Returns why the service may end permanently if the nodes `leaving` are replaced or removed,
+    /// as `spec` wants it.
     pub(crate) fn why_ends(&self, leaving: &BTreeSet<&NodeId>, spec: &Spec) -> Option<String> {
         if !leaving.iter().any(|node| self.tasks_on(node) > 0) {
             return None;
@@ -210,11 +276,17 @@ impl<'a> ServiceHealth<'a> {
             return Some(hazard.to_string());
         }
         let is_removed = |node: &Node| {
-            leaving.contains(&node.id) && node.address.as_ref().is_some_and(|it| spec.content_of(it).is_none())
+            leaving.contains(&node.id)
+                && node
+                    .address
+                    .as_ref()
+                    .is_some_and(|it| spec.content_of(it).is_none())
         };
-        if let (ServiceMode::Replicated(replicas), Some(max)) = (self.service.mode, self.service.max_per_node)
+        if let (ServiceMode::Replicated(replicas), Some(max)) =
+            (self.service.mode, self.service.max_per_node)
             && self.destinations().any(is_removed)
-            && let room @ 1.. = count(self.destinations().filter(|node| !is_removed(node))).saturating_mul(max)
+            && let room @ 1.. =
+                count(self.destinations().filter(|node| !is_removed(node))).saturating_mul(max)
             && room < replicas
         {
             return Some(format!(
@@ -224,7 +296,9 @@ impl<'a> ServiceHealth<'a> {
         if self.destinations().any(|node| !leaving.contains(&node.id)) {
             return None;
         }
-        let mut reasons = self.destinations().map(|node| self.why_never_fits_again(node, spec));
+        let mut reasons = self
+            .destinations()
+            .map(|node| self.why_never_fits_again(node, spec));
         let first = reasons.next().flatten()?;
         reasons.all(|reason| reason.is_some()).then_some(first)
     }
@@ -240,7 +314,14 @@ impl<'a> ServiceHealth<'a> {
             Some(label) => !group.labels.contains_key(label),
             None => matches!(key.as_str(), "node.id" | "node.hostname"),
         };
-        let key = self.service.required_keys.iter().find(is_lost).filter(|_| !spec.has_volume(address))?;
-        Some(format!("it is pinned to {address} by `{key}`, which the new node does not inherit"))
+        let key = self
+            .service
+            .required_keys
+            .iter()
+            .find(is_lost)
+            .filter(|_| !spec.has_volume(address))?;
+        Some(format!(
+            "it is pinned to {address} by `{key}`, which the new node does not inherit"
+        ))
     }
 }

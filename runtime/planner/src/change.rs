@@ -1,18 +1,19 @@
-//! Changes of the cluster state by an operator. None of them changes the epoch or the lease, so they never allow a
-//! controller to send requests.
+//! Changes of the cluster state by an operator. None of them changes the epoch or the lease, so
+//! they never allow a controller to send requests.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use kit_graph::{Instance, Properties, Value};
 use kit_model::{
-    Address, Approval, ClusterState, Condition, DOCKER_POOL, Generation, GroupSpec, IpNet, Machine, MachineId,
-    RevisionId, Role, Scaling, Spec, Token, VOLUME, VolumeSource, overlap,
+    Address, Approval, ClusterState, Condition, DOCKER_POOL, Generation, GroupSpec, IpNet, Machine,
+    MachineId, RevisionId, Role, Scaling, Spec, Token, VOLUME, VolumeSource, overlap,
 };
 
 use crate::plan::order_limit;
 
-/// Number of earlier revisions that are kept for a rollback. More would need too much space in the cluster state.
+/// Number of earlier revisions that are kept for a rollback. More would need too much space in the
+/// cluster state.
 pub const MAX_HISTORY: usize = 9;
 
 /// Maximum length of the reason for a pause, which is part of the cluster state.
@@ -122,18 +123,37 @@ impl fmt::Display for ChangeRefused {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::BaseMoved { planned, committed } => {
-                write!(f, "this was planned against revision {planned}, but revision {committed} is committed now")
+                write!(
+                    f,
+                    "this was planned against revision {planned}, but revision {committed} is committed now"
+                )
             }
             Self::NothingChanged => write!(f, "this revision is already committed"),
-            Self::Destroying => write!(f, "the cluster is being destroyed; nothing can be committed"),
-            Self::OtherCluster { what, committed, new } => {
-                write!(f, "{what} is \"{committed}\" in the committed revision and \"{new}\" in this one")
+            Self::Destroying => write!(
+                f,
+                "the cluster is being destroyed; nothing can be committed"
+            ),
+            Self::OtherCluster {
+                what,
+                committed,
+                new,
+            } => {
+                write!(
+                    f,
+                    "{what} is \"{committed}\" in the committed revision and \"{new}\" in this one"
+                )
             }
             Self::Pairing { member, what } => {
-                write!(f, "{member}: {what} cannot change, because a member keeps its IP address and volume for life")
+                write!(
+                    f,
+                    "{member}: {what} cannot change, because a member keeps its IP address and volume for life"
+                )
             }
             Self::IpCrossed { member, owner, ip } => {
-                write!(f, "{member} cannot get {ip}: it belongs to {owner} in the committed revision")
+                write!(
+                    f,
+                    "{member} cannot get {ip}: it belongs to {owner} in the committed revision"
+                )
             }
             Self::OverlayPool { formed, new } => write!(
                 f,
@@ -141,7 +161,10 @@ impl fmt::Display for ChangeRefused {
                  write `overlay_pool = {formed}` in the group that leads"
             ),
             Self::Resource { address, field } => {
-                write!(f, "{field} of {address} would change, but it is fixed while the resource exists")
+                write!(
+                    f,
+                    "{field} of {address} would change, but it is fixed while the resource exists"
+                )
             }
             Self::ServiceSize { group, script } => write!(
                 f,
@@ -149,14 +172,25 @@ impl fmt::Display for ChangeRefused {
                  the service could lose its data"
             ),
             Self::GroupRole { group } => {
-                write!(f, "the role of {group} would change, but its machines were set up for the committed role")
+                write!(
+                    f,
+                    "the role of {group} would change, but its machines were set up for the committed role"
+                )
             }
-            Self::Network { address, committed, new } => write!(
+            Self::Network {
+                address,
+                committed,
+                new,
+            } => write!(
                 f,
                 "{address} would be in {new}, but the cluster runs in {committed}: new machines could not reach the running ones"
             ),
-            Self::NoSuchAddress { address } => write!(f, "the committed revision has no member or slot {address}"),
-            Self::OrderImpossible { address, why } => write!(f, "{address} cannot be replaced: {why}"),
+            Self::NoSuchAddress { address } => {
+                write!(f, "the committed revision has no member or slot {address}")
+            }
+            Self::OrderImpossible { address, why } => {
+                write!(f, "{address} cannot be replaced: {why}")
+            }
             Self::NoSuchRevision { revision, history } => {
                 write!(f, "no revision {revision} in the history; it has ")?;
                 if history.is_empty() {
@@ -167,22 +201,25 @@ impl fmt::Display for ChangeRefused {
                 }
                 Ok(())
             }
-            Self::AmbiguousRevision { revision } => write!(f, "several revisions begin with {revision}"),
+            Self::AmbiguousRevision { revision } => {
+                write!(f, "several revisions begin with {revision}")
+            }
         }
     }
 }
 
 impl std::error::Error for ChangeRefused {}
 
-/// Parameters of [`resume`]. It resets the failures of each member that is named. Without any, it resets all failures and ends a pause.
+/// Parameters of [`resume`]. It resets the failures of each member that is named. Without any, it
+/// resets all failures and ends a pause.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Resume {
     /// Member or slot to retry.
     pub address: Option<Address>,
     /// Members that may get an empty volume.
     pub replace_volumes: Vec<Address>,
-    /// The only manager, which may be replaced although the Swarm has no leader until it is back. Any other node allows drains that may
-    /// end a service permanently.
+    /// The only manager, which may be replaced although the Swarm has no leader until it is back.
+    /// Any other node allows drains that may end a service permanently.
     pub outages: Vec<Address>,
     /// Members that may join as a new node with their volume.
     pub rejoins: Vec<Address>,
@@ -190,15 +227,20 @@ pub struct Resume {
 
 impl Resume {
     fn addresses(&self) -> impl Iterator<Item = &Address> {
-        self.address.iter().chain(&self.replace_volumes).chain(&self.outages).chain(&self.rejoins)
+        self.address
+            .iter()
+            .chain(&self.replace_volumes)
+            .chain(&self.outages)
+            .chain(&self.rejoins)
     }
 }
 
-/// Returns the cluster state with the revision `new`. `base` is the revision of the operator's plan, and `committed` the current one. `can_change`
-/// is [`kit_model::Provider::can_change`].
+/// Returns the cluster state with the revision `new`. `base` is the revision of the operator's
+/// plan, and `committed` the current one. `can_change` is [`kit_model::Provider::can_change`].
 ///
 /// # Errors
-/// When the cluster changed since the plan, nothing would change, or a member would lose its IP address or volume.
+/// When the cluster changed since the plan, nothing would change, or a member would lose its IP
+/// address or volume.
 pub fn commit_revision(
     state: &ClusterState,
     base: &RevisionId,
@@ -210,14 +252,23 @@ pub fn commit_revision(
         return Err(ChangeRefused::Destroying);
     }
     if state.revision != *base {
-        return Err(ChangeRefused::BaseMoved { planned: base.clone(), committed: state.revision.clone() });
+        return Err(ChangeRefused::BaseMoved {
+            planned: base.clone(),
+            committed: state.revision.clone(),
+        });
     }
     if state.revision == new.revision {
         return Err(ChangeRefused::NothingChanged);
     }
     same_cluster(committed, new)?;
-    // Earlier versions accepted another network. A rollback to the revision that the managers still run undoes that.
-    if new.leader.as_ref().and_then(|managers| state.last_good.get(managers)) != Some(&new.revision) {
+    // Earlier versions accepted another network. A rollback to the revision that the managers still
+    // run undoes that.
+    if new
+        .leader
+        .as_ref()
+        .and_then(|managers| state.last_good.get(managers))
+        != Some(&new.revision)
+    {
         same_network(committed, new)?;
     }
     check_resources(committed, new, can_change)?;
@@ -225,7 +276,10 @@ pub fn commit_revision(
     same_overlay_pool(committed, new)?;
     check_groups(committed, new)?;
     let mut next = state.clone();
-    next.history.insert(0, std::mem::replace(&mut next.revision, new.revision.clone()));
+    next.history.insert(
+        0,
+        std::mem::replace(&mut next.revision, new.revision.clone()),
+    );
     next.history.retain(|revision| *revision != new.revision);
     next.history.truncate(MAX_HISTORY);
     // A new revision retries what failed.
@@ -234,44 +288,70 @@ pub fn commit_revision(
     (next.guard.stopped, next.guard.may_end) = (None, false);
     next.scaling = kept_counts(state, committed, new);
     let groups = committed.groups.keys().chain(new.groups.keys());
-    next.last_good = state.last_good.for_groups(groups, |group| !committed.groups.contains_key(group));
+    next.last_good = state
+        .last_good
+        .for_groups(groups, |group| !committed.groups.contains_key(group));
     next.format = next.needed_format();
     Ok(next)
 }
 
-/// Returns the counts of the autoscaled groups of `new`. Each keeps the count that it has, within its new bounds.
+/// Returns the counts of the autoscaled groups of `new`. Each keeps the count that it has, within
+/// its new bounds.
 fn kept_counts(state: &ClusterState, committed: &Spec, new: &Spec) -> BTreeMap<String, Scaling> {
     let unchanged_group = |(name, group): (&String, &GroupSpec)| {
-        let fixed = Scaling { count: committed.groups.get(name).map_or(0, |it| it.count), changed_wall_ms: None };
+        let fixed = Scaling {
+            count: committed.groups.get(name).map_or(0, |it| it.count),
+            changed_wall_ms: None,
+        };
         let before = state.scaling.get(name).copied().unwrap_or(fixed);
-        Some((name.clone(), Scaling { count: group.autoscale.as_ref()?.limit(before.count), ..before }))
+        Some((
+            name.clone(),
+            Scaling {
+                count: group.autoscale.as_ref()?.limit(before.count),
+                ..before
+            },
+        ))
     };
     new.groups.iter().filter_map(unchanged_group).collect()
 }
 
-/// Returns the revision of a rollback: the previous one, or the one with the ID prefix `wanted`, with or without `sha256:`.
+/// Returns the revision of a rollback: the previous one, or the one with the ID prefix `wanted`,
+/// with or without `sha256:`.
 ///
 /// # Errors
 /// When there is none, or more than one.
-pub fn rollback_target(state: &ClusterState, wanted: Option<&str>) -> Result<RevisionId, ChangeRefused> {
+pub fn rollback_target(
+    state: &ClusterState,
+    wanted: Option<&str>,
+) -> Result<RevisionId, ChangeRefused> {
     let none = |revision: &str| ChangeRefused::NoSuchRevision {
         revision: revision.to_owned(),
         history: state.history.clone(),
     };
     let Some(wanted) = wanted else {
-        return state.history.first().cloned().ok_or_else(|| none("before the current one"));
+        return state
+            .history
+            .first()
+            .cloned()
+            .ok_or_else(|| none("before the current one"));
     };
     let digits = wanted.strip_prefix("sha256:").unwrap_or(wanted);
     let fits = |revision: &&RevisionId| {
         let text = revision.as_str();
-        !digits.is_empty() && text.strip_prefix("sha256:").unwrap_or(text).starts_with(digits)
+        !digits.is_empty()
+            && text
+                .strip_prefix("sha256:")
+                .unwrap_or(text)
+                .starts_with(digits)
     };
     let mut found = state.history.iter().filter(fits);
     match (found.next(), found.next()) {
         (None, _) if fits(&&state.revision) => Err(ChangeRefused::NothingChanged),
         (None, _) => Err(none(wanted)),
         (Some(revision), None) => Ok(revision.clone()),
-        (Some(_), Some(_)) => Err(ChangeRefused::AmbiguousRevision { revision: wanted.to_owned() }),
+        (Some(_), Some(_)) => Err(ChangeRefused::AmbiguousRevision {
+            revision: wanted.to_owned(),
+        }),
     }
 }
 
@@ -284,7 +364,12 @@ pub fn pause(state: &ClusterState, why: &str) -> Result<ClusterState, ChangeRefu
         return Err(ChangeRefused::Destroying);
     }
     let mut next = state.clone();
-    next.paused = Some(why.chars().filter(|character| !character.is_control()).take(MAX_PAUSE_REASON_CHARS).collect());
+    next.paused = Some(
+        why.chars()
+            .filter(|character| !character.is_control())
+            .take(MAX_PAUSE_REASON_CHARS)
+            .collect(),
+    );
     Ok(next)
 }
 
@@ -292,7 +377,11 @@ pub fn pause(state: &ClusterState, why: &str) -> Result<ClusterState, ChangeRefu
 ///
 /// # Errors
 /// When the cluster is being destroyed, or a given address does not exist.
-pub fn resume(state: &ClusterState, spec: &Spec, what: &Resume) -> Result<ClusterState, ChangeRefused> {
+pub fn resume(
+    state: &ClusterState,
+    spec: &Spec,
+    what: &Resume,
+) -> Result<ClusterState, ChangeRefused> {
     if state.destroying {
         return Err(ChangeRefused::Destroying);
     }
@@ -303,9 +392,15 @@ pub fn resume(state: &ClusterState, spec: &Spec, what: &Resume) -> Result<Cluste
             || spec.volume(address).is_some()
             || state.operations.contains_key(address)
             || state.failures.contains_key(address)
-            || state.guard.stopped.as_ref().is_some_and(|harm| harm.address == *address);
+            || state
+                .guard
+                .stopped
+                .as_ref()
+                .is_some_and(|harm| harm.address == *address);
         if !known {
-            return Err(ChangeRefused::NoSuchAddress { address: address.clone() });
+            return Err(ChangeRefused::NoSuchAddress {
+                address: address.clone(),
+            });
         }
     }
     let mut next = state.clone();
@@ -318,25 +413,37 @@ pub fn resume(state: &ClusterState, spec: &Spec, what: &Resume) -> Result<Cluste
     for address in what.addresses() {
         let member = address.owner().unwrap_or_else(|| address.clone());
         next.failures.remove(&member);
-        next.stopped_updates.retain(|_, stopped| stopped.because != member);
+        next.stopped_updates
+            .retain(|_, stopped| stopped.because != member);
         next.guard.stopped.take_if(|harm| harm.address == member);
     }
     // The operator gives up a snapshot.
-    next.approvals.retain(|approval| !(approval.is_order() && what.replace_volumes.contains(approval.address())));
-    next.approvals.extend(what.replace_volumes.iter().cloned().map(Approval::ReplaceVolume));
+    next.approvals.retain(|approval| {
+        !(approval.is_order() && what.replace_volumes.contains(approval.address()))
+    });
+    next.approvals.extend(
+        what.replace_volumes
+            .iter()
+            .cloned()
+            .map(Approval::ReplaceVolume),
+    );
     for address in &what.outages {
-        if spec.manager_group().is_some_and(|group| group.members.as_slice() == [address.clone()]) {
+        if spec
+            .manager_group()
+            .is_some_and(|group| group.members.as_slice() == [address.clone()])
+        {
             next.approvals.insert(Approval::Outage(address.clone()));
         } else {
             next.guard.may_end = true;
         }
     }
-    next.approvals.extend(what.rejoins.iter().cloned().map(Approval::Rejoin));
+    next.approvals
+        .extend(what.rejoins.iter().cloned().map(Approval::Rejoin));
     Ok(next)
 }
 
-/// Returns the cluster state with an operator's order: a new machine for `address`, or a volume with the data of `source`. It replaces an
-/// earlier order. `spec` is the committed revision.
+/// Returns the cluster state with an operator's order: a new machine for `address`, or a volume
+/// with the data of `source`. It replaces an earlier order. `spec` is the committed revision.
 ///
 /// # Errors
 /// When the cluster is being destroyed, or the member does not exist or cannot be replaced so.
@@ -350,41 +457,64 @@ pub fn order(
         return Err(ChangeRefused::Destroying);
     }
     if spec.content_of(address).is_none() && source.and(spec.volume(address)).is_none() {
-        return Err(ChangeRefused::NoSuchAddress { address: address.clone() });
+        return Err(ChangeRefused::NoSuchAddress {
+            address: address.clone(),
+        });
     }
-    let is_only_manager = spec.manager_group().is_some_and(|group| group.members.as_slice() == [address.clone()]);
+    let is_only_manager = spec
+        .manager_group()
+        .is_some_and(|group| group.members.as_slice() == [address.clone()]);
     let why = match source {
-        _ if is_only_manager => {
-            Some("it is the only manager. Change its machine in the file, and run `kitc apply FILE --allow-outage`")
-        }
+        _ if is_only_manager => Some(
+            "it is the only manager. Change its machine in the file, and run `kitc apply FILE --allow-outage`",
+        ),
         Some(_) if spec.volume(address).is_none() => Some("it has no volume"),
         // Its old copy of the data could outvote newer ones.
         Some(VolumeSource::Snapshot(_))
-            if spec.group_of(address).is_some_and(|group| group.service.is_some() && group.count > 1) =>
+            if spec
+                .group_of(address)
+                .is_some_and(|group| group.service.is_some() && group.count > 1) =>
         {
             Some("it gets its data from the other members of its service")
         }
         _ => None,
     };
     if let Some(why) = why {
-        return Err(ChangeRefused::OrderImpossible { address: address.clone(), why });
+        return Err(ChangeRefused::OrderImpossible {
+            address: address.clone(),
+            why,
+        });
     }
     let (address, after) = (address.clone(), Generation(state.epoch.0.saturating_add(1)));
     let mut next = state.clone();
-    next.failures.remove(address.owner().as_ref().unwrap_or(&address));
+    next.failures
+        .remove(address.owner().as_ref().unwrap_or(&address));
     // A restore also brings a new machine, and must not be lost halfway.
     next.approvals.retain(|approval| {
         let is_replaced = match approval {
             Approval::Replace { .. } => true,
-            Approval::ReplaceVolume(_) | Approval::Restore { .. } | Approval::ReturnVolume { .. } => source.is_some(),
+            Approval::ReplaceVolume(_)
+            | Approval::Restore { .. }
+            | Approval::ReturnVolume { .. } => source.is_some(),
             Approval::Outage(_) | Approval::Rejoin(_) => false,
         };
         *approval.address() != address || !is_replaced
     });
     next.approvals.insert(match source.cloned() {
-        Some(VolumeSource::Snapshot(snapshot)) => Approval::Restore { address: address.clone(), after, snapshot },
-        Some(VolumeSource::Retired(volume)) => Approval::ReturnVolume { address: address.clone(), after, volume },
-        None => Approval::Replace { address: address.clone(), after },
+        Some(VolumeSource::Snapshot(snapshot)) => Approval::Restore {
+            address: address.clone(),
+            after,
+            snapshot,
+        },
+        Some(VolumeSource::Retired(volume)) => Approval::ReturnVolume {
+            address: address.clone(),
+            after,
+            volume,
+        },
+        None => Approval::Replace {
+            address: address.clone(),
+            after,
+        },
     });
     next.format = next.needed_format();
     if next.size() > order_limit(spec, &address) {
@@ -396,7 +526,8 @@ pub fn order(
     Ok(next)
 }
 
-/// Returns the cluster state that starts a destruction. `managers` are the machines of the managers.
+/// Returns the cluster state that starts a destruction. `managers` are the machines of the
+/// managers.
 #[must_use]
 pub fn destroy(state: &ClusterState, managers: &BTreeSet<MachineId>) -> ClusterState {
     let mut next = state.clone();
@@ -405,13 +536,16 @@ pub fn destroy(state: &ClusterState, managers: &BTreeSet<MachineId>) -> ClusterS
     next
 }
 
-/// Returns the cluster state without the destruction, if an operator restarted the cluster on its volumes: neither the destruction nor a
-/// leader created `machine`, the leader's own one.
+/// Returns the cluster state without the destruction, if an operator restarted the cluster on its
+/// volumes: neither the destruction nor a leader created `machine`, the leader's own one.
 pub(crate) fn restarted(state: &ClusterState, machine: &Machine) -> Option<ClusterState> {
     let ownership = &machine.ownership;
-    let is_by_leader =
-        ownership.token == Token::of_generation(&ownership.uid, &ownership.address, ownership.generation);
-    (!is_by_leader && !state.ended.contains(&machine.id)).then(|| ClusterState { destroying: false, ..state.clone() })
+    let is_by_leader = ownership.token
+        == Token::of_generation(&ownership.uid, &ownership.address, ownership.generation);
+    (!is_by_leader && !state.ended.contains(&machine.id)).then(|| ClusterState {
+        destroying: false,
+        ..state.clone()
+    })
 }
 
 impl ChangeRefused {
@@ -420,9 +554,9 @@ impl ChangeRefused {
     pub fn as_reason(&self) -> Option<Condition> {
         match self {
             Self::Pairing { what, .. } => Some(Condition::PairingChanged { what: what.clone() }),
-            Self::IpCrossed { owner, ip, .. } => {
-                Some(Condition::PairingChanged { what: format!("the owner of {ip}, which is {owner},") })
-            }
+            Self::IpCrossed { owner, ip, .. } => Some(Condition::PairingChanged {
+                what: format!("the owner of {ip}, which is {owner},"),
+            }),
             _ => None,
         }
     }
@@ -431,8 +565,16 @@ impl ChangeRefused {
 fn same_cluster(committed: &Spec, new: &Spec) -> Result<(), ChangeRefused> {
     let none = || "none".to_owned();
     let facts = [
-        ("the cluster's name", committed.cluster.clone(), new.cluster.clone()),
-        ("the provider", committed.provider.kind.clone(), new.provider.kind.clone()),
+        (
+            "the cluster's name",
+            committed.cluster.clone(),
+            new.cluster.clone(),
+        ),
+        (
+            "the provider",
+            committed.provider.kind.clone(),
+            new.provider.kind.clone(),
+        ),
         (
             "the group that leads",
             committed.leader.clone().unwrap_or_else(none),
@@ -441,14 +583,18 @@ fn same_cluster(committed: &Spec, new: &Spec) -> Result<(), ChangeRefused> {
     ];
     for (what, committed, new) in facts {
         if committed != new {
-            return Err(ChangeRefused::OtherCluster { what: what.to_owned(), committed, new });
+            return Err(ChangeRefused::OtherCluster {
+                what: what.to_owned(),
+                committed,
+                new,
+            });
         }
     }
     same_provider(&committed.provider, &new.provider)
 }
 
-/// Refuses other provider settings. With another account, region or Docker host, listings would be complete but empty, and every machine
-/// would seem to be gone.
+/// Refuses other provider settings. With another account, region or Docker host, listings would be
+/// complete but empty, and every machine would seem to be gone.
 fn same_provider(committed: &Instance, new: &Instance) -> Result<(), ChangeRefused> {
     let describe = |value: Option<&Value>| match value {
         None | Some(Value::Null) => "none".to_owned(),
@@ -458,7 +604,9 @@ fn same_provider(committed: &Instance, new: &Instance) -> Result<(), ChangeRefus
         // It may contain a secret.
         Some(_) => "another value".to_owned(),
     };
-    let Some(name) = differing(&committed.properties, &new.properties) else { return Ok(()) };
+    let Some(name) = differing(&committed.properties, &new.properties) else {
+        return Ok(());
+    };
     Err(ChangeRefused::OtherCluster {
         what: format!("the provider's {name}"),
         committed: describe(committed.properties.get(name)),
@@ -470,14 +618,17 @@ fn same_provider(committed: &Instance, new: &Instance) -> Result<(), ChangeRefus
 fn differing<'a>(committed: &'a Properties, new: &'a Properties) -> Option<&'a String> {
     let names: BTreeSet<&String> = committed.keys().chain(new.keys()).collect();
     let value = |of: &'a Properties, name: &String| of.get(name).unwrap_or(&Value::Null);
-    names.into_iter().find(|name| value(committed, name) != value(new, name))
+    names
+        .into_iter()
+        .find(|name| value(committed, name) != value(new, name))
 }
 
 /// Network of a machine, from its field `network`.
 struct Network<'s> {
     /// Address of the declared resource, or ID of an existing network.
     name: &'s str,
-    /// Security groups that open the ports of the Swarm between their own machines. Empty if the provider has none.
+    /// Security groups that open the ports of the Swarm between their own machines. Empty if the
+    /// provider has none.
     security_groups: Vec<&'s str>,
 }
 
@@ -493,14 +644,25 @@ impl<'s> Network<'s> {
             Some(Value::List(groups)) => groups.as_slice(),
             _ => &[],
         };
-        let security_groups = network.get("security_group").into_iter().chain(existing).filter_map(name).collect();
+        let security_groups = network
+            .get("security_group")
+            .into_iter()
+            .chain(existing)
+            .filter_map(name)
+            .collect();
         // A network of several resources is a record with the ID of the whole.
-        Some(Self { name: name(network.get("id").unwrap_or(network))?, security_groups })
+        Some(Self {
+            name: name(network.get("id").unwrap_or(network))?,
+            security_groups,
+        })
     }
 
     /// True if machines in both networks reach each other.
     fn reaches(&self, other: &Self) -> bool {
-        let shares_a_group = self.security_groups.iter().any(|group| other.security_groups.contains(group));
+        let shares_a_group = self
+            .security_groups
+            .iter()
+            .any(|group| other.security_groups.contains(group));
         self.name == other.name && (shares_a_group || self.security_groups == other.security_groups)
     }
 }
@@ -515,17 +677,40 @@ impl fmt::Display for Network<'_> {
     }
 }
 
-/// Refuses machines that could not reach the running managers. The address of a resource is its identity, so a renamed network is another one.
+/// Refuses machines that could not reach the running managers. The address of a resource is its
+/// identity, so a renamed network is another one.
 fn same_network(committed: &Spec, new: &Spec) -> Result<(), ChangeRefused> {
-    let Some(running) = committed.seed().and_then(|seed| Network::from_machine(&seed.machine)) else { return Ok(()) };
+    let Some(running) = committed
+        .seed()
+        .and_then(|seed| Network::from_machine(&seed.machine))
+    else {
+        return Ok(());
+    };
     // Plain machines never connect to a manager.
-    for group in new.groups.values().filter(|group| group.role != Role::Plain) {
-        let counted = group.members.is_empty().then_some((group.name.as_str(), &group.machine));
-        let members = group.members.iter().filter_map(|address| Some((address.as_str(), new.machine_of(address)?)));
+    for group in new
+        .groups
+        .values()
+        .filter(|group| group.role != Role::Plain)
+    {
+        let counted = group
+            .members
+            .is_empty()
+            .then_some((group.name.as_str(), &group.machine));
+        let members = group
+            .members
+            .iter()
+            .filter_map(|address| Some((address.as_str(), new.machine_of(address)?)));
         for (address, machine) in counted.into_iter().chain(members) {
-            if let Some(network) = Network::from_machine(machine).filter(|network| !network.reaches(&running)) {
-                let (address, committed, new) = (address.to_owned(), running.to_string(), network.to_string());
-                return Err(ChangeRefused::Network { address, committed, new });
+            if let Some(network) =
+                Network::from_machine(machine).filter(|network| !network.reaches(&running))
+            {
+                let (address, committed, new) =
+                    (address.to_owned(), running.to_string(), network.to_string());
+                return Err(ChangeRefused::Network {
+                    address,
+                    committed,
+                    new,
+                });
             }
         }
     }
@@ -534,52 +719,86 @@ fn same_network(committed: &Spec, new: &Spec) -> Result<(), ChangeRefused> {
 
 /// Docker fixes the pool of overlay networks when the Swarm is formed.
 fn same_overlay_pool(committed: &Spec, new: &Spec) -> Result<(), ChangeRefused> {
-    let Some(wanted) = new.overlay_pool else { return Ok(()) };
+    let Some(wanted) = new.overlay_pool else {
+        return Ok(());
+    };
     let formed = committed.overlay_pool.unwrap_or(DOCKER_POOL);
-    // Earlier versions used Docker's default pool even if it overlapped the machines' network. There, the new default is not a change by
-    // the operator.
-    let by_default =
-        committed.overlay_pool.is_none() && new.network().is_some_and(|network| overlap(&formed, &network));
+    // Earlier versions used Docker's default pool even if it overlapped the machines' network.
+    // There, the new default is not a change by the operator.
+    let by_default = committed.overlay_pool.is_none()
+        && new
+            .network()
+            .is_some_and(|network| overlap(&formed, &network));
     if wanted == formed || by_default {
         return Ok(());
     }
-    Err(ChangeRefused::OverlayPool { formed, new: wanted })
+    Err(ChangeRefused::OverlayPool {
+        formed,
+        new: wanted,
+    })
 }
 
-/// Refuses changes of resources that the provider does not support. New resources are created before the commit. Removed ones stay until the
-/// cluster is destroyed, because machines may still use them.
+/// Refuses changes of resources that the provider does not support. New resources are created
+/// before the commit. Removed ones stay until the cluster is destroyed, because machines may still
+/// use them.
 fn check_resources(
     committed: &Spec,
     new: &Spec,
     can_change: &dyn Fn(&Instance, &Instance) -> bool,
 ) -> Result<(), ChangeRefused> {
     for resource in &new.resources {
-        let Some(known) = committed.resources.iter().find(|known| known.address == resource.address) else { continue };
+        let Some(known) = committed
+            .resources
+            .iter()
+            .find(|known| known.address == resource.address)
+        else {
+            continue;
+        };
         if known.content == resource.content || can_change(&known.instance, &resource.instance) {
             continue;
         }
-        let field = differing(&known.instance.properties, &resource.instance.properties).map_or("type", String::as_str);
-        return Err(ChangeRefused::Resource { address: resource.address.clone(), field: field.to_owned() });
+        let field = differing(&known.instance.properties, &resource.instance.properties)
+            .map_or("type", String::as_str);
+        return Err(ChangeRefused::Resource {
+            address: resource.address.clone(),
+            field: field.to_owned(),
+        });
     }
     Ok(())
 }
 
-/// Refuses another role for a group, and changes of the members of a stateful service that has no script for them.
+/// Refuses another role for a group, and changes of the members of a stateful service that has no
+/// script for them.
 fn check_groups(committed: &Spec, new: &Spec) -> Result<(), ChangeRefused> {
     for group in new.groups.values() {
-        let Some(known) = committed.groups.get(&group.name) else { continue };
+        let Some(known) = committed.groups.get(&group.name) else {
+            continue;
+        };
         if known.role != group.role {
-            return Err(ChangeRefused::GroupRole { group: group.name.clone() });
+            return Err(ChangeRefused::GroupRole {
+                group: group.name.clone(),
+            });
         }
-        let Some(service) = &group.service else { continue };
-        let grows = group.members.iter().any(|member| !known.members.contains(member));
-        let shrinks = known.members.iter().any(|member| !group.members.contains(member));
+        let Some(service) = &group.service else {
+            continue;
+        };
+        let grows = group
+            .members
+            .iter()
+            .any(|member| !known.members.contains(member));
+        let shrinks = known
+            .members
+            .iter()
+            .any(|member| !group.members.contains(member));
         let missing = match () {
             () if grows && !service.scripts.can_grow() => "join",
             () if shrinks && service.scripts.get("remove").is_none() => "remove",
             () => continue,
         };
-        return Err(ChangeRefused::ServiceSize { group: group.name.clone(), script: missing });
+        return Err(ChangeRefused::ServiceSize {
+            group: group.name.clone(),
+            script: missing,
+        });
     }
     Ok(())
 }
@@ -589,18 +808,35 @@ fn same_pairing(
     new: &Spec,
     can_change: &dyn Fn(&Instance, &Instance) -> bool,
 ) -> Result<(), ChangeRefused> {
-    let volume = |properties: &Properties| Instance { kind: VOLUME.to_owned(), properties: properties.clone() };
-    let text = |ip: Option<std::net::IpAddr>| ip.map_or_else(|| "none".to_owned(), |ip| ip.to_string());
+    let volume = |properties: &Properties| Instance {
+        kind: VOLUME.to_owned(),
+        properties: properties.clone(),
+    };
+    let text =
+        |ip: Option<std::net::IpAddr>| ip.map_or_else(|| "none".to_owned(), |ip| ip.to_string());
     for member in new.members.values() {
         if let Some(known) = committed.members.get(&member.address) {
             if known.ip != member.ip {
-                let what = format!("the IP address from {} to {}", text(known.ip), text(member.ip));
-                return Err(ChangeRefused::Pairing { member: member.address.clone(), what });
+                let what = format!(
+                    "the IP address from {} to {}",
+                    text(known.ip),
+                    text(member.ip)
+                );
+                return Err(ChangeRefused::Pairing {
+                    member: member.address.clone(),
+                    what,
+                });
             }
-            // A removed interface stays until the cluster is destroyed, and keeps the member's IP address.
-            if known.machine.properties.get("interface") != member.machine.properties.get("interface") {
+            // A removed interface stays until the cluster is destroyed, and keeps the member's IP
+            // address.
+            if known.machine.properties.get("interface")
+                != member.machine.properties.get("interface")
+            {
                 let what = "its network interface".to_owned();
-                return Err(ChangeRefused::Pairing { member: member.address.clone(), what });
+                return Err(ChangeRefused::Pairing {
+                    member: member.address.clone(),
+                    what,
+                });
             }
             let what = match (&known.volume, &member.volume) {
                 (None, None) => None,
@@ -611,17 +847,30 @@ fn same_pairing(
                 (Some(_), None) => Some("that it has a volume".to_owned()),
             };
             let what = what.or_else(|| {
-                let (was, is) = (known.data_volume()?.properties, member.data_volume()?.properties);
+                let (was, is) = (
+                    known.data_volume()?.properties,
+                    member.data_volume()?.properties,
+                );
                 let name = differing(was, is).filter(|_| !can_change(&volume(was), &volume(is)))?;
                 Some(format!("the {name} of its data volume"))
             });
             if let Some(what) = what {
-                return Err(ChangeRefused::Pairing { member: member.address.clone(), what });
+                return Err(ChangeRefused::Pairing {
+                    member: member.address.clone(),
+                    what,
+                });
             }
         } else if let Some(ip) = member.ip
-            && let Some(owner) = committed.members.values().find(|owner| owner.ip == Some(ip))
+            && let Some(owner) = committed
+                .members
+                .values()
+                .find(|owner| owner.ip == Some(ip))
         {
-            return Err(ChangeRefused::IpCrossed { member: member.address.clone(), owner: owner.address.clone(), ip });
+            return Err(ChangeRefused::IpCrossed {
+                member: member.address.clone(),
+                owner: owner.address.clone(),
+                ip,
+            });
         }
     }
     Ok(())
@@ -635,7 +884,10 @@ mod tests {
     use super::*;
 
     fn instance(kind: &str) -> Instance {
-        Instance { kind: kind.to_owned(), properties: Properties::new() }
+        Instance {
+            kind: kind.to_owned(),
+            properties: Properties::new(),
+        }
     }
 
     fn spec(members: &[(&str, &str, &str)], machine_type: &str) -> Spec {
@@ -644,13 +896,21 @@ mod tests {
 
     fn spec_at(region: &str, members: &[(&str, &str, &str)], machine_type: &str) -> Spec {
         let mut provider = instance("sim.Provider");
-        provider.properties.insert("region".to_owned(), Value::from(region));
+        provider
+            .properties
+            .insert("region".to_owned(), Value::from(region));
         let mut machine = instance("sim.Machine");
-        machine.properties.insert("type".to_owned(), Value::from(machine_type));
+        machine
+            .properties
+            .insert("type".to_owned(), Value::from(machine_type));
         let graph = Graph {
             version: FORMAT_VERSION,
             hash: String::new(),
-            cluster: Cluster { name: "demo".to_owned(), provider, leader: Some("managers".to_owned()) },
+            cluster: Cluster {
+                name: "demo".to_owned(),
+                provider,
+                leader: Some("managers".to_owned()),
+            },
             resources: Vec::new(),
             groups: vec![Group {
                 name: "managers".to_owned(),
@@ -681,7 +941,14 @@ mod tests {
     }
 
     fn three(machine_type: &str) -> Spec {
-        spec(&[("m1", "10.0.0.1", "20GiB"), ("m2", "10.0.0.2", "20GiB"), ("m3", "10.0.0.3", "20GiB")], machine_type)
+        spec(
+            &[
+                ("m1", "10.0.0.1", "20GiB"),
+                ("m2", "10.0.0.2", "20GiB"),
+                ("m3", "10.0.0.3", "20GiB"),
+            ],
+            machine_type,
+        )
     }
 
     fn state_of(spec: &Spec) -> ClusterState {
@@ -689,7 +956,12 @@ mod tests {
     }
 
     /// Commits to a cluster whose provider can change no resource.
-    fn commit(state: &ClusterState, base: &RevisionId, old: &Spec, new: &Spec) -> Result<ClusterState, ChangeRefused> {
+    fn commit(
+        state: &ClusterState,
+        base: &RevisionId,
+        old: &Spec,
+        new: &Spec,
+    ) -> Result<ClusterState, ChangeRefused> {
         commit_revision(state, base, old, new, &|_, _| false)
     }
 
@@ -699,7 +971,9 @@ mod tests {
             let mut spec = three(&format!("{ports:?}"));
             spec.resources.extend(ports.first().map(|port| {
                 let mut firewall = instance("sim.Firewall");
-                firewall.properties.insert("port".to_owned(), Value::Int(*port));
+                firewall
+                    .properties
+                    .insert("port".to_owned(), Value::Int(*port));
                 kit_model::ResourceSpec {
                     address: "firewall".into(),
                     instance: firewall.into(),
@@ -713,25 +987,46 @@ mod tests {
         let change = |old: &Spec, new: &Spec, can: bool| {
             commit_revision(&state_of(old), &old.revision, old, new, &|_, _| can).map(|_| ())
         };
-        assert_eq!(change(&none, &ssh, false), Ok(()), "created before the commit");
+        assert_eq!(
+            change(&none, &ssh, false),
+            Ok(()),
+            "created before the commit"
+        );
         assert_eq!(change(&ssh, &web, true), Ok(()));
-        let refused = ChangeRefused::Resource { address: "firewall".into(), field: "port".to_owned() };
+        let refused = ChangeRefused::Resource {
+            address: "firewall".into(),
+            field: "port".to_owned(),
+        };
         assert_eq!(change(&ssh, &web, false), Err(refused));
-        assert_eq!(change(&ssh, &none, false), Ok(()), "it stays until the cluster is destroyed");
+        assert_eq!(
+            change(&ssh, &none, false),
+            Ok(()),
+            "it stays until the cluster is destroyed"
+        );
     }
 
     #[test]
     fn commit_keeps_history_and_resets_failures() {
         let (old, new) = (three("small"), three("large"));
         let mut state = state_of(&old);
-        state.failures.insert(Address::from("managers.m1"), Failures { count: 3, last: "no boot".to_owned() });
+        state.failures.insert(
+            Address::from("managers.m1"),
+            Failures {
+                count: 3,
+                last: "no boot".to_owned(),
+            },
+        );
         let next = commit(&state, &old.revision, &old, &new).expect("nothing forbids it");
         assert_eq!(next.revision, new.revision);
         assert_eq!(next.history, vec![old.revision.clone()]);
         assert!(next.failures.is_empty());
         assert_eq!((next.epoch, next.lease), (state.epoch, state.lease));
         let back = commit(&next, &new.revision, &new, &old).expect("a rollback is a commit");
-        assert_eq!(back.history, vec![new.revision], "the current revision is not part of the history");
+        assert_eq!(
+            back.history,
+            vec![new.revision],
+            "the current revision is not part of the history"
+        );
     }
 
     #[test]
@@ -740,7 +1035,10 @@ mod tests {
         let refused = commit(&state_of(&new), &old.revision, &old, &third);
         assert_eq!(
             refused,
-            Err(ChangeRefused::BaseMoved { planned: old.revision.clone(), committed: new.revision.clone() })
+            Err(ChangeRefused::BaseMoved {
+                planned: old.revision.clone(),
+                committed: new.revision.clone()
+            })
         );
     }
 
@@ -750,7 +1048,8 @@ mod tests {
         let with = |pool: Option<&str>, network: &str| {
             let mut spec = spec(&members, pool.unwrap_or("none"));
             let mut net = instance("sim.Network");
-            net.properties.insert("cidr".to_owned(), Value::from(network));
+            net.properties
+                .insert("cidr".to_owned(), Value::from(network));
             spec.resources.push(kit_model::ResourceSpec {
                 address: "net".into(),
                 instance: net.into(),
@@ -760,60 +1059,119 @@ mod tests {
             spec.overlay_pool = pool.map(|pool| pool.parse().expect("a network"));
             spec
         };
-        let change = |old: &Spec, new: &Spec| commit(&state_of(old), &old.revision, old, new).map(|_| ());
+        let change =
+            |old: &Spec, new: &Spec| commit(&state_of(old), &old.revision, old, new).map(|_| ());
         let (docker, half) = ("10.0.0.0/8", "10.128.0.0/9");
-        let refused = change(&with(Some(half), "10.0.0.0/16"), &with(Some("10.64.0.0/10"), "10.0.0.0/16"));
-        assert!(matches!(&refused, Err(ChangeRefused::OverlayPool { formed, .. }) if formed.to_string() == half));
+        let refused = change(
+            &with(Some(half), "10.0.0.0/16"),
+            &with(Some("10.64.0.0/10"), "10.0.0.0/16"),
+        );
+        assert!(
+            matches!(&refused, Err(ChangeRefused::OverlayPool { formed, .. }) if formed.to_string() == half)
+        );
         // Earlier versions left the pool to Docker.
         let away = "0.0.0.0/5";
-        assert_eq!(change(&with(None, "10.0.0.0/16"), &with(Some(half), "10.0.0.0/16")), Ok(()), "by default");
-        assert_eq!(change(&with(Some(half), "10.0.0.0/16"), &with(None, "10.0.0.0/16")), Ok(()), "a rollback");
-        assert_eq!(change(&with(None, away), &with(Some(docker), away)), Ok(()), "unchanged");
-        assert!(change(&with(None, away), &with(Some(half), away)).is_err(), "chosen by the operator");
+        assert_eq!(
+            change(&with(None, "10.0.0.0/16"), &with(Some(half), "10.0.0.0/16")),
+            Ok(()),
+            "by default"
+        );
+        assert_eq!(
+            change(&with(Some(half), "10.0.0.0/16"), &with(None, "10.0.0.0/16")),
+            Ok(()),
+            "a rollback"
+        );
+        assert_eq!(
+            change(&with(None, away), &with(Some(docker), away)),
+            Ok(()),
+            "unchanged"
+        );
+        assert!(
+            change(&with(None, away), &with(Some(half), away)).is_err(),
+            "chosen by the operator"
+        );
     }
 
     #[test]
     fn members_keep_ip_and_volume() {
         let old = three("small");
         let state = state_of(&old);
-        let moved =
-            spec(&[("m1", "10.0.0.9", "20GiB"), ("m2", "10.0.0.2", "20GiB"), ("m3", "10.0.0.3", "20GiB")], "small");
-        let grown =
-            spec(&[("m1", "10.0.0.1", "40GiB"), ("m2", "10.0.0.2", "20GiB"), ("m3", "10.0.0.3", "20GiB")], "small");
-        let crossed =
-            spec(&[("m4", "10.0.0.1", "20GiB"), ("m2", "10.0.0.2", "20GiB"), ("m3", "10.0.0.3", "20GiB")], "small");
-        for (wrong, said) in [(&moved, "the IP address from 10.0.0.1 to 10.0.0.9"), (&grown, "the size of its volume")]
-        {
+        let moved = spec(
+            &[
+                ("m1", "10.0.0.9", "20GiB"),
+                ("m2", "10.0.0.2", "20GiB"),
+                ("m3", "10.0.0.3", "20GiB"),
+            ],
+            "small",
+        );
+        let grown = spec(
+            &[
+                ("m1", "10.0.0.1", "40GiB"),
+                ("m2", "10.0.0.2", "20GiB"),
+                ("m3", "10.0.0.3", "20GiB"),
+            ],
+            "small",
+        );
+        let crossed = spec(
+            &[
+                ("m4", "10.0.0.1", "20GiB"),
+                ("m2", "10.0.0.2", "20GiB"),
+                ("m3", "10.0.0.3", "20GiB"),
+            ],
+            "small",
+        );
+        for (wrong, said) in [
+            (&moved, "the IP address from 10.0.0.1 to 10.0.0.9"),
+            (&grown, "the size of its volume"),
+        ] {
             let refused = commit(&state, &old.revision, &old, wrong);
-            assert!(matches!(&refused, Err(ChangeRefused::Pairing { what, .. }) if what == said), "{refused:?}");
+            assert!(
+                matches!(&refused, Err(ChangeRefused::Pairing { what, .. }) if what == said),
+                "{refused:?}"
+            );
         }
         let refused = commit(&state, &old.revision, &old, &crossed);
-        assert!(matches!(refused, Err(ChangeRefused::IpCrossed { .. })), "{refused:?}");
+        assert!(
+            matches!(refused, Err(ChangeRefused::IpCrossed { .. })),
+            "{refused:?}"
+        );
     }
 
     /// Returns three managers whose machines have these fields, given as JSON.
     fn managers_with(fields: &str) -> Spec {
         let mut spec = three(fields);
         let properties = serde_json::from_str(fields).expect("the fields of a machine");
-        let machine = std::sync::Arc::new(Instance { kind: "aws.Machine".to_owned(), properties });
-        spec.members.values_mut().for_each(|member| member.machine = machine.clone());
+        let machine = std::sync::Arc::new(Instance {
+            kind: "aws.Machine".to_owned(),
+            properties,
+        });
+        spec.members
+            .values_mut()
+            .for_each(|member| member.machine = machine.clone());
         spec
     }
 
     /// Returns the message with which a commit from one network to another is refused.
     fn refusal_of_move(from: &str, to: &str) -> Option<String> {
-        let [old, new] = [from, to].map(|network| managers_with(&format!(r#"{{"network": {network}}}"#)));
-        commit(&state_of(&old), &old.revision, &old, &new).err().map(|refusal| refusal.to_string())
+        let [old, new] =
+            [from, to].map(|network| managers_with(&format!(r#"{{"network": {network}}}"#)));
+        commit(&state_of(&old), &old.revision, &old, &new)
+            .err()
+            .map(|refusal| refusal.to_string())
     }
 
     #[test]
     fn machines_cannot_move_to_another_network() {
         let renamed = refusal_of_move(r#"{"$ref": "net"}"#, r#"{"$ref": "vpc"}"#).expect("refused");
+        assert!(renamed.starts_with(
+            "managers.m1 would be in the network vpc, but the cluster runs in the network net"
+        ));
         assert!(
-            renamed.starts_with("managers.m1 would be in the network vpc, but the cluster runs in the network net")
-        );
-        assert!(
-            refusal_of_move(r#"{"id": {"$ref": "net.vpc.id"}}"#, r#"{"id": {"$ref": "core.net.vpc.id"}}"#).is_some()
+            refusal_of_move(
+                r#"{"id": {"$ref": "net.vpc.id"}}"#,
+                r#"{"id": {"$ref": "core.net.vpc.id"}}"#
+            )
+            .is_some()
         );
         assert!(refusal_of_move(r#"{"id": "vpc-1"}"#, r#"{"id": "vpc-2"}"#).is_some());
         let another_subnet = r#"{"id": "vpc-1", "subnets": {"subnet-2": "10.0.2.0/24"}}"#;
@@ -822,11 +1180,16 @@ mod tests {
 
     #[test]
     fn machines_in_an_existing_network_must_share_a_security_group() {
-        let own = |name: &str| format!(r#"{{"id": "vpc-1", "security_group": {{"$ref": "{name}.firewall.id"}}}}"#);
+        let own = |name: &str| {
+            format!(r#"{{"id": "vpc-1", "security_group": {{"$ref": "{name}.firewall.id"}}}}"#)
+        };
         let existing = |groups: &str| format!(r#"{{"id": "vpc-1", "security_groups": {groups}}}"#);
         assert!(refusal_of_move(&own("net"), &own("vpc")).is_some());
         assert!(refusal_of_move(&existing(r#"["sg-1"]"#), &existing(r#"["sg-2"]"#)).is_some());
-        assert_eq!(refusal_of_move(&existing(r#"["sg-1"]"#), &existing(r#"["sg-1", "sg-2"]"#)), None);
+        assert_eq!(
+            refusal_of_move(&existing(r#"["sg-1"]"#), &existing(r#"["sg-1", "sg-2"]"#)),
+            None
+        );
     }
 
     #[test]
@@ -834,48 +1197,93 @@ mod tests {
         let old = managers_with(r#"{"network": {"$ref": "net"}}"#);
         let moved = managers_with(r#"{"network": {"$ref": "vpc"}}"#);
         let mut state = state_of(&moved);
-        state.last_good = [("managers".to_owned(), Some(old.revision.clone()))].into_iter().collect();
+        state.last_good = [("managers".to_owned(), Some(old.revision.clone()))]
+            .into_iter()
+            .collect();
         assert!(commit(&state, &moved.revision, &moved, &old).is_ok());
-        state.last_good = [("managers".to_owned(), Some(moved.revision.clone()))].into_iter().collect();
-        assert!(matches!(commit(&state, &moved.revision, &moved, &old), Err(ChangeRefused::Network { .. })));
+        state.last_good = [("managers".to_owned(), Some(moved.revision.clone()))]
+            .into_iter()
+            .collect();
+        assert!(matches!(
+            commit(&state, &moved.revision, &moved, &old),
+            Err(ChangeRefused::Network { .. })
+        ));
     }
 
     #[test]
     fn member_keeps_its_network_interface() {
-        let (old, new) = (managers_with(r#"{"interface": {"$ref": "entry"}}"#), managers_with("{}"));
+        let (old, new) = (
+            managers_with(r#"{"interface": {"$ref": "entry"}}"#),
+            managers_with("{}"),
+        );
         let refused = commit(&state_of(&old), &old.revision, &old, &new);
-        assert!(matches!(refused, Err(ChangeRefused::Pairing { what, .. }) if what == "its network interface"));
+        assert!(
+            matches!(refused, Err(ChangeRefused::Pairing { what, .. }) if what == "its network interface")
+        );
     }
 
     #[test]
     fn provider_settings_cannot_change() {
         let members = [("m1", "10.0.0.1", "20GiB")];
-        let (here, there) = (spec_at("sim-1", &members, "small"), spec_at("sim-2", &members, "small"));
+        let (here, there) = (
+            spec_at("sim-1", &members, "small"),
+            spec_at("sim-2", &members, "small"),
+        );
         let refused = commit(&state_of(&here), &here.revision, &here, &there);
         let what = "the provider's region".to_owned();
         assert_eq!(
             refused,
-            Err(ChangeRefused::OtherCluster { what, committed: "sim-1".to_owned(), new: "sim-2".to_owned() })
+            Err(ChangeRefused::OtherCluster {
+                what,
+                committed: "sim-1".to_owned(),
+                new: "sim-2".to_owned()
+            })
         );
         // A missing field differs from a value, but not from null.
         let mut nowhere = here.provider.clone();
         nowhere.properties.remove("region");
-        assert!(matches!(same_provider(&here.provider, &nowhere), Err(ChangeRefused::OtherCluster { .. })));
+        assert!(matches!(
+            same_provider(&here.provider, &nowhere),
+            Err(ChangeRefused::OtherCluster { .. })
+        ));
         let mut the_same = here.provider.clone();
-        the_same.properties.insert("endpoint".to_owned(), Value::Null);
+        the_same
+            .properties
+            .insert("endpoint".to_owned(), Value::Null);
         assert_eq!(same_provider(&here.provider, &the_same), Ok(()));
     }
 
     #[test]
     fn rollback_finds_revision_by_prefix() {
         let mut state = state_of(&three("small"));
-        assert!(matches!(rollback_target(&state, None), Err(ChangeRefused::NoSuchRevision { .. })));
-        state.history = vec![RevisionId::from("sha256:aa11"), RevisionId::from("sha256:aa22")];
-        assert_eq!(rollback_target(&state, None), Ok(RevisionId::from("sha256:aa11")));
-        assert_eq!(rollback_target(&state, Some("sha256:aa2")), Ok(RevisionId::from("sha256:aa22")));
-        assert!(matches!(rollback_target(&state, Some("aa")), Err(ChangeRefused::AmbiguousRevision { .. })));
-        assert!(matches!(rollback_target(&state, Some("bb")), Err(ChangeRefused::NoSuchRevision { .. })));
-        assert!(matches!(rollback_target(&state, Some("")), Err(ChangeRefused::NoSuchRevision { .. })));
+        assert!(matches!(
+            rollback_target(&state, None),
+            Err(ChangeRefused::NoSuchRevision { .. })
+        ));
+        state.history = vec![
+            RevisionId::from("sha256:aa11"),
+            RevisionId::from("sha256:aa22"),
+        ];
+        assert_eq!(
+            rollback_target(&state, None),
+            Ok(RevisionId::from("sha256:aa11"))
+        );
+        assert_eq!(
+            rollback_target(&state, Some("sha256:aa2")),
+            Ok(RevisionId::from("sha256:aa22"))
+        );
+        assert!(matches!(
+            rollback_target(&state, Some("aa")),
+            Err(ChangeRefused::AmbiguousRevision { .. })
+        ));
+        assert!(matches!(
+            rollback_target(&state, Some("bb")),
+            Err(ChangeRefused::NoSuchRevision { .. })
+        ));
+        assert!(matches!(
+            rollback_target(&state, Some("")),
+            Err(ChangeRefused::NoSuchRevision { .. })
+        ));
     }
 
     #[test]
@@ -884,34 +1292,85 @@ mod tests {
         let state = state_of(&spec);
         let paused = pause(&state, "moving\nracks").expect("it is not being destroyed");
         assert_eq!(paused.paused.as_deref(), Some("movingracks"));
-        let resumed = resume(&paused, &spec, &Resume::default()).expect("it is not being destroyed");
+        let resumed =
+            resume(&paused, &spec, &Resume::default()).expect("it is not being destroyed");
         assert_eq!(resumed.paused, None);
-        let one = Resume { address: Some(Address::from("managers.m1")), ..Resume::default() };
-        assert!(resume(&paused, &spec, &one).expect("m1 is there").paused.is_some(), "the cluster stays paused");
-        let none = Resume { address: Some(Address::from("managers.m9")), ..Resume::default() };
-        assert!(matches!(resume(&state, &spec, &none), Err(ChangeRefused::NoSuchAddress { .. })));
-        assert_eq!(pause(&destroy(&state, &BTreeSet::new()), "late"), Err(ChangeRefused::Destroying));
+        let one = Resume {
+            address: Some(Address::from("managers.m1")),
+            ..Resume::default()
+        };
+        assert!(
+            resume(&paused, &spec, &one)
+                .expect("m1 is there")
+                .paused
+                .is_some(),
+            "the cluster stays paused"
+        );
+        let none = Resume {
+            address: Some(Address::from("managers.m9")),
+            ..Resume::default()
+        };
+        assert!(matches!(
+            resume(&state, &spec, &none),
+            Err(ChangeRefused::NoSuchAddress { .. })
+        ));
+        assert_eq!(
+            pause(&destroy(&state, &BTreeSet::new()), "late"),
+            Err(ChangeRefused::Destroying)
+        );
     }
 
     #[test]
     fn last_order_for_a_member_counts() {
         let spec = three("small");
         let (m1, m9) = (Address::from("managers.m1"), Address::from("managers.m9"));
-        let restore = |id: &str| Approval::Restore { address: m1.clone(), after: Generation(1), snapshot: id.into() };
+        let restore = |id: &str| Approval::Restore {
+            address: m1.clone(),
+            after: Generation(1),
+            snapshot: id.into(),
+        };
         let paused = pause(&state_of(&spec), "maintenance").expect("it is not being destroyed");
-        let ordered =
-            order(&paused, &spec, &m1, Some(&VolumeSource::Snapshot("snap-1".into()))).expect("m1 has a volume");
-        let ordered =
-            order(&ordered, &spec, &m1, Some(&VolumeSource::Snapshot("snap-2".into()))).expect("m1 has a volume");
+        let ordered = order(
+            &paused,
+            &spec,
+            &m1,
+            Some(&VolumeSource::Snapshot("snap-1".into())),
+        )
+        .expect("m1 has a volume");
+        let ordered = order(
+            &ordered,
+            &spec,
+            &m1,
+            Some(&VolumeSource::Snapshot("snap-2".into())),
+        )
+        .expect("m1 has a volume");
         assert_eq!(ordered.approvals, BTreeSet::from([restore("snap-2")]));
-        let both = order(&ordered, &spec, &m1, None).expect("m1 is there").approvals;
-        assert!(both.contains(&restore("snap-2")), "a new machine does not cancel it");
-        let empty = Resume { replace_volumes: vec![m1.clone()], ..Resume::default() };
+        let both = order(&ordered, &spec, &m1, None)
+            .expect("m1 is there")
+            .approvals;
+        assert!(
+            both.contains(&restore("snap-2")),
+            "a new machine does not cancel it"
+        );
+        let empty = Resume {
+            replace_volumes: vec![m1.clone()],
+            ..Resume::default()
+        };
         let given_up = resume(&ordered, &spec, &empty).expect("m1 is there");
-        assert!(given_up.paused.is_some(), "an approval does not end a pause");
-        assert_eq!(given_up.approvals, BTreeSet::from([Approval::ReplaceVolume(m1.clone())]));
+        assert!(
+            given_up.paused.is_some(),
+            "an approval does not end a pause"
+        );
+        assert_eq!(
+            given_up.approvals,
+            BTreeSet::from([Approval::ReplaceVolume(m1.clone())])
+        );
         assert!(ordered.paused.is_some(), "an order does not end a pause");
-        assert_eq!((paused.format, ordered.format), (1, 2), "an earlier kitc stops instead of ignoring it");
+        assert_eq!(
+            (paused.format, ordered.format),
+            (1, 2),
+            "an earlier kitc stops instead of ignoring it"
+        );
         let none = order(&paused, &spec, &m9, None);
         assert_eq!(none, Err(ChangeRefused::NoSuchAddress { address: m9 }));
     }

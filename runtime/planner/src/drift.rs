@@ -1,10 +1,11 @@
-//! Differences between a cluster and its revision, from one observation. A cluster without any is healthy and up to date.
+//! Differences between a cluster and its revision, from one observation. A cluster without any is
+//! healthy and up to date.
 
 use std::collections::BTreeMap;
 
 use kit_model::{
-    Address, ClusterState, Condition, HostProblem, HostWork, Inventory, Machine, MachineState, Node, NodeState,
-    Reachability, Role, ServiceReport, Spec, SwarmView, Volume,
+    Address, ClusterState, Condition, HostProblem, HostWork, Inventory, Machine, MachineState,
+    Node, NodeState, Reachability, Role, ServiceReport, Spec, SwarmView, Volume,
 };
 
 use crate::plan::has_labels_of;
@@ -33,9 +34,11 @@ pub enum DriftKind {
     Unknown,
 }
 
-/// Compares a cluster with `spec`. Differences that need no action, `Stabilizing` and `Unknown`, come last.
+/// Compares a cluster with `spec`. Differences that need no action, `Stabilizing` and `Unknown`,
+/// come last.
 ///
-/// `swarm` is none while the Swarm has no leader: the state of its nodes is then unknown. `cluster_state` is none before anything is committed.
+/// `swarm` is none while the Swarm has no leader: the state of its nodes is then unknown.
+/// `cluster_state` is none before anything is committed.
 #[must_use]
 pub fn drift(
     spec: &Spec,
@@ -47,56 +50,129 @@ pub fn drift(
     let mut found = Vec::new();
     let mut harmless = Vec::new();
     let mut add = |address: Option<&Address>, kind: DriftKind, why: String| {
-        let list = if matches!(kind, DriftKind::Stabilizing | DriftKind::Unknown) { &mut harmless } else { &mut found };
-        list.push(Drift { address: address.cloned(), kind, why });
+        let list = if matches!(kind, DriftKind::Stabilizing | DriftKind::Unknown) {
+            &mut harmless
+        } else {
+            &mut found
+        };
+        list.push(Drift {
+            address: address.cloned(),
+            kind,
+            why,
+        });
     };
-    if let Some(cluster_state) = cluster_state.filter(|cluster_state| cluster_state.revision != spec.revision) {
-        add(None, DriftKind::Outdated, format!("revision {} is committed", cluster_state.revision.short()));
+    if let Some(cluster_state) =
+        cluster_state.filter(|cluster_state| cluster_state.revision != spec.revision)
+    {
+        add(
+            None,
+            DriftKind::Outdated,
+            format!("revision {} is committed", cluster_state.revision.short()),
+        );
     }
     if let Some(why) = cluster_state.and_then(|cluster_state| cluster_state.paused.as_ref()) {
-        add(None, DriftKind::NotReady, format!("the cluster is paused: {why}"));
+        add(
+            None,
+            DriftKind::NotReady,
+            format!("the cluster is paused: {why}"),
+        );
     }
     if !inventory.complete {
-        add(None, DriftKind::NotReady, "the provider returned an incomplete list of machines and volumes".to_owned());
+        add(
+            None,
+            DriftKind::NotReady,
+            "the provider returned an incomplete list of machines and volumes".to_owned(),
+        );
     }
     for resource in &spec.resources {
-        match inventory.resources.iter().find(|live| live.address == resource.address) {
-            None => add(Some(&resource.address), DriftKind::NotReady, "not created yet".to_owned()),
+        match inventory
+            .resources
+            .iter()
+            .find(|live| live.address == resource.address)
+        {
+            None => add(
+                Some(&resource.address),
+                DriftKind::NotReady,
+                "not created yet".to_owned(),
+            ),
             Some(live) if !live.ready => {
-                add(Some(&resource.address), DriftKind::NotReady, "is being created".to_owned());
+                add(
+                    Some(&resource.address),
+                    DriftKind::NotReady,
+                    "is being created".to_owned(),
+                );
             }
             Some(_) => {}
         }
     }
-    for (address, balancer) in inventory.load_balancers.iter().filter(|(_, balancer)| balancer.error.is_none()) {
+    for (address, balancer) in inventory
+        .load_balancers
+        .iter()
+        .filter(|(_, balancer)| balancer.error.is_none())
+    {
         let mut machines = seen.machines.values().flatten();
-        let is_wrong =
-            |it: &&&Machine| spec.is_target_of(&it.ownership.address, address) != balancer.is_registered(&it.id);
+        let is_wrong = |it: &&&Machine| {
+            spec.is_target_of(&it.ownership.address, address) != balancer.is_registered(&it.id)
+        };
         if let Some(machine) = machines.find(is_wrong) {
-            add(Some(address), DriftKind::Stabilizing, format!("its target {} is not up to date", machine.id));
+            add(
+                Some(address),
+                DriftKind::Stabilizing,
+                format!("its target {} is not up to date", machine.id),
+            );
         }
     }
     for group in spec.groups.values() {
         for address in &Vec::from_iter(group.addresses()) {
             if let Some((kind, why)) = seen.drift_of(spec, group.role, address) {
-                let why = host_problem(inventory, address).filter(|_| kind != DriftKind::Outdated).unwrap_or(why);
+                let why = host_problem(inventory, address)
+                    .filter(|_| kind != DriftKind::Outdated)
+                    .unwrap_or(why);
                 add(Some(address), kind, why);
-            } else if cluster_state.is_some_and(|cluster_state| cluster_state.intent(address).is_some()) {
-                add(Some(address), DriftKind::Stabilizing, "stabilizing".to_owned());
-            } else if !seen.nodes.get(address).into_iter().flatten().all(|node| has_labels_of(group, node)) {
-                add(Some(address), DriftKind::Stabilizing, "labels are outdated".to_owned());
+            } else if cluster_state
+                .is_some_and(|cluster_state| cluster_state.intent(address).is_some())
+            {
+                add(
+                    Some(address),
+                    DriftKind::Stabilizing,
+                    "stabilizing".to_owned(),
+                );
+            } else if !seen
+                .nodes
+                .get(address)
+                .into_iter()
+                .flatten()
+                .all(|node| has_labels_of(group, node))
+            {
+                add(
+                    Some(address),
+                    DriftKind::Stabilizing,
+                    "labels are outdated".to_owned(),
+                );
             }
         }
     }
     for (address, machines) in &seen.machines {
         if spec.content_of(address).is_none() {
             let ids: Vec<&str> = machines.iter().map(|machine| machine.id.as_str()).collect();
-            add(Some(address), DriftKind::NotReady, format!("machine {} is being removed", ids.join(", ")));
+            add(
+                Some(address),
+                DriftKind::NotReady,
+                format!("machine {} is being removed", ids.join(", ")),
+            );
         }
     }
-    for address in seen.nodes.keys().filter(|address| spec.content_of(address).is_none()) {
+    for address in seen
+        .nodes
+        .keys()
+        .filter(|address| spec.content_of(address).is_none())
+    {
         if !seen.machines.contains_key(address) {
-            add(Some(address), DriftKind::NotReady, "node is being removed from the Swarm".to_owned());
+            add(
+                Some(address),
+                DriftKind::NotReady,
+                "node is being removed from the Swarm".to_owned(),
+            );
         }
     }
     found.append(&mut harmless);
@@ -120,7 +196,9 @@ pub fn host_problem(inventory: &Inventory, address: &Address) -> Option<String> 
 fn runs_setup(inventory: &Inventory, address: &Address) -> bool {
     // The first check saves a search in clusters with thousands of machines.
     !inventory.busy.is_empty()
-        && inventory.machines_of(address).any(|machine| inventory.busy.get(&machine.id) == Some(&HostWork::Setup))
+        && inventory
+            .machines_of(address)
+            .any(|machine| inventory.busy.get(&machine.id) == Some(&HostWork::Setup))
 }
 
 /// Machines, volumes and nodes by address. Terminated machines are left out.
@@ -145,11 +223,21 @@ impl<'a> Observed<'a> {
             is_complete: inventory.complete,
             termination_reasons: termination_reasons(inventory),
         };
-        for machine in inventory.machines.iter().filter(|machine| !machine.state.is_terminal()) {
-            seen.machines.entry(&machine.ownership.address).or_default().push(machine);
+        for machine in inventory
+            .machines
+            .iter()
+            .filter(|machine| !machine.state.is_terminal())
+        {
+            seen.machines
+                .entry(&machine.ownership.address)
+                .or_default()
+                .push(machine);
         }
         for volume in &inventory.volumes {
-            seen.volumes.entry(&volume.ownership.address).or_default().push(volume);
+            seen.volumes
+                .entry(&volume.ownership.address)
+                .or_default()
+                .push(volume);
         }
         for node in swarm.iter().flat_map(|swarm| &swarm.nodes) {
             if let Some(address) = &node.address {
@@ -167,25 +255,43 @@ impl<'a> Observed<'a> {
             }
             None | Some([]) => {
                 return not_ready(match self.termination_reasons.get(address) {
-                    Some(reason) => format!("no machine; the provider terminated the last one: {reason}"),
+                    Some(reason) => {
+                        format!("no machine; the provider terminated the last one: {reason}")
+                    }
                     None => "no machine".to_owned(),
                 });
             }
             Some([machine]) => *machine,
-            Some(machines) if address.slot().is_some() && machines.iter().any(|it| self.serves(address, it)) => {
-                return Some((DriftKind::Outdated, format!("one of its {} machines will be removed", machines.len())));
+            Some(machines)
+                if address.slot().is_some()
+                    && machines.iter().any(|it| self.serves(address, it)) =>
+            {
+                return Some((
+                    DriftKind::Outdated,
+                    format!("one of its {} machines will be removed", machines.len()),
+                ));
             }
             Some(machines) => return not_ready(format!("{} machines are running", machines.len())),
         };
         if machine.state != MachineState::Running {
-            return not_ready(format!("machine {} {}", machine.id, machine_state(machine.state)));
+            return not_ready(format!(
+                "machine {} {}",
+                machine.id,
+                machine_state(machine.state)
+            ));
         }
-        if let Some((actual, wanted)) = machine.ip.zip(spec.members.get(address).and_then(|member| member.ip))
+        if let Some((actual, wanted)) = machine
+            .ip
+            .zip(spec.members.get(address).and_then(|member| member.ip))
             && actual != wanted
         {
             return not_ready(Condition::WrongIp { actual, wanted }.to_string());
         }
-        if spec.members.get(address).is_some_and(|member| member.volume.is_some()) {
+        if spec
+            .members
+            .get(address)
+            .is_some_and(|member| member.volume.is_some())
+        {
             let volumes = self.volumes.get(address).into_iter().flatten();
             let mut holders = volumes.filter_map(|volume| volume.holder());
             if !holders.any(|holder| holder.attached && holder.machine == machine.id) {
@@ -201,48 +307,84 @@ impl<'a> Observed<'a> {
             return found;
         }
         let is_current = spec.content_of(address) == Some(&machine.ownership.content);
-        (!is_current).then(|| (DriftKind::Outdated, format!("machine {} is outdated", machine.id)))
+        (!is_current).then(|| {
+            (
+                DriftKind::Outdated,
+                format!("machine {} is outdated", machine.id),
+            )
+        })
     }
 
     /// True if a machine runs with a ready node.
     fn serves(&self, address: &Address, machine: &Machine) -> bool {
-        let is_ready =
-            |node: &&Node| node.state == NodeState::Ready && node.generation == Some(machine.ownership.generation);
-        machine.state == MachineState::Running && self.nodes.get(address).into_iter().flatten().any(is_ready)
+        let is_ready = |node: &&Node| {
+            node.state == NodeState::Ready && node.generation == Some(machine.ownership.generation)
+        };
+        machine.state == MachineState::Running
+            && self.nodes.get(address).into_iter().flatten().any(is_ready)
     }
 
     fn service_drift(&self, address: &Address, machine: &Machine) -> Option<(DriftKind, String)> {
         let report = self.services.and_then(|services| services.get(address));
         match report.filter(|report| report.generation == machine.ownership.generation) {
-            Some(report) => report.failure.as_ref().map(|why| (DriftKind::NotReady, format!("service: {why}"))),
-            None => Some((DriftKind::Unknown, "its machine has not reported the state of its service yet".to_owned())),
+            Some(report) => report
+                .failure
+                .as_ref()
+                .map(|why| (DriftKind::NotReady, format!("service: {why}"))),
+            None => Some((
+                DriftKind::Unknown,
+                "its machine has not reported the state of its service yet".to_owned(),
+            )),
         }
     }
 
-    fn node_drift(&self, role: Role, address: &Address, machine: &Machine) -> Option<(DriftKind, String)> {
+    fn node_drift(
+        &self,
+        role: Role,
+        address: &Address,
+        machine: &Machine,
+    ) -> Option<(DriftKind, String)> {
         let not_ready = |why: String| Some((DriftKind::NotReady, why));
         if self.has_no_leader {
-            return Some((DriftKind::Unknown, "the Swarm has no leader that reports its nodes".to_owned()));
+            return Some((
+                DriftKind::Unknown,
+                "the Swarm has no leader that reports its nodes".to_owned(),
+            ));
         }
         let node = match self.nodes.get(address).map(Vec::as_slice) {
             None | Some([]) => return not_ready("node has not joined the Swarm yet".to_owned()),
             Some([node]) => *node,
             Some(_) if address.slot().is_some() && self.serves(address, machine) => {
-                return Some((DriftKind::Outdated, "the node of its former machine is being removed".to_owned()));
+                return Some((
+                    DriftKind::Outdated,
+                    "the node of its former machine is being removed".to_owned(),
+                ));
             }
             Some(nodes) => return not_ready(format!("{} nodes in the Swarm", nodes.len())),
         };
         // The Swarm reports the node of the former machine as ready until it misses its heartbeats.
-        if node.generation.is_some_and(|generation| generation != machine.ownership.generation) {
+        if node
+            .generation
+            .is_some_and(|generation| generation != machine.ownership.generation)
+        {
             return not_ready("node has not joined the Swarm yet".to_owned());
         }
-        let is_unreachable = node.manager.is_some_and(|status| status.reachability == Reachability::Unreachable);
+        let is_unreachable = node
+            .manager
+            .is_some_and(|status| status.reachability == Reachability::Unreachable);
         if node.is_unknown() && !is_unreachable {
-            return Some((DriftKind::Unknown, "the new Swarm leader has not heard from its node yet".to_owned()));
+            return Some((
+                DriftKind::Unknown,
+                "the new Swarm leader has not heard from its node yet".to_owned(),
+            ));
         }
         match role {
-            Role::Manager if node.manager.is_none() => not_ready("node is not a manager".to_owned()),
-            Role::Manager if !node.is_healthy_voter() => not_ready("node is not a reachable manager".to_owned()),
+            Role::Manager if node.manager.is_none() => {
+                not_ready("node is not a manager".to_owned())
+            }
+            Role::Manager if !node.is_healthy_voter() => {
+                not_ready("node is not a reachable manager".to_owned())
+            }
             Role::Worker if node.state != NodeState::Ready => not_ready("node is down".to_owned()),
             Role::Manager | Role::Worker | Role::Plain | Role::Stateful => None,
         }
@@ -267,9 +409,18 @@ pub const fn machine_state(state: MachineState) -> &'static str {
 fn termination_reasons(inventory: &Inventory) -> BTreeMap<&Address, &str> {
     let is_newest = |machine: &&Machine| {
         let own = &machine.ownership;
-        inventory.machines_of(&own.address).all(|other| other.ownership.generation <= own.generation)
+        inventory
+            .machines_of(&own.address)
+            .all(|other| other.ownership.generation <= own.generation)
     };
-    let terminated = inventory.machines.iter().filter(|machine| machine.state.is_terminal());
-    let with_reason = terminated.filter_map(|machine| Some((machine, inventory.termination_reason(machine)?)));
-    with_reason.filter(|(machine, _)| is_newest(machine)).map(|(it, reason)| (&it.ownership.address, reason)).collect()
+    let terminated = inventory
+        .machines
+        .iter()
+        .filter(|machine| machine.state.is_terminal());
+    let with_reason =
+        terminated.filter_map(|machine| Some((machine, inventory.termination_reason(machine)?)));
+    with_reason
+        .filter(|(machine, _)| is_newest(machine))
+        .map(|(it, reason)| (&it.ownership.address, reason))
+        .collect()
 }

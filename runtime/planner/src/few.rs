@@ -1,4 +1,5 @@
-//! A list that usually has one item. `SmallVec` does not fit, because it makes the lifetime of its items invariant.
+//! A list that usually has one item. `SmallVec` does not fit, because it makes the lifetime of its
+//! items invariant.
 
 use std::ops::Deref;
 

@@ -1,20 +1,22 @@
-//! Identity of Swarm nodes, from evidence that a node cannot forge: a manager's record, or the machine at its IP address.
+//! Identity of Swarm nodes, from evidence that a node cannot forge: a manager's record, or the
+//! machine at its IP address.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use kit_model::{
-    Address, Claim, Generation, Inventory, Leadership, MEMBER_LABEL, Machine, MachineState, Node, NodeState,
-    Observation, SwarmView,
+    Address, Claim, Generation, Inventory, Leadership, MEMBER_LABEL, Machine, MachineState, Node,
+    NodeState, Observation, SwarmView,
 };
 
 use crate::plan::service_reports;
 
 /// Returns `swarm` with the proven member or slot and generation of each node.
 ///
-/// A node belongs to the member that a manager recorded for it, at any address. Without a record, it belongs to the member of the machine
-/// that `inventory` lists at the source address of its connection. The claim of its engine can only say that the node is from an earlier
-/// machine, or name its member after its machine is gone.
+/// A node belongs to the member that a manager recorded for it, at any address. Without a record,
+/// it belongs to the member of the machine that `inventory` lists at the source address of its
+/// connection. The claim of its engine can only say that the node is from an earlier machine, or
+/// name its member after its machine is gone.
 #[must_use]
 pub fn identify_nodes(swarm: &SwarmView, inventory: &Inventory) -> SwarmView {
     let machines = LiveMachines::from_inventory(inventory);
@@ -22,28 +24,57 @@ pub fn identify_nodes(swarm: &SwarmView, inventory: &Inventory) -> SwarmView {
         let (address, generation) = match node.labels.get(MEMBER_LABEL) {
             Some(member) => {
                 // The claim usually has the same address, which saves an allocation.
-                let claimed = node.claim.as_ref().map(|claim| &claim.address).filter(|it| it.as_str() == member);
-                let member = claimed.cloned().unwrap_or_else(|| Address::from(member.as_str()));
+                let claimed = node
+                    .claim
+                    .as_ref()
+                    .map(|claim| &claim.address)
+                    .filter(|it| it.as_str() == member);
+                let member = claimed
+                    .cloned()
+                    .unwrap_or_else(|| Address::from(member.as_str()));
                 let generation = machines.generation_of_recorded(node, &member);
                 (Some(member), generation)
             }
-            None => machines.identity_of(node).map(|claim| (claim.address, claim.generation)).unzip(),
+            None => machines
+                .identity_of(node)
+                .map(|claim| (claim.address, claim.generation))
+                .unzip(),
         };
-        Node { address, generation, ..node.clone() }
+        Node {
+            address,
+            generation,
+            ..node.clone()
+        }
     };
     let nodes = swarm.nodes.iter().map(identified).collect();
-    SwarmView { nodes, services: swarm.services.clone(), workload: swarm.workload.clone() }
+    SwarmView {
+        nodes,
+        services: swarm.services.clone(),
+        workload: swarm.workload.clone(),
+    }
 }
 
-/// Returns the nodes and services of an observation on the manager `me`, as in [`identify_nodes`]. If it leads, it knows that the leader's
-/// node is its own, even without a record and without engine labels.
+/// Returns the nodes and services of an observation on the manager `me`, as in [`identify_nodes`].
+/// If it leads, it knows that the leader's node is its own, even without a record and without
+/// engine labels.
 #[must_use]
-pub fn identify_observed(seen: &Observation, swarm: &SwarmView, inventory: &Inventory, me: &Address) -> SwarmView {
-    let mut swarm = SwarmView { services: service_reports(&seen.boot_reports), ..identify_nodes(swarm, inventory) };
-    let is_anonymous_leader = |node: &&mut Node| node.address.is_none() && node.manager.is_some_and(|it| it.leader);
+pub fn identify_observed(
+    seen: &Observation,
+    swarm: &SwarmView,
+    inventory: &Inventory,
+    me: &Address,
+) -> SwarmView {
+    let mut swarm = SwarmView {
+        services: service_reports(&seen.boot_reports),
+        ..identify_nodes(swarm, inventory)
+    };
+    let is_anonymous_leader =
+        |node: &&mut Node| node.address.is_none() && node.manager.is_some_and(|it| it.leader);
     if seen.leadership == Leadership::Leader
         && let Some(node) = swarm.nodes.iter_mut().find(is_anonymous_leader)
-        && let Some(machine) = inventory.machines_of(me).find(|machine| machine.state == MachineState::Running)
+        && let Some(machine) = inventory
+            .machines_of(me)
+            .find(|machine| machine.state == MachineState::Running)
     {
         (node.address, node.generation) = (Some(me.clone()), Some(machine.ownership.generation));
     }
@@ -58,18 +89,33 @@ struct LiveMachines<'a> {
 
 impl<'a> LiveMachines<'a> {
     fn from_inventory(inventory: &'a Inventory) -> Self {
-        let live = || inventory.machines.iter().filter(|machine| !machine.state.is_terminal());
+        let live = || {
+            inventory
+                .machines
+                .iter()
+                .filter(|machine| !machine.state.is_terminal())
+        };
         Self {
-            by_ip: live().filter_map(|machine| Some((machine.ip?, machine))).collect(),
+            by_ip: live()
+                .filter_map(|machine| Some((machine.ip?, machine)))
+                .collect(),
             by_identity: live()
-                .map(|machine| ((&machine.ownership.address, machine.ownership.generation), machine))
+                .map(|machine| {
+                    (
+                        (&machine.ownership.address, machine.ownership.generation),
+                        machine,
+                    )
+                })
                 .collect(),
         }
     }
 
     fn newest_of(&self, address: &'a Address) -> Option<&'a Machine> {
         let generations = (address, Generation(0))..=(address, Generation(u64::MAX));
-        self.by_identity.range(generations).next_back().map(|(_, machine)| *machine)
+        self.by_identity
+            .range(generations)
+            .next_back()
+            .map(|(_, machine)| *machine)
     }
 
     /// Returns the generation of the machine that runs, or ran, as the recorded node of `member`.
@@ -78,12 +124,18 @@ impl<'a> LiveMachines<'a> {
             return Some(claim.generation);
         }
         // Its engine has lost Kit's labels, for example because a person wrote `daemon.json` again.
-        let at_its_ip =
-            node.ip.and_then(|ip| self.by_ip.get(&ip).copied()).filter(|it| it.ownership.address == *member);
+        let at_its_ip = node
+            .ip
+            .and_then(|ip| self.by_ip.get(&ip).copied())
+            .filter(|it| it.ownership.address == *member);
         // The newest machine of a slot may be the successor of this node's.
         let is_slot = member.slot().is_some() && node.ip.is_some();
-        let machine = at_its_ip.or_else(|| self.newest_of(member).filter(|it| !is_slot || it.ip.is_none()))?;
-        let runs_there = node.state == NodeState::Ready || node.ip.is_none() || node.ip == machine.ip;
+        let machine = at_its_ip.or_else(|| {
+            self.newest_of(member)
+                .filter(|it| !is_slot || it.ip.is_none())
+        })?;
+        let runs_there =
+            node.state == NodeState::Ready || node.ip.is_none() || node.ip == machine.ip;
         runs_there.then_some(machine.ownership.generation)
     }
 
@@ -91,8 +143,11 @@ impl<'a> LiveMachines<'a> {
     fn identity_of(&self, node: &'a Node) -> Option<Claim> {
         let claim = node.claim.as_ref();
         // The leader and nodes that never connected have no source address.
-        let Some(ip) = node.ip else { return claim.cloned() };
-        let claimed = claim.and_then(|claim| self.by_identity.get(&(&claim.address, claim.generation)));
+        let Some(ip) = node.ip else {
+            return claim.cloned();
+        };
+        let claimed =
+            claim.and_then(|claim| self.by_identity.get(&(&claim.address, claim.generation)));
         if claimed.is_some_and(|machine| machine.ip.is_none_or(|own| own == ip)) {
             return claim.cloned();
         }
@@ -101,13 +156,26 @@ impl<'a> LiveMachines<'a> {
             return claim.cloned();
         }
         let Some(Machine { ownership, .. }) = self.by_ip.get(&ip) else {
-            // A node stays ready for some seconds after its machine is gone. It must not speak for a member that has a machine.
-            return claim.filter(|it| node.state != NodeState::Ready || self.newest_of(&it.address).is_none()).cloned();
+            // A node stays ready for some seconds after its machine is gone. It must not speak for
+            // a member that has a machine.
+            return claim
+                .filter(|it| {
+                    node.state != NodeState::Ready || self.newest_of(&it.address).is_none()
+                })
+                .cloned();
         };
-        // A node that claims a terminated machine had this IP address before, or it lies and harms only itself.
-        let former = claim.filter(|_| claimed.is_none()).map(|claim| claim.generation);
-        let generation = former.map_or(ownership.generation, |former| former.min(ownership.generation));
-        Some(Claim { address: ownership.address.clone(), generation })
+        // A node that claims a terminated machine had this IP address before, or it lies and harms
+        // only itself.
+        let former = claim
+            .filter(|_| claimed.is_none())
+            .map(|claim| claim.generation);
+        let generation = former.map_or(ownership.generation, |former| {
+            former.min(ownership.generation)
+        });
+        Some(Claim {
+            address: ownership.address.clone(),
+            generation,
+        })
     }
 }
 
@@ -121,26 +189,44 @@ mod tests {
     const W1: [u8; 4] = [10, 0, 0, 21];
 
     fn machine(address: &str, generation: u64, ip: [u8; 4], state: MachineState) -> Machine {
-        let (uid, address, generation) = ("u".into(), Address::from(address), Generation(generation));
+        let (uid, address, generation) =
+            ("u".into(), Address::from(address), Generation(generation));
         let token = Token::of_generation(&uid, &address, generation);
-        let ownership = OwnershipTags { uid, address, generation, content: "c".into(), token };
-        Machine { id: format!("i-{}", ownership.generation).as_str().into(), ownership, state, ip: Some(ip.into()) }
+        let ownership = OwnershipTags {
+            uid,
+            address,
+            generation,
+            content: "c".into(),
+            token,
+        };
+        Machine {
+            id: format!("i-{}", ownership.generation).as_str().into(),
+            ownership,
+            state,
+            ip: Some(ip.into()),
+        }
     }
 
-    /// A cluster with the manager `managers.m2` (generation 2) and the worker `workers.1` (generation 5).
+    /// A cluster with the manager `managers.m2` (generation 2) and the worker `workers.1`
+    /// (generation 5).
     fn inventory() -> Inventory {
         let machines = vec![
             machine("managers.m2", 2, M2, MachineState::Running),
             machine("workers.1", 5, W1, MachineState::Running),
         ];
-        Inventory { machines, ..Inventory::default() }
+        Inventory {
+            machines,
+            ..Inventory::default()
+        }
     }
 
     fn node(claim: Option<(&str, u64)>, ip: Option<[u8; 4]>, state: NodeState) -> Node {
         Node {
             id: "n".into(),
-            claim: claim
-                .map(|(address, generation)| Claim { address: address.into(), generation: Generation(generation) }),
+            claim: claim.map(|(address, generation)| Claim {
+                address: address.into(),
+                generation: Generation(generation),
+            }),
             address: None,
             generation: None,
             ip: ip.map(IpAddr::from),
@@ -155,9 +241,18 @@ mod tests {
     }
 
     fn identity(node: Node) -> Option<(String, Option<u64>)> {
-        let swarm = identify_nodes(&SwarmView { nodes: vec![node], ..SwarmView::default() }, &inventory());
+        let swarm = identify_nodes(
+            &SwarmView {
+                nodes: vec![node],
+                ..SwarmView::default()
+            },
+            &inventory(),
+        );
         let node = &swarm.nodes[0];
-        Some((node.address.as_ref()?.to_string(), node.generation.map(|generation| generation.0)))
+        Some((
+            node.address.as_ref()?.to_string(),
+            node.generation.map(|generation| generation.0),
+        ))
     }
 
     fn is(address: &str, generation: u64) -> Option<(String, Option<u64>)> {
@@ -170,7 +265,11 @@ mod tests {
         assert_eq!(identity(honest), is("workers.1", 5));
         let without_labels = node(None, Some(W1), NodeState::Ready);
         assert_eq!(identity(without_labels), is("workers.1", 5));
-        let elsewhere = node(Some(("workers.1", 5)), Some([192, 0, 2, 1]), NodeState::Ready);
+        let elsewhere = node(
+            Some(("workers.1", 5)),
+            Some([192, 0, 2, 1]),
+            NodeState::Ready,
+        );
         assert_eq!(identity(elsewhere), None);
     }
 
@@ -184,17 +283,34 @@ mod tests {
 
     #[test]
     fn worker_cannot_invent_a_member_or_a_generation() {
-        assert_eq!(identity(node(Some(("ghost.x", 99)), Some(W1), NodeState::Ready)), is("workers.1", 5));
-        assert_eq!(identity(node(Some(("workers.1", 99)), Some(W1), NodeState::Ready)), is("workers.1", 5));
-        assert_eq!(identity(node(Some(("managers.m2", 1)), Some(W1), NodeState::Ready)), is("workers.1", 1));
-        assert_eq!(identity(node(Some(("managers.m2", 1)), Some([192, 0, 2, 1]), NodeState::Ready)), None);
+        assert_eq!(
+            identity(node(Some(("ghost.x", 99)), Some(W1), NodeState::Ready)),
+            is("workers.1", 5)
+        );
+        assert_eq!(
+            identity(node(Some(("workers.1", 99)), Some(W1), NodeState::Ready)),
+            is("workers.1", 5)
+        );
+        assert_eq!(
+            identity(node(Some(("managers.m2", 1)), Some(W1), NodeState::Ready)),
+            is("workers.1", 1)
+        );
+        assert_eq!(
+            identity(node(
+                Some(("managers.m2", 1)),
+                Some([192, 0, 2, 1]),
+                NodeState::Ready
+            )),
+            None
+        );
     }
 
     #[test]
     fn recorded_node_needs_no_engine_labels() {
         let recorded = |member: &str, ip, state| {
             let mut node = node(None, ip, state);
-            std::sync::Arc::make_mut(&mut node.labels).insert(MEMBER_LABEL.to_owned(), member.to_owned());
+            std::sync::Arc::make_mut(&mut node.labels)
+                .insert(MEMBER_LABEL.to_owned(), member.to_owned());
             identity(node)
         };
         let leader = recorded("managers.m2", None, NodeState::Ready);
@@ -213,7 +329,8 @@ mod tests {
     #[test]
     fn recorded_node_belongs_to_its_member() {
         let recorded = |mut node: Node| {
-            std::sync::Arc::make_mut(&mut node.labels).insert(MEMBER_LABEL.to_owned(), "managers.m2".to_owned());
+            std::sync::Arc::make_mut(&mut node.labels)
+                .insert(MEMBER_LABEL.to_owned(), "managers.m2".to_owned());
             node
         };
         let unlabelled = recorded(node(None, Some(M2), NodeState::Ready));
@@ -227,7 +344,10 @@ mod tests {
     #[test]
     fn leader_is_identified_by_its_claim() {
         let mut leader = node(Some(("managers.m2", 2)), None, NodeState::Ready);
-        leader.manager = Some(ManagerStatus { leader: true, reachability: Reachability::Reachable });
+        leader.manager = Some(ManagerStatus {
+            leader: true,
+            reachability: Reachability::Reachable,
+        });
         assert_eq!(identity(leader), is("managers.m2", 2));
     }
 }

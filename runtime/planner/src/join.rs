@@ -1,17 +1,20 @@
-//! Which new machine may join the Swarm: join tickets, and the rotation of the Swarm's own join tokens.
+//! Which new machine may join the Swarm: join tickets, and the rotation of the Swarm's own join
+//! tokens.
 
 use std::collections::BTreeSet;
 use std::fmt;
 use std::net::IpAddr;
 
 use kit_model::{
-    Address, Approval, ClusterState, ClusterUid, Generation, Inventory, Machine, MachineState, Node, NodeRole,
-    NodeState, NonceHash, Now, OperationKind, Policy, Redemption, Role, Spec, SwarmView,
+    Address, Approval, ClusterState, ClusterUid, Generation, Inventory, Machine, MachineState,
+    Node, NodeRole, NodeState, NonceHash, Now, OperationKind, Policy, Redemption, Role, Spec,
+    SwarmView,
 };
 
 use crate::plan::state_limit;
 
-/// Maximum number of workers that join at the same time. Each needs about 110 bytes of the cluster state, for seconds. Others retry.
+/// Maximum number of workers that join at the same time. Each needs about 110 bytes of the cluster
+/// state, for seconds. Others retry.
 pub const MAX_JOINING: usize = 20;
 
 /// Request of a machine with its join ticket.
@@ -38,7 +41,8 @@ pub struct JoinRequest {
 pub enum JoinPurpose {
     /// To join the Swarm as a new node.
     ToJoin,
-    /// The secrets that its `setup` reads. A machine that returns as its former node needs them too.
+    /// The secrets that its `setup` reads. A machine that returns as its former node needs them
+    /// too.
     Secrets,
 }
 
@@ -139,7 +143,10 @@ impl TicketRejected {
     #[must_use]
     pub const fn passes(self) -> bool {
         use JoinDenied::{Formed, TooLate};
-        !matches!(self, Self::WrongTicket | Self::OtherNonce | Self::Denied(TooLate | Formed))
+        !matches!(
+            self,
+            Self::WrongTicket | Self::OtherNonce | Self::Denied(TooLate | Formed)
+        )
     }
 }
 
@@ -158,7 +165,8 @@ impl fmt::Display for TicketRejected {
     }
 }
 
-/// Checks that an operation creates a machine of this generation, and that its ticket is still valid.
+/// Checks that an operation creates a machine of this generation, and that its ticket is still
+/// valid.
 fn check_creation(
     state: &ClusterState,
     address: &Address,
@@ -169,13 +177,20 @@ fn check_creation(
     if state.paused.is_some() || state.destroying {
         return Err(JoinDenied::Stopped);
     }
-    let intent = state.intent(address).filter(|it| it.generation == generation && it.kind != OperationKind::Remove);
+    let intent = state
+        .intent(address)
+        .filter(|it| it.generation == generation && it.kind != OperationKind::Remove);
     let intent = intent.ok_or(JoinDenied::NotIntended)?;
     let is_valid = now.wall_ms <= intent.begun_wall_ms.saturating_add(policy.ticket_ms);
-    if is_valid { Ok(()) } else { Err(JoinDenied::TooLate) }
+    if is_valid {
+        Ok(())
+    } else {
+        Err(JoinDenied::TooLate)
+    }
 }
 
-/// Checks that `machine` may join as a new node: an operation creates it, the Swarm has no node of it, and its volume has no state.
+/// Checks that `machine` may join as a new node: an operation creates it, the Swarm has no node of
+/// it, and its volume has no state.
 fn may_join(
     state: &ClusterState,
     inventory: &Inventory,
@@ -199,11 +214,15 @@ fn may_join(
     }
     match inventory.volume_of(address) {
         None => Ok(()),
-        Some(volume) if volume.formed && !state.approvals.contains(&Approval::Rejoin(address.clone())) => {
+        Some(volume)
+            if volume.formed && !state.approvals.contains(&Approval::Rejoin(address.clone())) =>
+        {
             Err(JoinDenied::Formed)
         }
         Some(volume)
-            if volume.holder().is_some_and(|attachment| attachment.attached && attachment.machine == machine.id) =>
+            if volume.holder().is_some_and(|attachment| {
+                attachment.attached && attachment.machine == machine.id
+            }) =>
         {
             Ok(())
         }
@@ -215,12 +234,18 @@ fn may_join(
 ///
 /// # Errors
 /// The reason why it is rejected.
-pub fn precheck(state: &ClusterState, request: &JoinRequest, policy: &Policy, now: Now) -> Result<(), TicketRejected> {
+pub fn precheck(
+    state: &ClusterState,
+    request: &JoinRequest,
+    policy: &Policy,
+    now: Now,
+) -> Result<(), TicketRejected> {
     // First, so that requests without a ticket learn nothing.
     if !request.has_valid_ticket || request.uid != state.uid {
         return Err(TicketRejected::WrongTicket);
     }
-    check_creation(state, &request.address, request.generation, policy, now).map_err(TicketRejected::Denied)?;
+    check_creation(state, &request.address, request.generation, policy, now)
+        .map_err(TicketRejected::Denied)?;
     match redemption(state, request) {
         Some(redeemed) if redeemed.nonce != request.nonce => Err(TicketRejected::OtherNonce),
         _ => Ok(()),
@@ -246,10 +271,17 @@ pub fn redeem(
         return Err(TicketRejected::PartialListing);
     }
     let address = &request.address;
-    let is_own =
-        |machine: &&Machine| machine.ownership.generation == request.generation && !machine.state.is_terminal();
-    let machine = inventory.machines_of(address).find(is_own).ok_or(TicketRejected::NoMachine)?;
-    let known = [spec.members.get(address).and_then(|member| member.ip), machine.ip];
+    let is_own = |machine: &&Machine| {
+        machine.ownership.generation == request.generation && !machine.state.is_terminal()
+    };
+    let machine = inventory
+        .machines_of(address)
+        .find(is_own)
+        .ok_or(TicketRejected::NoMachine)?;
+    let known = [
+        spec.members.get(address).and_then(|member| member.ip),
+        machine.ip,
+    ];
     if !known.iter().flatten().all(|ip| *ip == request.from) || known == [None, None] {
         return Err(TicketRejected::OtherAddress);
     }
@@ -265,22 +297,37 @@ pub fn redeem(
         Some(Role::Worker) => NodeRole::Worker,
         // It only gets the secrets of its `setup`.
         Some(Role::Stateful) if !joins => NodeRole::Worker,
-        Some(Role::Plain | Role::Stateful) | None => return Err(TicketRejected::Denied(JoinDenied::NotIntended)),
+        Some(Role::Plain | Role::Stateful) | None => {
+            return Err(TicketRejected::Denied(JoinDenied::NotIntended));
+        }
     };
     let is_redeemed = redemption(state, request).is_some();
     if is_redeemed && (!joins || state.tokens_used.contains(&role)) {
-        return Ok(TicketAccepted { role, journal: None });
+        return Ok(TicketAccepted {
+            role,
+            journal: None,
+        });
     }
-    // `setup` runs before Docker. Afterwards the nonce is forgotten, and any process that can read the user data could use the ticket again.
-    if !joins && nodes.nodes_of(address).any(|node| is_node_of(node, address, request.generation)) {
+    // `setup` runs before Docker. Afterwards the nonce is forgotten, and any process that can read
+    // the user data could use the ticket again.
+    if !joins
+        && nodes
+            .nodes_of(address)
+            .any(|node| is_node_of(node, address, request.generation))
+    {
         return Err(TicketRejected::Denied(JoinDenied::Listed));
     }
     let mut next = Box::new(state.clone());
-    next.redeemed.retain(|address, redeemed| is_joining(state, nodes, address, redeemed, policy, now));
+    next.redeemed
+        .retain(|address, redeemed| is_joining(state, nodes, address, redeemed, policy, now));
     if !is_redeemed && role == NodeRole::Worker && next.redeemed.len() >= MAX_JOINING {
         return Err(TicketRejected::TooMany);
     }
-    let redemption = Redemption { generation: request.generation, role, nonce: request.nonce.clone() };
+    let redemption = Redemption {
+        generation: request.generation,
+        role,
+        nonce: request.nonce.clone(),
+    };
     next.redeemed.insert(address.clone(), redemption);
     if joins {
         next.tokens_used.insert(role);
@@ -288,12 +335,21 @@ pub fn redeem(
     if next.size() > state_limit(spec, address) {
         return Err(TicketRejected::JournalFull);
     }
-    Ok(TicketAccepted { role, journal: Some(next) })
+    Ok(TicketAccepted {
+        role,
+        journal: Some(next),
+    })
 }
 
-/// Returns the roles with a Swarm join token that must be rotated: it was used, and no machine with it is still joining.
+/// Returns the roles with a Swarm join token that must be rotated: it was used, and no machine with
+/// it is still joining.
 #[must_use]
-pub fn tokens_to_rotate(state: &ClusterState, nodes: &SwarmView, policy: &Policy, now: Now) -> BTreeSet<NodeRole> {
+pub fn tokens_to_rotate(
+    state: &ClusterState,
+    nodes: &SwarmView,
+    policy: &Policy,
+    now: Now,
+) -> BTreeSet<NodeRole> {
     let mut roles = state.tokens_used.clone();
     for (address, redeemed) in &state.redeemed {
         if is_joining(state, nodes, address, redeemed, policy, now) {
@@ -308,13 +364,17 @@ pub fn tokens_to_rotate(state: &ClusterState, nodes: &SwarmView, policy: &Policy
 pub fn tokens_rotated(state: &ClusterState, roles: &BTreeSet<NodeRole>) -> Box<ClusterState> {
     let mut next = Box::new(state.clone());
     next.tokens_used.retain(|role| !roles.contains(role));
-    next.redeemed.retain(|_, redeemed| !roles.contains(&redeemed.role));
+    next.redeemed
+        .retain(|_, redeemed| !roles.contains(&redeemed.role));
     next
 }
 
 /// The earlier redemption of the same ticket.
 fn redemption<'s>(state: &'s ClusterState, request: &JoinRequest) -> Option<&'s Redemption> {
-    state.redeemed.get(&request.address).filter(|redeemed| redeemed.generation == request.generation)
+    state
+        .redeemed
+        .get(&request.address)
+        .filter(|redeemed| redeemed.generation == request.generation)
 }
 
 /// True if a machine redeemed its ticket, may still join, and the Swarm has no node of it.
@@ -327,12 +387,17 @@ fn is_joining(
     now: Now,
 ) -> bool {
     let is_valid = state.intent(address).is_some_and(|intent| {
-        intent.generation == redeemed.generation && now.wall_ms <= intent.begun_wall_ms.saturating_add(policy.ticket_ms)
+        intent.generation == redeemed.generation
+            && now.wall_ms <= intent.begun_wall_ms.saturating_add(policy.ticket_ms)
     });
-    is_valid && !nodes.nodes_of(address).any(|node| is_node_of(node, address, redeemed.generation))
+    is_valid
+        && !nodes
+            .nodes_of(address)
+            .any(|node| is_node_of(node, address, redeemed.generation))
 }
 
-/// True if the machine of this generation has joined as `node`. A node that is down and has no engine labels may be from an earlier one.
+/// True if the machine of this generation has joined as `node`. A node that is down and has no
+/// engine labels may be from an earlier one.
 fn is_node_of(node: &Node, address: &Address, generation: Generation) -> bool {
     node.generation == Some(generation) && (node.claims(address) || node.state == NodeState::Ready)
 }
@@ -340,8 +405,8 @@ fn is_node_of(node: &Node, address: &Address, generation: Generation) -> bool {
 #[cfg(test)]
 mod tests {
     use kit_model::{
-        Attachment, Availability, Generation, ManagerStatus, Node, NodeRole, NodeState, Operation, OwnershipTags,
-        Reachability, Token, Volume, VolumeState,
+        Attachment, Availability, Generation, ManagerStatus, Node, NodeRole, NodeState, Operation,
+        OwnershipTags, Reachability, Token, Volume, VolumeState,
     };
 
     use super::*;
@@ -368,12 +433,39 @@ mod tests {
         let operation = serde_json::json!({
             "kind": "create", "generation": 4, "revision": "sha256:1", "begun_wall_ms": 1000,
         });
-        state.operations.insert("managers.m2".into(), operation_of(operation));
-        let machine = Machine { id: "i-1".into(), ownership: ownership(), state: MachineState::Running, ip: None };
-        let held = VolumeState::Held(Attachment { machine: "i-1".into(), attached: true });
-        let volume = Volume { id: "v".into(), ownership: ownership(), state: held, formed: false };
-        let inventory = Inventory { machines: vec![machine], volumes: vec![volume], ..Inventory::default() };
-        World { state, inventory, nodes: SwarmView::default(), now: Now { wall_ms: 2000, ..Now::default() } }
+        state
+            .operations
+            .insert("managers.m2".into(), operation_of(operation));
+        let machine = Machine {
+            id: "i-1".into(),
+            ownership: ownership(),
+            state: MachineState::Running,
+            ip: None,
+        };
+        let held = VolumeState::Held(Attachment {
+            machine: "i-1".into(),
+            attached: true,
+        });
+        let volume = Volume {
+            id: "v".into(),
+            ownership: ownership(),
+            state: held,
+            formed: false,
+        };
+        let inventory = Inventory {
+            machines: vec![machine],
+            volumes: vec![volume],
+            ..Inventory::default()
+        };
+        World {
+            state,
+            inventory,
+            nodes: SwarmView::default(),
+            now: Now {
+                wall_ms: 2000,
+                ..Now::default()
+            },
+        }
     }
 
     fn operation_of(value: serde_json::Value) -> Operation {
@@ -383,14 +475,20 @@ mod tests {
     fn node(generation: u64, voter: bool) -> Node {
         Node {
             id: "n".into(),
-            claim: Some(kit_model::Claim { address: "managers.m2".into(), generation: Generation(generation) }),
+            claim: Some(kit_model::Claim {
+                address: "managers.m2".into(),
+                generation: Generation(generation),
+            }),
             address: Some("managers.m2".into()),
             generation: Some(Generation(generation)),
             ip: None,
             role: NodeRole::Manager,
             availability: Availability::Active,
             state: NodeState::Down,
-            manager: voter.then_some(ManagerStatus { leader: false, reachability: Reachability::Unreachable }),
+            manager: voter.then_some(ManagerStatus {
+                leader: false,
+                reachability: Reachability::Unreachable,
+            }),
             running_tasks: 0,
             labels: std::sync::Arc::default(),
             version: 1,
@@ -404,23 +502,60 @@ mod tests {
             (|_| {}, Ok(())),
             (|it| it.inventory.volumes.clear(), Ok(())),
             (|it| it.nodes.nodes.push(node(3, false)), Ok(())),
-            (|it| it.nodes.nodes.push(node(3, true)), Err(JoinDenied::Listed)),
-            (|it| it.nodes.nodes.push(node(4, false)), Err(JoinDenied::Listed)),
-            (|it| it.inventory.volumes[0].formed = true, Err(JoinDenied::Formed)),
-            (|it| it.inventory.volumes[0].state = VolumeState::Available, Err(JoinDenied::NoVolume)),
-            (|it| it.inventory.machines[0].state = MachineState::Stopped, Err(JoinDenied::NotRunning)),
-            (|it| it.inventory.machines[0].ownership.generation = Generation(3), Err(JoinDenied::NotIntended)),
-            (|it| it.inventory.machines[0].ownership.uid = "v".into(), Err(JoinDenied::NotIntended)),
-            (|it| it.state.operations.clear(), Err(JoinDenied::NotIntended)),
-            (|it| it.now.wall_ms = 1001 + Policy::default().ticket_ms, Err(JoinDenied::TooLate)),
+            (
+                |it| it.nodes.nodes.push(node(3, true)),
+                Err(JoinDenied::Listed),
+            ),
+            (
+                |it| it.nodes.nodes.push(node(4, false)),
+                Err(JoinDenied::Listed),
+            ),
+            (
+                |it| it.inventory.volumes[0].formed = true,
+                Err(JoinDenied::Formed),
+            ),
+            (
+                |it| it.inventory.volumes[0].state = VolumeState::Available,
+                Err(JoinDenied::NoVolume),
+            ),
+            (
+                |it| it.inventory.machines[0].state = MachineState::Stopped,
+                Err(JoinDenied::NotRunning),
+            ),
+            (
+                |it| it.inventory.machines[0].ownership.generation = Generation(3),
+                Err(JoinDenied::NotIntended),
+            ),
+            (
+                |it| it.inventory.machines[0].ownership.uid = "v".into(),
+                Err(JoinDenied::NotIntended),
+            ),
+            (
+                |it| it.state.operations.clear(),
+                Err(JoinDenied::NotIntended),
+            ),
+            (
+                |it| it.now.wall_ms = 1001 + Policy::default().ticket_ms,
+                Err(JoinDenied::TooLate),
+            ),
             (|it| it.state.destroying = true, Err(JoinDenied::Stopped)),
-            (|it| it.state.paused = Some("maintenance".to_owned()), Err(JoinDenied::Stopped)),
+            (
+                |it| it.state.paused = Some("maintenance".to_owned()),
+                Err(JoinDenied::Stopped),
+            ),
         ];
         for (number, (change, expected)) in table.into_iter().enumerate() {
             let mut it = world();
             change(&mut it);
             let machine = it.inventory.machines[0].clone();
-            let result = may_join(&it.state, &it.inventory, &it.nodes, &machine, &Policy::default(), it.now);
+            let result = may_join(
+                &it.state,
+                &it.inventory,
+                &it.nodes,
+                &machine,
+                &Policy::default(),
+                it.now,
+            );
             assert_eq!(result, expected, "row {number}");
         }
     }

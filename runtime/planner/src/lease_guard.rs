@@ -52,11 +52,18 @@ impl fmt::Display for Refusal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::NoLease => write!(f, "no lease"),
-            Self::OtherEpoch { call, open } => write!(f, "the lease of epoch {call} was replaced by epoch {open}"),
-            Self::TooLate { left_ms, needed_ms } => {
-                write!(f, "the lease expires in {left_ms} ms; {needed_ms} ms are needed")
+            Self::OtherEpoch { call, open } => {
+                write!(f, "the lease of epoch {call} was replaced by epoch {open}")
             }
-            Self::NotForRecovery => write!(f, "automatic quorum recovery may not send this request"),
+            Self::TooLate { left_ms, needed_ms } => {
+                write!(
+                    f,
+                    "the lease expires in {left_ms} ms; {needed_ms} ms are needed"
+                )
+            }
+            Self::NotForRecovery => {
+                write!(f, "automatic quorum recovery may not send this request")
+            }
         }
     }
 }
@@ -67,25 +74,33 @@ impl LeaseGuard {
     /// Allows no request.
     #[must_use]
     pub const fn closed() -> Self {
-        Self { allowed: Allowed::Nothing }
+        Self {
+            allowed: Allowed::Nothing,
+        }
     }
 
     /// Allows the requests of this lease.
     #[must_use]
     pub const fn lease(lease: Lease) -> Self {
-        Self { allowed: Allowed::Lease(lease) }
+        Self {
+            allowed: Allowed::Lease(lease),
+        }
     }
 
     /// Allows the requests of a quorum recovery.
     #[must_use]
     pub const fn recovery(not_after_boot_ms: u64) -> Self {
-        Self { allowed: Allowed::Recovery { not_after_boot_ms } }
+        Self {
+            allowed: Allowed::Recovery { not_after_boot_ms },
+        }
     }
 
     /// Allows only requests of an operator.
     #[must_use]
     pub const fn operator() -> Self {
-        Self { allowed: Allowed::Operator }
+        Self {
+            allowed: Allowed::Operator,
+        }
     }
 
     /// Checks that `call` may be sent now.
@@ -96,9 +111,16 @@ impl LeaseGuard {
         match (self.allowed, call.authority) {
             (Allowed::Lease(lease), Authority::Lease(epoch)) => {
                 if epoch != lease.epoch {
-                    return Err(Refusal::OtherEpoch { call: epoch, open: lease.epoch });
+                    return Err(Refusal::OtherEpoch {
+                        call: epoch,
+                        open: lease.epoch,
+                    });
                 }
-                in_time(lease.not_after_boot_ms.min(call.not_after_boot_ms), policy, now)
+                in_time(
+                    lease.not_after_boot_ms.min(call.not_after_boot_ms),
+                    policy,
+                    now,
+                )
             }
             (Allowed::Recovery { not_after_boot_ms }, Authority::Recovery) => {
                 let is_allowed = matches!(
@@ -113,7 +135,9 @@ impl LeaseGuard {
                 }
                 in_time(not_after_boot_ms.min(call.not_after_boot_ms), policy, now)
             }
-            (Allowed::Operator, Authority::Operator) => in_time(call.not_after_boot_ms, policy, now),
+            (Allowed::Operator, Authority::Operator) => {
+                in_time(call.not_after_boot_ms, policy, now)
+            }
             _ => Err(Refusal::NoLease),
         }
     }
@@ -122,7 +146,11 @@ impl LeaseGuard {
 fn in_time(not_after_boot_ms: u64, policy: &Policy, now: Now) -> Result<(), Refusal> {
     let left_ms = not_after_boot_ms.saturating_sub(now.boot_ms);
     let needed_ms = policy.lease_margin_ms;
-    if left_ms < needed_ms || left_ms == 0 { Err(Refusal::TooLate { left_ms, needed_ms }) } else { Ok(()) }
+    if left_ms < needed_ms || left_ms == 0 {
+        Err(Refusal::TooLate { left_ms, needed_ms })
+    } else {
+        Ok(())
+    }
 }
 
 #[cfg(test)]
@@ -132,45 +160,95 @@ mod tests {
     use super::*;
 
     fn call(authority: Authority, action: Action) -> Call {
-        Call { id: CallId(1), address: Address::from("managers.m1"), authority, not_after_boot_ms: 10_000, action }
+        Call {
+            id: CallId(1),
+            address: Address::from("managers.m1"),
+            authority,
+            not_after_boot_ms: 10_000,
+            action,
+        }
     }
 
     fn start() -> Action {
-        Action::StartMachine { machine: MachineId::from("i-1") }
+        Action::StartMachine {
+            machine: MachineId::from("i-1"),
+        }
     }
 
     fn at(boot_ms: u64) -> Now {
-        Now { boot_ms, wall_ms: 0 }
+        Now {
+            boot_ms,
+            wall_ms: 0,
+        }
     }
 
     #[test]
     fn lease_allows_its_epoch_until_the_margin() {
         let policy = Policy::default();
-        let guard = LeaseGuard::lease(Lease { epoch: Epoch(7), not_after_boot_ms: 10_000 });
+        let guard = LeaseGuard::lease(Lease {
+            epoch: Epoch(7),
+            not_after_boot_ms: 10_000,
+        });
         let call = call(Authority::Lease(Epoch(7)), start());
         assert_eq!(guard.admit(&call, &policy, at(9_000)), Ok(()));
-        assert_eq!(guard.admit(&call, &policy, at(9_001)), Err(Refusal::TooLate { left_ms: 999, needed_ms: 1_000 }));
+        assert_eq!(
+            guard.admit(&call, &policy, at(9_001)),
+            Err(Refusal::TooLate {
+                left_ms: 999,
+                needed_ms: 1_000
+            })
+        );
         let other = super::tests::call(Authority::Lease(Epoch(6)), start());
-        assert_eq!(guard.admit(&other, &policy, at(0)), Err(Refusal::OtherEpoch { call: Epoch(6), open: Epoch(7) }));
+        assert_eq!(
+            guard.admit(&other, &policy, at(0)),
+            Err(Refusal::OtherEpoch {
+                call: Epoch(6),
+                open: Epoch(7)
+            })
+        );
     }
 
     #[test]
     fn quorum_recovery_terminates_nothing() {
         let policy = Policy::default();
         let guard = LeaseGuard::recovery(10_000);
-        assert_eq!(guard.admit(&call(Authority::Recovery, start()), &policy, at(0)), Ok(()));
-        let take = Action::ForceDetach { volume: kit_model::VolumeId::from("vol-1"), machine: MachineId::from("i-1") };
-        assert_eq!(guard.admit(&call(Authority::Recovery, take), &policy, at(0)), Ok(()));
-        let end = Action::TerminateMachine { machine: MachineId::from("i-1") };
-        assert_eq!(guard.admit(&call(Authority::Recovery, end), &policy, at(0)), Err(Refusal::NotForRecovery));
-        assert_eq!(guard.admit(&call(Authority::Lease(Epoch(1)), start()), &policy, at(0)), Err(Refusal::NoLease));
+        assert_eq!(
+            guard.admit(&call(Authority::Recovery, start()), &policy, at(0)),
+            Ok(())
+        );
+        let take = Action::ForceDetach {
+            volume: kit_model::VolumeId::from("vol-1"),
+            machine: MachineId::from("i-1"),
+        };
+        assert_eq!(
+            guard.admit(&call(Authority::Recovery, take), &policy, at(0)),
+            Ok(())
+        );
+        let end = Action::TerminateMachine {
+            machine: MachineId::from("i-1"),
+        };
+        assert_eq!(
+            guard.admit(&call(Authority::Recovery, end), &policy, at(0)),
+            Err(Refusal::NotForRecovery)
+        );
+        assert_eq!(
+            guard.admit(&call(Authority::Lease(Epoch(1)), start()), &policy, at(0)),
+            Err(Refusal::NoLease)
+        );
     }
 
     #[test]
     fn closed_guard_allows_nothing() {
         let policy = Policy::default();
-        for authority in [Authority::Lease(Epoch(0)), Authority::Recovery, Authority::Operator] {
-            assert_eq!(LeaseGuard::closed().admit(&call(authority, start()), &policy, at(0)), Err(Refusal::NoLease));
+        for authority in [
+            Authority::Lease(Epoch(0)),
+            Authority::Recovery,
+            Authority::Operator,
+        ] {
+            assert_eq!(
+                LeaseGuard::closed().admit(&call(authority, start()), &policy, at(0)),
+                Err(Refusal::NoLease)
+            );
         }
     }
 }

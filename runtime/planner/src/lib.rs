@@ -1,6 +1,8 @@
-//! All decisions of the runtime, without I/O: [`plan`], the quorum rule, the [`LeaseGuard`] and the [`Reconciler`].
+//! All decisions of the runtime, without I/O: [`plan`], the quorum rule, the [`LeaseGuard`] and the
+//! [`Reconciler`].
 //!
-//! The crate has no clock, no randomness and no provider names. The same input gives the same output.
+//! The crate has no clock, no randomness and no provider names. The same input gives the same
+//! output.
 
 mod boot;
 mod budget;
@@ -22,26 +24,26 @@ mod reconciler;
 mod repair;
 
 pub use boot::{
-    BootRefusal, BootStep, DiskName, DiskStep, Found, FoundDisk, FoundRecord, FoundSwarm, SwarmEntry, VolumeRecord,
-    boot, boot_new_cluster, disk, may_restore,
+    BootRefusal, BootStep, DiskName, DiskStep, Found, FoundDisk, FoundRecord, FoundSwarm,
+    SwarmEntry, VolumeRecord, boot, boot_new_cluster, disk, may_restore,
 };
 pub use budget::{ServiceHealth, service_health};
 pub use change::{
-    ChangeRefused, MAX_HISTORY, MAX_PAUSE_REASON_CHARS, Resume, commit_revision, destroy, order, pause, resume,
-    rollback_target,
+    ChangeRefused, MAX_HISTORY, MAX_PAUSE_REASON_CHARS, Resume, commit_revision, destroy, order,
+    pause, resume, rollback_target,
 };
 pub use drift::{Drift, DriftKind, drift, host_problem, machine_state};
 pub use forecast::{AffectedService, ServiceForecast};
 pub use identity::{identify_nodes, identify_observed};
 pub use join::{
-    JoinDenied, JoinPurpose, JoinRequest, MAX_JOINING, TicketAccepted, TicketRejected, precheck, redeem,
-    tokens_rotated, tokens_to_rotate,
+    JoinDenied, JoinPurpose, JoinRequest, MAX_JOINING, TicketAccepted, TicketRejected, precheck,
+    redeem, tokens_rotated, tokens_to_rotate,
 };
 pub use lease_guard::{LeaseGuard, Refusal};
 pub use observed::Specs;
 pub use operator::{
-    ForceNewCluster, TeardownPlan, allow_rejoin, bootstrap, changed_tags, force_new_cluster, is_formed, outage,
-    plan_teardown, recover, restart, update_resources,
+    ForceNewCluster, TeardownPlan, allow_rejoin, bootstrap, changed_tags, force_new_cluster,
+    is_formed, outage, plan_teardown, recover, restart, update_resources,
 };
 pub use outlook::{MAX_REPORT_AGE_MS, Next, Outlook, Promise, outlook};
 pub use plan::{has_labels_of, membership, memberships, plan, service_reports};

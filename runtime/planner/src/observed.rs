@@ -1,13 +1,14 @@
-//! Observed machines, volumes and nodes, grouped by member; the health of each member; the loaded revisions.
+//! Observed machines, volumes and nodes, grouped by member; the health of each member; the loaded
+//! revisions.
 
 use std::cell::OnceCell;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use kit_model::{
-    Address, Approval, ClusterState, ContentHash, Inventory, Machine, MachineId, MachineState, Node, NodeRole,
-    NodeState, Operation, OperationKind, OwnershipTags, Reachability, RevisionId, Role, ServiceReport, Spec, SwarmView,
-    Token, Volume, VolumeState,
+    Address, Approval, ClusterState, ContentHash, Inventory, Machine, MachineId, MachineState,
+    Node, NodeRole, NodeState, Operation, OperationKind, OwnershipTags, Reachability, RevisionId,
+    Role, ServiceReport, Spec, SwarmView, Token, Volume, VolumeState,
 };
 
 use crate::few::Few;
@@ -37,20 +38,42 @@ pub(crate) struct ObservedMember<'a> {
 impl<'a> ObservedState<'a> {
     pub(crate) fn new(spec: &'a Spec, inventory: &'a Inventory, swarm: &'a SwarmView) -> Self {
         let mut members: BTreeMap<&Address, ObservedMember<'_>> = BTreeMap::new();
-        // Kit cannot terminate a host that does not answer. Once an operator removes it from the file, it counts as gone.
-        let is_given_up =
-            |it: &Machine| inventory.is_unreachable(&it.id) && spec.content_of(&it.ownership.address).is_none();
-        for machine in inventory.machines.iter().filter(|machine| !is_given_up(machine)) {
-            members.entry(&machine.ownership.address).or_default().machines.push(machine);
+        // Kit cannot terminate a host that does not answer. Once an operator removes it from the
+        // file, it counts as gone.
+        let is_given_up = |it: &Machine| {
+            inventory.is_unreachable(&it.id) && spec.content_of(&it.ownership.address).is_none()
+        };
+        for machine in inventory
+            .machines
+            .iter()
+            .filter(|machine| !is_given_up(machine))
+        {
+            members
+                .entry(&machine.ownership.address)
+                .or_default()
+                .machines
+                .push(machine);
         }
         for volume in &inventory.volumes {
-            members.entry(&volume.ownership.address).or_default().volumes.push(volume);
+            members
+                .entry(&volume.ownership.address)
+                .or_default()
+                .volumes
+                .push(volume);
         }
         for node in &swarm.nodes {
-            let Some(address) = &node.address else { continue };
-            // A worker at a manager's IP is that member's node only if a manager recorded it: an IP can be forged in a network.
-            let is_worker = node.role == NodeRole::Worker && node.manager.is_none() && node.state == NodeState::Ready;
-            let is_manager = || spec.group_of(address).is_some_and(|group| group.role == Role::Manager);
+            let Some(address) = &node.address else {
+                continue;
+            };
+            // A worker at a manager's IP is that member's node only if a manager recorded it: an IP
+            // can be forged in a network.
+            let is_worker = node.role == NodeRole::Worker
+                && node.manager.is_none()
+                && node.state == NodeState::Ready;
+            let is_manager = || {
+                spec.group_of(address)
+                    .is_some_and(|group| group.role == Role::Manager)
+            };
             if !(is_worker && is_manager()) || node.is_recorded_as(address) {
                 members.entry(address).or_default().nodes.push(node);
             }
@@ -58,8 +81,19 @@ impl<'a> ObservedState<'a> {
         for (address, report) in &swarm.services {
             members.entry(address).or_default().service = Some(report);
         }
-        let removed = members.keys().copied().filter(|address| spec.content_of(address).is_none()).collect();
-        Self { spec, inventory, swarm, members, nothing: ObservedMember::default(), removed }
+        let removed = members
+            .keys()
+            .copied()
+            .filter(|address| spec.content_of(address).is_none())
+            .collect();
+        Self {
+            spec,
+            inventory,
+            swarm,
+            members,
+            nothing: ObservedMember::default(),
+            removed,
+        }
     }
 
     pub(crate) fn member(&self, address: &Address) -> &ObservedMember<'a> {
@@ -68,13 +102,20 @@ impl<'a> ObservedState<'a> {
 
     /// Returns the machine of `address` that was created with `token`.
     pub(crate) fn created_with(&self, address: &Address, token: &str) -> Option<&'a Machine> {
-        self.member(address).machines.iter().copied().find(|machine| machine.ownership.token.as_str() == token)
+        self.member(address)
+            .machines
+            .iter()
+            .copied()
+            .find(|machine| machine.ownership.token.as_str() == token)
     }
 
     /// Returns the health of `address`, or `None` if the revision has no such group.
     pub(crate) fn health_of(&self, address: &Address) -> Option<MemberHealth> {
         let assess = |member: &ObservedMember<'_>| {
-            Some(member.assess(self.spec.group_of(address)?.role, self.spec.has_volume(address)))
+            Some(member.assess(
+                self.spec.group_of(address)?.role,
+                self.spec.has_volume(address),
+            ))
         };
         match self.members.get(address) {
             Some(member) => *member.health.get_or_init(|| assess(member)),
@@ -83,12 +124,14 @@ impl<'a> ObservedState<'a> {
     }
 
     pub(crate) fn is_healthy(&self, address: &Address) -> bool {
-        self.health_of(address).is_some_and(|health| health.is_healthy())
+        self.health_of(address)
+            .is_some_and(|health| health.is_healthy())
     }
 }
 
 impl<'a> ObservedMember<'a> {
-    /// Returns the health of this member. Of several machines, the newest one counts for volume and node.
+    /// Returns the health of this member. Of several machines, the newest one counts for volume and
+    /// node.
     pub(crate) fn assess(&self, role: Role, has_volume: bool) -> MemberHealth {
         let machine = self.newest();
         let volume = match (self.volume().map(|volume| &volume.state), machine) {
@@ -104,16 +147,26 @@ impl<'a> ObservedMember<'a> {
             (Some(_), _) => VolumeHealth::Detached,
             (None, _) => VolumeHealth::Missing,
         };
-        let voters = || self.nodes.iter().filter(|node| node.manager.is_some()).count();
+        let voters = || {
+            self.nodes
+                .iter()
+                .filter(|node| node.manager.is_some())
+                .count()
+        };
         let service = || match machine.and_then(|machine| self.service_on(machine)) {
             None => NodeHealth::Missing,
             Some(ServiceReport { failure: None, .. }) => NodeHealth::Ready,
             Some(_) => NodeHealth::Down,
         };
-        let node = match machine.and_then(|machine| self.node_of(machine)).map(|node| NodeHealth::of(role, node)) {
+        let node = match machine
+            .and_then(|machine| self.node_of(machine))
+            .map(|node| NodeHealth::of(role, node))
+        {
             _ if role == Role::Plain => NodeHealth::NotNeeded,
             _ if role == Role::Stateful => service(),
-            Some(NodeHealth::Ready) if role == Role::Manager && voters() > 1 => NodeHealth::StaleVoter,
+            Some(NodeHealth::Ready) if role == Role::Manager && voters() > 1 => {
+                NodeHealth::StaleVoter
+            }
             Some(health) => health,
             None => NodeHealth::Missing,
         };
@@ -122,49 +175,77 @@ impl<'a> ObservedMember<'a> {
             (0, _) | (_, None) => MachineHealth::Missing,
             _ => MachineHealth::Several,
         };
-        MemberHealth { machine, volume, node }
+        MemberHealth {
+            machine,
+            volume,
+            node,
+        }
     }
 
     /// Machines that are not terminated.
     pub(crate) fn live(&self) -> impl Iterator<Item = &'a Machine> + '_ {
-        self.machines.iter().copied().filter(|machine| !machine.state.is_terminal())
+        self.machines
+            .iter()
+            .copied()
+            .filter(|machine| !machine.state.is_terminal())
     }
 
     /// The newest machine that is not terminated.
     pub(crate) fn newest(&self) -> Option<&'a Machine> {
-        self.live().max_by_key(|machine| machine.ownership.generation)
+        self.live()
+            .max_by_key(|machine| machine.ownership.generation)
     }
 
     /// True if a machine of a slot runs, with a ready node if its role has one.
     pub(crate) fn serves(&self, machine: &Machine, role: Role) -> bool {
         machine.state == MachineState::Running
-            && (role == Role::Plain || self.node_of(machine).is_some_and(|node| node.state == NodeState::Ready))
+            && (role == Role::Plain
+                || self
+                    .node_of(machine)
+                    .is_some_and(|node| node.state == NodeState::Ready))
     }
 
-    /// The newest terminated machine. A recovery does not change the generation; there, the token names the replaced machine.
+    /// The newest terminated machine. A recovery does not change the generation; there, the token
+    /// names the replaced machine.
     pub(crate) fn dead(&self) -> Option<&'a Machine> {
         let is_replaced = |machine: &Machine| {
             let ownership = &machine.ownership;
             let next = |other: &Machine| {
-                Token::of_recovery(&ownership.uid, &ownership.address, &machine.id, &other.ownership.content)
+                Token::of_recovery(
+                    &ownership.uid,
+                    &ownership.address,
+                    &machine.id,
+                    &other.ownership.content,
+                )
             };
             // A recovery keeps the generation, or uses that of the volume.
             let mut others = self.machines.iter().filter(|other| other.id != machine.id);
             others.any(|other| {
-                other.ownership.generation <= ownership.generation && other.ownership.token.has_stem_of(&next(other))
+                other.ownership.generation <= ownership.generation
+                    && other.ownership.token.has_stem_of(&next(other))
             })
         };
-        let dead = self.machines.iter().copied().filter(|machine| machine.state.is_terminal() && !is_replaced(machine));
+        let dead = self
+            .machines
+            .iter()
+            .copied()
+            .filter(|machine| machine.state.is_terminal() && !is_replaced(machine));
         dead.max_by_key(|machine| (machine.ownership.generation, &machine.id))
     }
 
     pub(crate) fn machine(&self, id: &MachineId) -> Option<&'a Machine> {
-        self.machines.iter().copied().find(|machine| machine.id == *id)
+        self.machines
+            .iter()
+            .copied()
+            .find(|machine| machine.id == *id)
     }
 
     /// The newest volume.
     pub(crate) fn volume(&self) -> Option<&'a Volume> {
-        self.volumes.iter().copied().max_by_key(|volume| volume.ownership.generation)
+        self.volumes
+            .iter()
+            .copied()
+            .max_by_key(|volume| volume.ownership.generation)
     }
 
     /// True if one of its nodes has a vote, or is about to get one.
@@ -180,40 +261,64 @@ impl<'a> ObservedMember<'a> {
     /// True if the Swarm reports all nodes as down, or as unreachable voters.
     pub(crate) fn has_only_down_nodes(&self) -> bool {
         self.nodes.iter().all(|node| {
-            let is_unreachable = node.manager.is_some_and(|status| status.reachability == Reachability::Unreachable);
+            let is_unreachable = node
+                .manager
+                .is_some_and(|status| status.reachability == Reachability::Unreachable);
             !node.is_unknown() && (node.state != NodeState::Ready || is_unreachable)
         })
     }
 
-    /// The node of `machine`. Of several, one that is ready, then one that votes. A node without engine labels comes after one that
-    /// joins, because it may be from a former machine at the same IP address.
+    /// The node of `machine`. Of several, one that is ready, then one that votes. A node without
+    /// engine labels comes after one that joins, because it may be from a former machine at the
+    /// same IP address.
     pub(crate) fn node_of(&self, machine: &Machine) -> Option<&'a Node> {
-        let OwnershipTags { address, generation, .. } = &machine.ownership;
-        let own = self.nodes.iter().copied().filter(|node| node.generation == Some(*generation));
+        let OwnershipTags {
+            address,
+            generation,
+            ..
+        } = &machine.ownership;
+        let own = self
+            .nodes
+            .iter()
+            .copied()
+            .filter(|node| node.generation == Some(*generation));
         own.min_by_key(|node| {
             let is_doubtful = !node.claims(address) && node.state != NodeState::Down;
-            (node.state == NodeState::Down, is_doubtful, node.state != NodeState::Ready, node.manager.is_none())
+            (
+                node.state == NodeState::Down,
+                is_doubtful,
+                node.state != NodeState::Ready,
+                node.manager.is_none(),
+            )
         })
     }
 
     /// The report of `machine` about its stateful service.
     pub(crate) fn service_on(&self, machine: &Machine) -> Option<&'a ServiceReport> {
-        self.service.filter(|report| report.generation == machine.ownership.generation)
+        self.service
+            .filter(|report| report.generation == machine.ownership.generation)
     }
 
-    /// True if no machine can return as this node, which is required to remove it: each machine of the member is
-    /// terminated, or serves as another node. The caller confirms that machines which are not listed are gone.
+    /// True if no machine can return as this node, which is required to remove it: each machine of
+    /// the member is terminated, or serves as another node. The caller confirms that machines which
+    /// are not listed are gone.
     pub(crate) fn is_gone(&self, node: &Node) -> bool {
-        self.live().all(|machine| self.runs_as_another_node(machine, node))
+        self.live()
+            .all(|machine| self.runs_as_another_node(machine, node))
     }
 
-    /// True if `machine` runs as another node that is ready, with its own state on the member's only volume.
+    /// True if `machine` runs as another node that is ready, with its own state on the member's
+    /// only volume.
     fn runs_as_another_node(&self, machine: &Machine, node: &Node) -> bool {
-        let serves = self.node_of(machine).is_some_and(|own| own.id != node.id && own.state == NodeState::Ready);
+        let serves = self
+            .node_of(machine)
+            .is_some_and(|own| own.id != node.id && own.state == NodeState::Ready);
         let has_own_state = match self.volumes[..] {
             // Without a volume, the state is on the machine's own disk.
             [] => true,
-            [volume] => volume.holder().is_some_and(|holder| holder.machine == machine.id && holder.attached),
+            [volume] => volume
+                .holder()
+                .is_some_and(|holder| holder.machine == machine.id && holder.attached),
             _ => false,
         };
         let is_down = matches!(node.state, NodeState::Down | NodeState::Disconnected);
@@ -275,7 +380,8 @@ pub(crate) enum NodeHealth {
     Unknown,
     /// Not ready, or not reachable. Or the service is not healthy.
     Down,
-    /// The Swarm does not list a node of this machine. Or the machine has not reported the state of its service.
+    /// The Swarm does not list a node of this machine. Or the machine has not reported the state of
+    /// its service.
     Missing,
 }
 
@@ -283,7 +389,10 @@ impl MemberHealth {
     /// True if one machine runs with its volume, and its node is ready without a stale voter.
     pub(crate) const fn is_healthy(&self) -> bool {
         matches!(self.machine, MachineHealth::Single(MachineState::Running))
-            && matches!(self.volume, VolumeHealth::NotNeeded | VolumeHealth::Attached)
+            && matches!(
+                self.volume,
+                VolumeHealth::NotNeeded | VolumeHealth::Attached
+            )
             && matches!(self.node, NodeHealth::NotNeeded | NodeHealth::Ready)
     }
 
@@ -292,7 +401,9 @@ impl MemberHealth {
         match (self.machine, self.volume) {
             (_, VolumeHealth::Missing) => false,
             (MachineHealth::Several | MachineHealth::Single(MachineState::Unknown), _) => true,
-            (MachineHealth::Single(MachineState::Running), volume) => !matches!(volume, VolumeHealth::Detached),
+            (MachineHealth::Single(MachineState::Running), volume) => {
+                !matches!(volume, VolumeHealth::Detached)
+            }
             _ => false,
         }
     }
@@ -307,7 +418,9 @@ impl NodeHealth {
     fn of(role: Role, node: &Node) -> Self {
         match role {
             Role::Manager if node.is_healthy_voter() => Self::Ready,
-            Role::Manager if node.state == NodeState::Ready && node.manager.is_none() => Self::NotPromoted,
+            Role::Manager if node.state == NodeState::Ready && node.manager.is_none() => {
+                Self::NotPromoted
+            }
             Role::Worker if node.state == NodeState::Ready => Self::Ready,
             _ if node.is_unknown() => Self::Unknown,
             _ => Self::Down,
@@ -344,22 +457,31 @@ impl Specs {
         Some(self.get(&state.revision)?.scaled(state))
     }
 
-    /// Returns the revisions with the current counts in the committed one. The others have their maximum, so that a repair can use the
-    /// last good revision for each slot.
+    /// Returns the revisions with the current counts in the committed one. The others have their
+    /// maximum, so that a repair can use the last good revision for each slot.
     #[must_use]
     pub fn scaled(&self, state: &ClusterState) -> Self {
-        let scaled =
-            |spec: &Arc<Spec>| if spec.revision == state.revision { spec.scaled(state) } else { spec.at_maximum() };
+        let scaled = |spec: &Arc<Spec>| {
+            if spec.revision == state.revision {
+                spec.scaled(state)
+            } else {
+                spec.at_maximum()
+            }
+        };
         self.loaded.values().map(scaled).collect()
     }
 
     /// Returns the first revision in which the machine of `address` has this content.
     pub(crate) fn with_content(&self, address: &Address, content: &ContentHash) -> Option<&Spec> {
-        self.loaded.values().map(Arc::as_ref).find(|spec| spec.content_of(address) == Some(content))
+        self.loaded
+            .values()
+            .map(Arc::as_ref)
+            .find(|spec| spec.content_of(address) == Some(content))
     }
 
-    /// Returns a former revision while managers that the committed one removes may still vote. A recovery of the quorum needs them until
-    /// their demotion is committed. `swarm` is the last list of nodes, if one is known.
+    /// Returns a former revision while managers that the committed one removes may still vote. A
+    /// recovery of the quorum needs them until their demotion is committed. `swarm` is the last
+    /// list of nodes, if one is known.
     #[must_use]
     pub fn with_removed_voters(
         &self,
@@ -374,8 +496,15 @@ impl Specs {
                 && inventory.volume_of(address).is_some_and(|it| it.formed || state.operations.contains_key(*address))
                 && !self.has_left(state, inventory, swarm, address)
         };
-        let count = |spec: &Spec| spec.manager_group().map_or(0, |group| group.members.iter().filter(votes).count());
-        self.loaded.values().filter(|spec| count(spec) > 0).max_by_key(|spec| count(spec)).cloned()
+        let count = |spec: &Spec| {
+            spec.manager_group()
+                .map_or(0, |group| group.members.iter().filter(votes).count())
+        };
+        self.loaded
+            .values()
+            .filter(|spec| count(spec) > 0)
+            .max_by_key(|spec| count(spec))
+            .cloned()
     }
 
     /// True if the committed revision removes a manager, and it has no vote any more.
@@ -386,25 +515,41 @@ impl Specs {
         swarm: Option<&SwarmView>,
         address: &Address,
     ) -> bool {
-        if self.get(&state.revision).is_some_and(|spec| spec.members.contains_key(address)) {
+        if self
+            .get(&state.revision)
+            .is_some_and(|spec| spec.members.contains_key(address))
+        {
             return false;
         }
-        // A manager is drained and terminated only after its demotion. The last leader saw the demotion itself.
+        // A manager is drained and terminated only after its demotion. The last leader saw the
+        // demotion itself.
         let is_demoted = |operation: &Operation| match operation.kind {
-            OperationKind::Remove => operation.availability.is_some() || !operation.pending_termination.is_empty(),
+            OperationKind::Remove => {
+                operation.availability.is_some() || !operation.pending_termination.is_empty()
+            }
             // It is terminated before it has joined.
             OperationKind::Create => {
-                let mut live = inventory.machines_of(address).filter(|machine| !machine.state.is_terminal());
-                inventory.volume_of(address).is_some_and(|volume| !volume.formed)
+                let mut live = inventory
+                    .machines_of(address)
+                    .filter(|machine| !machine.state.is_terminal());
+                inventory
+                    .volume_of(address)
+                    .is_some_and(|volume| !volume.formed)
                     && live.any(|machine| operation.pending_termination.contains(&machine.id))
             }
             OperationKind::Repair | OperationKind::Update => false,
         };
-        let mut nodes = swarm.iter().flat_map(|swarm| swarm.nodes_of(address)).peekable();
-        // Only Kit ends the machine of a host. One that did not answer during the removal of its node has no order to rejoin.
+        let mut nodes = swarm
+            .iter()
+            .flat_map(|swarm| swarm.nodes_of(address))
+            .peekable();
+        // Only Kit ends the machine of a host. One that did not answer during the removal of its
+        // node has no order to rejoin.
         let is_stopped_host = inventory.self_reported
             && !state.operations.contains_key(address)
-            && inventory.machines_of(address).any(|machine| machine.state.is_terminal());
+            && inventory
+                .machines_of(address)
+                .any(|machine| machine.state.is_terminal());
         is_stopped_host
             || state.approvals.contains(&Approval::Rejoin(address.clone()))
             || state.operations.get(address).is_some_and(is_demoted)
@@ -416,32 +561,51 @@ impl Specs {
     pub fn missing(&self, state: &ClusterState) -> Vec<RevisionId> {
         let needed = std::iter::once(&state.revision)
             .chain(state.last_good.revisions())
-            .chain(state.operations.values().map(|operation| &operation.revision))
+            .chain(
+                state
+                    .operations
+                    .values()
+                    .map(|operation| &operation.revision),
+            )
             .chain(state.batches.iter().map(|batch| &batch.revision))
             .chain(self.unfinished(state));
-        let mut missing: Vec<_> = needed.filter(|revision| !self.loaded.contains_key(*revision)).cloned().collect();
+        let mut missing: Vec<_> = needed
+            .filter(|revision| !self.loaded.contains_key(*revision))
+            .cloned()
+            .collect();
         missing.sort();
         missing.dedup();
         missing
     }
 
-    /// Returns the revisions that were replaced before all their managers ran. Only one of them may have a manager that still votes,
-    /// which a quorum recovery needs.
+    /// Returns the revisions that were replaced before all their managers ran. Only one of them may
+    /// have a manager that still votes, which a quorum recovery needs.
     fn unfinished<'a>(&self, state: &'a ClusterState) -> impl Iterator<Item = &'a RevisionId> {
-        let leaders = self.get(&state.revision).and_then(|spec| spec.manager_group());
+        let leaders = self
+            .get(&state.revision)
+            .and_then(|spec| spec.manager_group());
         let good = leaders.and_then(|group| state.last_good.get(&group.name));
         let is_unfinished = leaders.is_some() && good != Some(&state.revision);
-        state.history.iter().take_while(move |revision| is_unfinished && good != Some(revision))
+        state
+            .history
+            .iter()
+            .take_while(move |revision| is_unfinished && good != Some(revision))
     }
 
     /// Removes the revisions that the cluster state does not reference.
     pub fn retain(&mut self, state: &ClusterState) {
-        self.loaded.retain(|revision, _| state.revisions().any(|named| named == revision));
+        self.loaded
+            .retain(|revision, _| state.revisions().any(|named| named == revision));
     }
 }
 
 impl FromIterator<Arc<Spec>> for Specs {
     fn from_iter<T: IntoIterator<Item = Arc<Spec>>>(specs: T) -> Self {
-        Self { loaded: specs.into_iter().map(|spec| (spec.revision.clone(), spec)).collect() }
+        Self {
+            loaded: specs
+                .into_iter()
+                .map(|spec| (spec.revision.clone(), spec))
+                .collect(),
+        }
     }
 }

@@ -1,4 +1,5 @@
-//! Plans of the operator's process: create the first manager, recover managers if none can lead, and destroy a cluster.
+//! Plans of the operator's process: create the first manager, recover managers if none can lead,
+//! and destroy a cluster.
 //!
 //! Once a volume is formed, only the Swarm leader creates anything else.
 
@@ -7,9 +8,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use kit_model::{
-    Action, Address, Approval, BlockedCondition, ClusterState, ClusterUid, Condition, Generation, Inventory, Machine,
-    MachineId, MachineState, ManagerState, MemberSpec, Now, Plan, ResourceSpec, Spec, Step, SwarmView, Token,
-    VolumeState,
+    Action, Address, Approval, BlockedCondition, ClusterState, ClusterUid, Condition, Generation,
+    Inventory, Machine, MachineId, MachineState, ManagerState, MemberSpec, Now, Plan, ResourceSpec,
+    Spec, Step, SwarmView, Token, VolumeState,
 };
 
 use crate::observed::ObservedState;
@@ -17,7 +18,8 @@ use crate::quorum::majority;
 use crate::reconcile_state::RetryTracker;
 use crate::repair::{self, LostMachine, RepairStep, machine_request};
 
-/// Next step of a resource, volume or member: a request with its reason, nothing, or the condition that it waits for.
+/// Next step of a resource, volume or member: a request with its reason, nothing, or the condition
+/// that it waits for.
 type NextStep = Result<Option<(Action, String)>, Condition>;
 
 /// Next steps of a destruction.
@@ -37,12 +39,19 @@ pub fn is_formed(inventory: &Inventory) -> bool {
     inventory.volumes.iter().any(|volume| volume.formed)
 }
 
-/// Plans the creation of a cluster: its resources, the volumes of the managers, and the first manager. It may be interrupted and
-/// repeated at any point. Returns an empty plan if the Swarm was formed.
+/// Plans the creation of a cluster: its resources, the volumes of the managers, and the first
+/// manager. It may be interrupted and repeated at any point. Returns an empty plan if the Swarm was
+/// formed.
 ///
 /// `retries` has the earlier requests of this process.
 #[must_use]
-pub fn bootstrap(spec: &Spec, uid: &ClusterUid, inventory: &Inventory, retries: &mut RetryTracker, now: Now) -> Plan {
+pub fn bootstrap(
+    spec: &Spec,
+    uid: &ClusterUid,
+    inventory: &Inventory,
+    retries: &mut RetryTracker,
+    now: Now,
+) -> Plan {
     let mut plan = Plan::default();
     if is_formed(inventory) {
         return plan;
@@ -54,21 +63,42 @@ pub fn bootstrap(spec: &Spec, uid: &ClusterUid, inventory: &Inventory, retries: 
     let mut is_ready = true;
     for resource in &spec.resources {
         let token = Token::of_generation(uid, &resource.address, Generation(0));
-        is_ready &= add(&mut plan, &resource.address, resource_step(spec, inventory, resource, token));
+        is_ready &= add(
+            &mut plan,
+            &resource.address,
+            resource_step(spec, inventory, resource, token),
+        );
     }
     // Without a network, an unmanaged resource with a member's IP address is in another one.
     let has_network = is_ready;
     let Some(seed) = spec.seed() else { return plan };
-    let managers = spec.manager_group().into_iter().flat_map(|group| &group.members);
+    let managers = spec
+        .manager_group()
+        .into_iter()
+        .flat_map(|group| &group.members);
     for member in managers.filter_map(|address| spec.members.get(address)) {
-        is_ready &= add(&mut plan, &member.address, volume_step(uid, inventory, member, retries, now));
+        is_ready &= add(
+            &mut plan,
+            &member.address,
+            volume_step(uid, inventory, member, retries, now),
+        );
     }
     if is_ready {
-        add(&mut plan, &seed.address, first_manager_step(spec, uid, inventory, seed, retries, now));
+        add(
+            &mut plan,
+            &seed.address,
+            first_manager_step(spec, uid, inventory, seed, retries, now),
+        );
     }
     // The operator can free the IP addresses of the other members before the leader needs them.
-    for member in spec.members.values().filter(|member| has_network && member.address != seed.address) {
-        if let Err(condition @ Condition::IpHeldByUnmanaged { .. }) = repair::check_ip(member.ip, inventory) {
+    for member in spec
+        .members
+        .values()
+        .filter(|member| has_network && member.address != seed.address)
+    {
+        if let Err(condition @ Condition::IpHeldByUnmanaged { .. }) =
+            repair::check_ip(member.ip, inventory)
+        {
             add(&mut plan, &member.address, Err(condition));
         }
     }
@@ -79,58 +109,113 @@ pub fn bootstrap(spec: &Spec, uid: &ClusterUid, inventory: &Inventory, retries: 
 fn add(plan: &mut Plan, address: &Address, next: NextStep) -> bool {
     match next {
         Ok(None) => return true,
-        Ok(Some((action, why))) => plan.steps.push(Step { address: address.clone(), action, why }),
-        Err(reason) => plan.blocked.push(BlockedCondition { address: Some(address.clone()), reason }),
+        Ok(Some((action, why))) => plan.steps.push(Step {
+            address: address.clone(),
+            action,
+            why,
+        }),
+        Err(reason) => plan.blocked.push(BlockedCondition {
+            address: Some(address.clone()),
+            reason,
+        }),
     }
     false
 }
 
 /// Returns a plan with only this condition.
 fn only(reason: Condition) -> Plan {
-    Plan { blocked: vec![BlockedCondition { address: None, reason }], ..Plan::default() }
+    Plan {
+        blocked: vec![BlockedCondition {
+            address: None,
+            reason,
+        }],
+        ..Plan::default()
+    }
 }
 
-/// Plans the resources of a new revision, before it is committed: creates missing ones, and changes resources and volumes with another
-/// configuration. `committed` is the revision that it replaces. Changed volumes and tags are always part of the plan.
+/// Plans the resources of a new revision, before it is committed: creates missing ones, and changes
+/// resources and volumes with another configuration. `committed` is the revision that it replaces.
+/// Changed volumes and tags are always part of the plan.
 #[must_use]
-pub fn update_resources(committed: &Spec, spec: &Spec, uid: &ClusterUid, inventory: &Inventory) -> Plan {
+pub fn update_resources(
+    committed: &Spec,
+    spec: &Spec,
+    uid: &ClusterUid,
+    inventory: &Inventory,
+) -> Plan {
     let mut plan = Plan::default();
     for wanted in spec.volumes() {
-        if committed.volume(&wanted.address).is_some_and(|before| before.properties != wanted.properties)
+        if committed
+            .volume(&wanted.address)
+            .is_some_and(|before| before.properties != wanted.properties)
             && let Some(volume) = inventory.volume_of(&wanted.address)
         {
             let properties = Arc::new(wanted.properties.clone());
-            let action = Action::ChangeVolume { volume: volume.id.clone(), properties };
-            add(&mut plan, &wanted.address, Ok(Some((action, "its configuration changed".to_owned()))));
+            let action = Action::ChangeVolume {
+                volume: volume.id.clone(),
+                properties,
+            };
+            add(
+                &mut plan,
+                &wanted.address,
+                Ok(Some((action, "its configuration changed".to_owned()))),
+            );
         }
     }
     let mut retagged: BTreeMap<_, Vec<MachineId>> = BTreeMap::new();
-    for machine in inventory.machines.iter().filter(|machine| !machine.state.is_terminal()) {
+    for machine in inventory
+        .machines
+        .iter()
+        .filter(|machine| !machine.state.is_terminal())
+    {
         let address = &machine.ownership.address;
         let tags = changed_tags(committed, spec, address);
         if !tags.is_empty() {
-            retagged.entry((address.group(), tags)).or_default().push(machine.id.clone());
+            retagged
+                .entry((address.group(), tags))
+                .or_default()
+                .push(machine.id.clone());
         }
     }
     for ((group, tags), machines) in retagged {
         for machines in machines.chunks(MAX_RETAGGED) {
-            let action = Action::ChangeTags { machines: machines.to_vec(), tags: tags.clone() };
-            add(&mut plan, &Address::from(group), Ok(Some((action, "its tags changed".to_owned()))));
+            let action = Action::ChangeTags {
+                machines: machines.to_vec(),
+                tags: tags.clone(),
+            };
+            add(
+                &mut plan,
+                &Address::from(group),
+                Ok(Some((action, "its tags changed".to_owned()))),
+            );
         }
     }
     for resource in &spec.resources {
-        let live = inventory.resources.iter().find(|live| live.address == resource.address);
+        let live = inventory
+            .resources
+            .iter()
+            .find(|live| live.address == resource.address);
         // It may have been deleted. A commit does not wait for it.
         let is_unreadable = committed.revision == spec.revision
-            && inventory.load_balancers.get(&resource.address).is_some_and(|it| it.error.is_some());
-        let changes = live.is_some_and(|live| live.ready && (live.content != resource.content || is_unreadable));
+            && inventory
+                .load_balancers
+                .get(&resource.address)
+                .is_some_and(|it| it.error.is_some());
+        let changes = live
+            .is_some_and(|live| live.ready && (live.content != resource.content || is_unreadable));
         // The ID tells one change from another, and from a creation.
         let former = live.map_or("", |live| live.content.as_str());
-        let token = Token::of_recovery(uid, &resource.address, &MachineId::new(former), &resource.content);
+        let token = Token::of_recovery(
+            uid,
+            &resource.address,
+            &MachineId::new(former),
+            &resource.content,
+        );
         let next = match resource_step(spec, inventory, resource, token.clone()) {
-            Ok(None) if changes => {
-                Ok(Some((create_resource(resource, true, token), "its configuration changed".to_owned())))
-            }
+            Ok(None) if changes => Ok(Some((
+                create_resource(resource, true, token),
+                "its configuration changed".to_owned(),
+            ))),
             next => next,
         };
         add(&mut plan, &resource.address, next);
@@ -143,8 +228,13 @@ const MAX_RETAGGED: usize = 200;
 
 /// Returns the `tags` of a member or slot that differ between two revisions, with their new values.
 #[must_use]
-pub fn changed_tags(committed: &Spec, spec: &Spec, address: &Address) -> BTreeMap<String, Option<String>> {
-    let [before, after] = [committed, spec].map(|spec| spec.machine_of(address)?.properties.get("tags")?.as_map());
+pub fn changed_tags(
+    committed: &Spec,
+    spec: &Spec,
+    address: &Address,
+) -> BTreeMap<String, Option<String>> {
+    let [before, after] =
+        [committed, spec].map(|spec| spec.machine_of(address)?.properties.get("tags")?.as_map());
     if before == after || spec.content_of(address).is_none() {
         return BTreeMap::new();
     }
@@ -166,19 +256,46 @@ fn create_resource(resource: &ResourceSpec, changes: bool, token: Token) -> Acti
     }
 }
 
-fn resource_step(spec: &Spec, inventory: &Inventory, resource: &ResourceSpec, token: Token) -> NextStep {
-    let existing = |address: &Address| inventory.resources.iter().find(|live| live.address == *address);
+fn resource_step(
+    spec: &Spec,
+    inventory: &Inventory,
+    resource: &ResourceSpec,
+    token: Token,
+) -> NextStep {
+    let existing = |address: &Address| {
+        inventory
+            .resources
+            .iter()
+            .find(|live| live.address == *address)
+    };
     let is_ready = |address: &Address| existing(address).is_some_and(|live| live.ready);
     if is_ready(&resource.address) {
         return Ok(None);
     }
-    let is_declared = |address: &Address| spec.resources.iter().any(|declared| declared.address == *address);
-    if let Some(first) = resource.depends_on.iter().find(|address| !is_ready(address) && is_declared(address)) {
-        return Err(Condition::DependsOn { address: first.clone() });
+    let is_declared = |address: &Address| {
+        spec.resources
+            .iter()
+            .any(|declared| declared.address == *address)
+    };
+    if let Some(first) = resource
+        .depends_on
+        .iter()
+        .find(|address| !is_ready(address) && is_declared(address))
+    {
+        return Err(Condition::DependsOn {
+            address: first.clone(),
+        });
     }
     // It may need several requests, and an earlier process may have sent the first ones.
-    let why = if existing(&resource.address).is_some() { "not finished yet" } else { "none exists yet" };
-    Ok(Some((create_resource(resource, false, token), why.to_owned())))
+    let why = if existing(&resource.address).is_some() {
+        "not finished yet"
+    } else {
+        "none exists yet"
+    };
+    Ok(Some((
+        create_resource(resource, false, token),
+        why.to_owned(),
+    )))
 }
 
 fn volume_step(
@@ -188,7 +305,9 @@ fn volume_step(
     retries: &mut RetryTracker,
     now: Now,
 ) -> NextStep {
-    let Some(properties) = &member.volume else { return Ok(None) };
+    let Some(properties) = &member.volume else {
+        return Ok(None);
+    };
     let address = &member.address;
     match inventory.volume_of(address).map(|volume| &volume.state) {
         Some(VolumeState::Available | VolumeState::Held(_)) => Ok(None),
@@ -221,43 +340,87 @@ fn first_manager_step(
     let observed = ObservedState::new(spec, inventory, &swarm);
     retries.note_created(|address, token| observed.created_with(address, token));
     let member = observed.member(address);
-    // A machine that cannot initialize the Swarm has no leader to replace it. On a host, its `setup` may still run.
-    let is_outdated = |machine: &&Machine| machine.ownership.content != seed.content && !inventory.self_reported;
-    if let Some(machine) = member.live().filter(is_outdated).find(|it| it.state != MachineState::ShuttingDown) {
-        let why = format!("{} has not initialized the Swarm, and its configuration changed", machine.id);
-        return unless_pending(address, Action::TerminateMachine { machine: machine.id.clone() }, why, retries, now);
+    // A machine that cannot initialize the Swarm has no leader to replace it. On a host, its
+    // `setup` may still run.
+    let is_outdated =
+        |machine: &&Machine| machine.ownership.content != seed.content && !inventory.self_reported;
+    if let Some(machine) = member
+        .live()
+        .filter(is_outdated)
+        .find(|it| it.state != MachineState::ShuttingDown)
+    {
+        let why = format!(
+            "{} has not initialized the Swarm, and its configuration changed",
+            machine.id
+        );
+        return unless_pending(
+            address,
+            Action::TerminateMachine {
+                machine: machine.id.clone(),
+            },
+            why,
+            retries,
+            now,
+        );
     }
     match repair::next_step(member, seed.ip, seed.volume.is_some(), inventory)? {
         RepairStep::Send(action, why) => return Ok(Some((action, why))),
         RepairStep::Done => {
             let machine = member.live().next();
-            return machine.map_or(Ok(None), |machine| Err(Condition::Joining { machine: machine.id.clone() }));
+            return machine.map_or(Ok(None), |machine| {
+                Err(Condition::Joining {
+                    machine: machine.id.clone(),
+                })
+            });
         }
         RepairStep::Create => {}
     }
     let (token, why) = match member.dead() {
-        None => (Token::of_generation(uid, address, Generation(0)), "first manager of a new cluster".to_owned()),
+        None => (
+            Token::of_generation(uid, address, Generation(0)),
+            "first manager of a new cluster".to_owned(),
+        ),
         Some(dead) => (
             Token::of_recovery(uid, address, &dead.id, &seed.content),
-            format!("the first manager {} was terminated before it initialized the Swarm", dead.id),
+            format!(
+                "the first manager {} was terminated before it initialized the Swarm",
+                dead.id
+            ),
         ),
     };
     let token = retries.token(address, token, now);
-    let Some(request) = machine_request(uid, spec, address, Generation(0), token) else { return Ok(None) };
-    unless_pending(address, Action::CreateMachine(Arc::new(request)), why, retries, now)
+    let Some(request) = machine_request(uid, spec, address, Generation(0), token) else {
+        return Ok(None);
+    };
+    unless_pending(
+        address,
+        Action::CreateMachine(Arc::new(request)),
+        why,
+        retries,
+        now,
+    )
 }
 
 /// Returns the step, or the time of its next attempt.
-fn unless_pending(address: &Address, action: Action, why: String, retries: &RetryTracker, now: Now) -> NextStep {
-    retries.may_send(address, &action, now).map_err(|(why, left_ms)| Condition::Backoff { why, left_ms })?;
+fn unless_pending(
+    address: &Address,
+    action: Action,
+    why: String,
+    retries: &RetryTracker,
+    now: Now,
+) -> NextStep {
+    retries
+        .may_send(address, &action, now)
+        .map_err(|(why, left_ms)| Condition::Backoff { why, left_ms })?;
     Ok(Some((action, why)))
 }
 
-/// Plans the recovery of all managers, when too few of them run or know the Swarm: starts stopped ones, and creates missing ones at
-/// their IP addresses with their volumes. Running managers are no reason to stop, because they may have lost their state.
+/// Plans the recovery of all managers, when too few of them run or know the Swarm: starts stopped
+/// ones, and creates missing ones at their IP addresses with their volumes. Running managers are no
+/// reason to stop, because they may have lost their state.
 ///
-/// `absent` has the members without a machine in two complete listings a minute apart. `retries` has the earlier requests of
-/// this process.
+/// `absent` has the members without a machine in two complete listings a minute apart. `retries`
+/// has the earlier requests of this process.
 #[must_use]
 pub fn recover(
     spec: &Spec,
@@ -270,8 +433,8 @@ pub fn recover(
     recover_after(spec, uid, inventory, absent, None, retries, now)
 }
 
-/// Plans the restart of a destroyed cluster that kept its volumes: its resources, then its managers as in [`recover`]. The leader
-/// creates everything else.
+/// Plans the restart of a destroyed cluster that kept its volumes: its resources, then its managers
+/// as in [`recover`]. The leader creates everything else.
 #[must_use]
 pub fn restart(
     spec: &Spec,
@@ -288,17 +451,30 @@ pub fn restart(
     let swarm = SwarmView::default();
     let observed = ObservedState::new(spec, inventory, &swarm);
     let seed = spec.seed().map(|seed| observed.member(&seed.address));
-    let dead = seed.and_then(|seed| seed.dead()).map(|dead| dead.id.clone());
-    let unlisted = || seed.and_then(|seed| seed.volume()).map(|volume| repair::unlisted_machine(volume, spec));
+    let dead = seed
+        .and_then(|seed| seed.dead())
+        .map(|dead| dead.id.clone());
+    let unlisted = || {
+        seed.and_then(|seed| seed.volume())
+            .map(|volume| repair::unlisted_machine(volume, spec))
+    };
     let last = dead.or_else(unlisted).unwrap_or_else(|| MachineId::new(""));
     let mut plan = Plan::default();
     let mut is_ready = true;
     for resource in &spec.resources {
         let token = Token::of_recovery(uid, &resource.address, &last, &resource.content);
         let token = retries.token(&resource.address, token, now);
-        is_ready &= add(&mut plan, &resource.address, resource_step(spec, inventory, resource, token));
+        is_ready &= add(
+            &mut plan,
+            &resource.address,
+            resource_step(spec, inventory, resource, token),
+        );
     }
-    if is_ready { recover(spec, uid, inventory, absent, retries, now) } else { plan }
+    if is_ready {
+        recover(spec, uid, inventory, absent, retries, now)
+    } else {
+        plan
+    }
 }
 
 /// Plans a recovery. `terminated` is the machine of an only manager that the cluster state names.
@@ -322,31 +498,54 @@ fn recover_after(
     let observed = ObservedState::new(spec, inventory, &swarm);
     retries.note_created(|address, token| observed.created_with(address, token));
     let is_missing = |member: &MemberSpec| observed.member(&member.address).live().next().is_none();
-    let is_formed = |member: &MemberSpec| observed.member(&member.address).volume().is_some_and(|volume| volume.formed);
-    let managers = spec.manager_group().into_iter().flat_map(|group| &group.members);
-    let mut managers: Vec<&MemberSpec> = managers.filter_map(|address| spec.members.get(address)).collect();
+    let is_formed = |member: &MemberSpec| {
+        observed
+            .member(&member.address)
+            .volume()
+            .is_some_and(|volume| volume.formed)
+    };
+    let managers = spec
+        .manager_group()
+        .into_iter()
+        .flat_map(|group| &group.members);
+    let mut managers: Vec<&MemberSpec> = managers
+        .filter_map(|address| spec.members.get(address))
+        .collect();
     // Existing machines first.
     managers.sort_by_key(|member| is_missing(member));
-    let formed_exist = !managers.iter().any(|member| is_missing(member) && is_formed(member));
+    let formed_exist = !managers
+        .iter()
+        .any(|member| is_missing(member) && is_formed(member));
     for manager in managers {
         let address = &manager.address;
         let member = observed.member(address);
         let (dead, volume) = (member.dead(), member.volume());
         let mut next_step = || {
             if is_missing(manager) {
-                let is_formed = volume.ok_or(Condition::VolumeDeleted { has_snapshots: false })?.formed;
-                // A manager that died before its volume was tagged may have state. One without any known machine probably never joined,
-                // so it comes last, or the leader creates it.
-                let is_gone = dead.is_some() || (absent.contains(address) && (is_formed || formed_exist));
+                let is_formed = volume
+                    .ok_or(Condition::VolumeDeleted {
+                        has_snapshots: false,
+                    })?
+                    .formed;
+                // A manager that died before its volume was tagged may have state. One without any
+                // known machine probably never joined, so it comes last, or the leader creates it.
+                let is_gone =
+                    dead.is_some() || (absent.contains(address) && (is_formed || formed_exist));
                 if !is_formed && !is_gone {
                     return Ok(None);
                 }
                 if !is_gone {
                     let at = inventory.at.boot_ms;
-                    return Err(Condition::ConfirmingAbsence { seen_boot_ms: at, until_boot_ms: at });
+                    return Err(Condition::ConfirmingAbsence {
+                        seen_boot_ms: at,
+                        until_boot_ms: at,
+                    });
                 }
             }
-            let volume = match (repair::next_step(member, manager.ip, manager.volume.is_some(), inventory)?, volume) {
+            let volume = match (
+                repair::next_step(member, manager.ip, manager.volume.is_some(), inventory)?,
+                volume,
+            ) {
                 (RepairStep::Send(action, why), _) => return Ok(Some((action, why))),
                 (RepairStep::Create, Some(volume)) => volume,
                 _ => return Ok(None),
@@ -357,7 +556,8 @@ fn recover_after(
             };
             let mut lost = LostMachine::of(dead, volume, spec);
             if let Some(terminated) = terminated.filter(|_| dead.is_none()) {
-                // Without the listed machine, the request has another generation, and so needs another token.
+                // Without the listed machine, the request has another generation, and so needs
+                // another token.
                 lost.id = MachineId::new(format!("{terminated} unlisted"));
             }
             match repair::recreate(uid, spec, address, &lost, retries, now) {
@@ -370,8 +570,9 @@ fn recover_after(
     plan
 }
 
-/// Plans the replacement of the only manager, after an operator approved the outage: terminates its machine, then recovers the member.
-/// Returns `None` if the cluster state has no machine for it to terminate.
+/// Plans the replacement of the only manager, after an operator approved the outage: terminates its
+/// machine, then recovers the member. Returns `None` if the cluster state has no machine for it to
+/// terminate.
 ///
 /// `state` is the last one that could be read; there is none until the manager is back.
 #[must_use]
@@ -384,26 +585,47 @@ pub fn outage(
     retries: &mut RetryTracker,
     now: Now,
 ) -> Option<Plan> {
-    let [address] = spec.manager_group()?.members.as_slice() else { return None };
+    let [address] = spec.manager_group()?.members.as_slice() else {
+        return None;
+    };
     let pending = &state.operations.get(address)?.pending_termination;
     let is_approved = state.approvals.contains(&Approval::Outage(address.clone()));
     if pending.is_empty() || state.destroying || state.paused.is_some() || !is_approved {
         return None;
     }
-    // Managers may have joined since the approval. Until they are removed, this is not the only one.
+    // Managers may have joined since the approval. Until they are removed, this is not the only
+    // one.
     let is_other_manager = |other: &Address| other != address && other.group() == address.group();
-    if inventory.machines.iter().any(|it| is_other_manager(&it.ownership.address) && !it.state.is_terminal()) {
+    if inventory
+        .machines
+        .iter()
+        .any(|it| is_other_manager(&it.ownership.address) && !it.state.is_terminal())
+    {
         return None;
     }
     let mut machines = inventory.machines_of(address);
-    let Some(machine) = machines.find(|machine| pending.contains(&machine.id) && !machine.state.is_terminal()) else {
-        return Some(recover_after(spec, uid, inventory, absent, pending.last(), retries, now));
+    let Some(machine) =
+        machines.find(|machine| pending.contains(&machine.id) && !machine.state.is_terminal())
+    else {
+        return Some(recover_after(
+            spec,
+            uid,
+            inventory,
+            absent,
+            pending.last(),
+            retries,
+            now,
+        ));
     };
     let mut plan = Plan::default();
     let next = match machine.state {
-        MachineState::ShuttingDown | MachineState::Unknown => repair::check_running(machine).map(|()| None),
+        MachineState::ShuttingDown | MachineState::Unknown => {
+            repair::check_running(machine).map(|()| None)
+        }
         _ => {
-            let action = Action::TerminateMachine { machine: machine.id.clone() };
+            let action = Action::TerminateMachine {
+                machine: machine.id.clone(),
+            };
             Ok(Some((action, "the outage was approved".to_owned())))
         }
     };
@@ -411,18 +633,28 @@ pub fn outage(
     Some(plan)
 }
 
-/// Plans a destruction, after it is committed and the last lease has expired. Volumes are never part of it.
+/// Plans a destruction, after it is committed and the last lease has expired. Volumes are never
+/// part of it.
 #[must_use]
 pub fn plan_teardown(spec: &Spec, inventory: &Inventory) -> TeardownPlan {
     let mut plan = Plan::default();
     if !inventory.complete {
-        return TeardownPlan { blocked: only(Condition::PartialListing).blocked, ..TeardownPlan::default() };
+        return TeardownPlan {
+            blocked: only(Condition::PartialListing).blocked,
+            ..TeardownPlan::default()
+        };
     }
-    for machine in inventory.machines.iter().filter(|machine| !machine.state.is_terminal()) {
+    for machine in inventory
+        .machines
+        .iter()
+        .filter(|machine| !machine.state.is_terminal())
+    {
         let next = match machine.state {
             MachineState::ShuttingDown => repair::check_running(machine).map(|()| None),
             _ => {
-                let action = Action::TerminateMachine { machine: machine.id.clone() };
+                let action = Action::TerminateMachine {
+                    machine: machine.id.clone(),
+                };
                 Ok(Some((action, "the cluster is being destroyed".to_owned())))
             }
         };
@@ -431,10 +663,18 @@ pub fn plan_teardown(spec: &Spec, inventory: &Inventory) -> TeardownPlan {
     let mut resources = Vec::new();
     if plan.steps.is_empty() && plan.blocked.is_empty() {
         resources.extend(inventory.resources.iter().map(|live| live.address.clone()));
-        let position = |address: &Address| spec.resources.iter().position(|resource| resource.address == *address);
+        let position = |address: &Address| {
+            spec.resources
+                .iter()
+                .position(|resource| resource.address == *address)
+        };
         resources.sort_by_key(|address| Reverse(position(address)));
     }
-    TeardownPlan { steps: plan.steps, resources, blocked: plan.blocked }
+    TeardownPlan {
+        steps: plan.steps,
+        resources,
+        blocked: plan.blocked,
+    }
 }
 
 /// Remedy for a Swarm without a leader because the certificates of its managers have expired.
@@ -446,17 +686,23 @@ pub enum ForceNewCluster {
     TooFewAnswer,
     /// These managers' certificates expired by their own clocks alone: the clocks are wrong.
     WrongClocks(Vec<Address>),
-    /// A majority of the certificates expired. The Swarm can be started again from any of these managers: no other one has a newer
-    /// state.
+    /// A majority of the certificates expired. The Swarm can be started again from any of these
+    /// managers: no other one has a newer state.
     From(Vec<Address>),
 }
 
-/// Decides from which managers `docker swarm init --force-new-cluster` may restart a Swarm with `voters` managers. `states` has those
-/// that answered, and `now_s` is the operator's own time in seconds since 1970.
+/// Decides from which managers `docker swarm init --force-new-cluster` may restart a Swarm with
+/// `voters` managers. `states` has those that answered, and `now_s` is the operator's own time in
+/// seconds since 1970.
 ///
-/// Docker keeps only the entries that the log of this manager records as committed. The last entry of a log says nothing.
+/// Docker keeps only the entries that the log of this manager records as committed. The last entry
+/// of a log says nothing.
 #[must_use]
-pub fn force_new_cluster(voters: u32, states: &BTreeMap<Address, ManagerState>, now_s: u64) -> ForceNewCluster {
+pub fn force_new_cluster(
+    voters: u32,
+    states: &BTreeMap<Address, ManagerState>,
+    now_s: u64,
+) -> ForceNewCluster {
     let needed = majority(voters) as usize;
     if states.values().any(|state| state.has_leader) {
         return ForceNewCluster::NotNeeded;
@@ -465,13 +711,20 @@ pub fn force_new_cluster(voters: u32, states: &BTreeMap<Address, ManagerState>, 
     if logs.clone().count() < needed {
         return ForceNewCluster::TooFewAnswer;
     }
-    let valid = states.values().filter(|state| state.committed.is_some() && !state.is_expired()).count();
+    let valid = states
+        .values()
+        .filter(|state| state.committed.is_some() && !state.is_expired())
+        .count();
     if valid >= needed {
         return ForceNewCluster::NotNeeded;
     }
     let has_wrong_clock = |state: &ManagerState| state.is_expired() && state.expires_s > now_s;
     let of = |is: &dyn Fn(&ManagerState) -> bool| -> Vec<Address> {
-        states.iter().filter(|(_, state)| is(state)).map(|(address, _)| address.clone()).collect()
+        states
+            .iter()
+            .filter(|(_, state)| is(state))
+            .map(|(address, _)| address.clone())
+            .collect()
     };
     let has_wrong_clock = of(&has_wrong_clock);
     if !has_wrong_clock.is_empty() {
@@ -481,11 +734,13 @@ pub fn force_new_cluster(voters: u32, states: &BTreeMap<Address, ManagerState>, 
     ForceNewCluster::From(of(&|state| state.committed == newest))
 }
 
-/// Returns the cluster state with the approval that `members` may join as new nodes on their volumes.
+/// Returns the cluster state with the approval that `members` may join as new nodes on their
+/// volumes.
 #[must_use]
 pub fn allow_rejoin(state: &ClusterState, members: &[Address]) -> ClusterState {
     let mut next = state.clone();
-    next.approvals.extend(members.iter().cloned().map(Approval::Rejoin));
+    next.approvals
+        .extend(members.iter().cloned().map(Approval::Rejoin));
     next
 }
 
@@ -513,48 +768,91 @@ mod tests {
         let spec = Spec {
             cluster: "demo".to_owned(),
             revision: "r".into(),
-            provider: kit_graph::Instance { kind: "sim.Provider".to_owned(), properties: [].into_iter().collect() },
+            provider: kit_graph::Instance {
+                kind: "sim.Provider".to_owned(),
+                properties: [].into_iter().collect(),
+            },
             leader: None,
-            resources: vec![resource("new", "1"), resource("changed", "2"), resource("same", "1")],
+            resources: vec![
+                resource("new", "1"),
+                resource("changed", "2"),
+                resource("same", "1"),
+            ],
             groups: BTreeMap::new(),
             members: BTreeMap::new(),
             overlay_pool: None,
             fingerprints: BTreeMap::new(),
         };
         let resources = vec![live("changed", "1"), live("same", "1"), live("former", "1")];
-        let inventory = Inventory { resources, complete: true, ..Inventory::default() };
+        let inventory = Inventory {
+            resources,
+            complete: true,
+            ..Inventory::default()
+        };
         let plan = update_resources(&spec, &spec, &"u".into(), &inventory);
-        let sent: Vec<_> = plan.steps.iter().map(|step| (step.address.as_str(), step.action.verb())).collect();
-        assert_eq!(sent, [("new", "create resource"), ("changed", "change resource")]);
+        let sent: Vec<_> = plan
+            .steps
+            .iter()
+            .map(|step| (step.address.as_str(), step.action.verb()))
+            .collect();
+        assert_eq!(
+            sent,
+            [("new", "create resource"), ("changed", "change resource")]
+        );
     }
 
     const NOW_S: u64 = 1_000_000;
     const DAY_S: u64 = 86_400;
 
-    /// A manager with this number of committed entries, and a certificate that is valid for this number of days.
+    /// A manager with this number of committed entries, and a certificate that is valid for this
+    /// number of days.
     fn manager(committed: u64, days: i64) -> ManagerState {
         let expires_s = NOW_S.saturating_add_signed(days * 86_400);
-        ManagerState { node: "n".into(), expires_s, clock_s: NOW_S, committed: Some(committed), has_leader: false }
+        ManagerState {
+            node: "n".into(),
+            expires_s,
+            clock_s: NOW_S,
+            committed: Some(committed),
+            has_leader: false,
+        }
     }
 
     fn decided(states: &[ManagerState]) -> ForceNewCluster {
-        let states =
-            states.iter().enumerate().map(|(n, state)| (format!("managers.m{}", n + 1).as_str().into(), state.clone()));
+        let states = states.iter().enumerate().map(|(n, state)| {
+            (
+                format!("managers.m{}", n + 1).as_str().into(),
+                state.clone(),
+            )
+        });
         force_new_cluster(3, &states.collect(), NOW_S)
     }
 
     fn from(members: &[&str]) -> ForceNewCluster {
-        ForceNewCluster::From(members.iter().map(|member| Address::from(*member)).collect())
+        ForceNewCluster::From(
+            members
+                .iter()
+                .map(|member| Address::from(*member))
+                .collect(),
+        )
     }
 
     #[test]
     fn manager_that_knows_most_commits_restarts_the_swarm() {
         let (m1, m2, m3) = (manager(78, -9), manager(80, -1), manager(79, -5));
-        assert_eq!(decided(&[m1.clone(), m2.clone(), m3.clone()]), from(&["managers.m2"]));
-        assert_eq!(decided(&[m2.clone(), m2.clone(), m1.clone()]), from(&["managers.m1", "managers.m2"]));
+        assert_eq!(
+            decided(&[m1.clone(), m2.clone(), m3.clone()]),
+            from(&["managers.m2"])
+        );
+        assert_eq!(
+            decided(&[m2.clone(), m2.clone(), m1.clone()]),
+            from(&["managers.m1", "managers.m2"])
+        );
         // The others are a majority.
         assert_eq!(decided(&[m1.clone(), m3]), from(&["managers.m2"]));
-        let lost = ManagerState { committed: None, ..m2 };
+        let lost = ManagerState {
+            committed: None,
+            ..m2
+        };
         assert_eq!(decided(&[m1.clone(), lost]), ForceNewCluster::TooFewAnswer);
         assert_eq!(decided(&[m1]), ForceNewCluster::TooFewAnswer);
     }
@@ -562,19 +860,36 @@ mod tests {
     #[test]
     fn valid_majority_needs_no_restart() {
         let (valid, expired) = (manager(90, 1), manager(95, -1));
-        assert_eq!(decided(&[valid.clone(), valid.clone(), expired.clone()]), ForceNewCluster::NotNeeded);
-        assert_eq!(decided(&[valid, expired.clone(), expired.clone()]), from(&["managers.m2", "managers.m3"]));
-        let led = ManagerState { has_leader: true, ..expired.clone() };
-        assert_eq!(decided(&[led, expired.clone(), expired]), ForceNewCluster::NotNeeded);
+        assert_eq!(
+            decided(&[valid.clone(), valid.clone(), expired.clone()]),
+            ForceNewCluster::NotNeeded
+        );
+        assert_eq!(
+            decided(&[valid, expired.clone(), expired.clone()]),
+            from(&["managers.m2", "managers.m3"])
+        );
+        let led = ManagerState {
+            has_leader: true,
+            ..expired.clone()
+        };
+        assert_eq!(
+            decided(&[led, expired.clone(), expired]),
+            ForceNewCluster::NotNeeded
+        );
     }
 
     #[test]
     fn wrong_clock_restarts_nothing() {
-        let ahead =
-            |days: u64| ManagerState { clock_s: NOW_S + 2000 * DAY_S, ..manager(90, i64::try_from(days).unwrap()) };
+        let ahead = |days: u64| ManagerState {
+            clock_s: NOW_S + 2000 * DAY_S,
+            ..manager(90, i64::try_from(days).unwrap())
+        };
         let wrong = ForceNewCluster::WrongClocks(vec!["managers.m1".into(), "managers.m2".into()]);
         assert_eq!(decided(&[ahead(30), ahead(60), manager(90, 30)]), wrong);
         // Expired by both clocks.
-        assert_eq!(decided(&[manager(90, -1), manager(91, -1)]), from(&["managers.m2"]));
+        assert_eq!(
+            decided(&[manager(90, -1), manager(91, -1)]),
+            from(&["managers.m2"])
+        );
     }
 }

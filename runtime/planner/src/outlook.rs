@@ -1,14 +1,17 @@
-//! Next steps of Kit, and problems that it leaves to a person. `kitc status`, the web page and the metrics print this, and the simulator
-//! checks it (I24).
+//! Next steps of Kit, and problems that it leaves to a person. `kitc status`, the web page and the
+//! metrics print this, and the simulator checks it (I24).
 
 use std::fmt;
 
-use kit_model::{Address, BlockedCondition, Condition, Inventory, MachineState, Spec, short_duration};
+use kit_model::{
+    Address, BlockedCondition, Condition, Inventory, MachineState, Spec, short_duration,
+};
 use serde::Serialize;
 
 use crate::reconciler::{ControllerRole, Status};
 
-/// Age in milliseconds from which a controller's plan says nothing about the present. Without a leader, one observation can take half of it.
+/// Age in milliseconds from which a controller's plan says nothing about the present. Without a
+/// leader, one observation can take half of it.
 pub const MAX_REPORT_AGE_MS: u64 = 60_000;
 
 /// Next steps in a cluster, as the plan of a controller has them.
@@ -41,7 +44,8 @@ pub enum Next {
     NeedsPerson,
 }
 
-/// A step of the plan, or a timer at whose end the planner takes one. A new Swarm leader starts the timers again.
+/// A step of the plan, or a timer at whose end the planner takes one. A new Swarm leader starts the
+/// timers again.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Promise {
     /// The member, slot or resource. `None` for the recovery of the quorum.
@@ -52,87 +56,150 @@ pub struct Promise {
 
 /// Returns what happens next, from the plans of the controllers.
 ///
-/// `reports` has the status of each running controller that is known, with the age of its plan in milliseconds. `cluster` is the last
-/// known revision with a listing: it shows if no controller is left.
+/// `reports` has the status of each running controller that is known, with the age of its plan in
+/// milliseconds. `cluster` is the last known revision with a listing: it shows if no controller is
+/// left.
 #[must_use]
-pub fn outlook(has_leader: bool, reports: &[(&Status, u64)], cluster: Option<(&Spec, &Inventory)>) -> Outlook {
-    if let Some(why) = cluster.filter(|_| !has_leader).and_then(|(spec, inventory)| without_managers(spec, inventory)) {
-        let reason = Condition::NeedsRecovery { why: why.to_owned() };
-        return Outlook { next: Next::NeedsPerson, conditions: vec![BlockedCondition { address: None, reason }] };
+pub fn outlook(
+    has_leader: bool,
+    reports: &[(&Status, u64)],
+    cluster: Option<(&Spec, &Inventory)>,
+) -> Outlook {
+    if let Some(why) = cluster
+        .filter(|_| !has_leader)
+        .and_then(|(spec, inventory)| without_managers(spec, inventory))
+    {
+        let reason = Condition::NeedsRecovery {
+            why: why.to_owned(),
+        };
+        return Outlook {
+            next: Next::NeedsPerson,
+            conditions: vec![BlockedCondition {
+                address: None,
+                reason,
+            }],
+        };
     }
-    // The plan of a controller that has not noticed an election yet, or the loss of its leadership, is void.
+    // The plan of a controller that has not noticed an election yet, or the loss of its leadership,
+    // is void.
     let is_responsible = |status: &Status| match status.role {
         ControllerRole::Waiting | ControllerRole::LeaseHolder => has_leader,
         ControllerRole::Standby | ControllerRole::Recovering => !has_leader,
         ControllerRole::TooOld => true,
     };
-    let current = reports.iter().filter(|(status, age_ms)| *age_ms < MAX_REPORT_AGE_MS && is_responsible(status));
-    // Without a leader, each controller plans a recovery. The first one to act decides, and the turns of the others may never come.
+    let current = reports
+        .iter()
+        .filter(|(status, age_ms)| *age_ms < MAX_REPORT_AGE_MS && is_responsible(status));
+    // Without a leader, each controller plans a recovery. The first one to act decides, and the
+    // turns of the others may never come.
     let is_recovering = |status: &Status| status.role == ControllerRole::Recovering;
     let has_started = current.clone().any(|(status, _)| is_recovering(status));
     let current = current.filter(|(status, _)| is_recovering(status) || !has_started);
-    let first = current.map(|(status, _)| Outlook::from_status(status)).min_by_key(|outlook| outlook.next.rank());
-    first.unwrap_or(Outlook { next: Next::Unknown, conditions: Vec::new() })
+    let first = current
+        .map(|(status, _)| Outlook::from_status(status))
+        .min_by_key(|outlook| outlook.next.rank());
+    first.unwrap_or(Outlook {
+        next: Next::Unknown,
+        conditions: Vec::new(),
+    })
 }
 
 /// Returns why no controller is left, if the listing proves that.
 fn without_managers(spec: &Spec, inventory: &Inventory) -> Option<&'static str> {
     let managers = &spec.manager_group()?.members;
     // A manager that the revision removes may still run a controller.
-    let mut machines =
-        inventory.machines.iter().filter(|it| spec.leader.as_deref() == Some(it.ownership.address.group()));
+    let mut machines = inventory
+        .machines
+        .iter()
+        .filter(|it| spec.leader.as_deref() == Some(it.ownership.address.group()));
     let may_run = machines.any(|machine| match machine.state {
         MachineState::Pending | MachineState::Running => true,
         MachineState::Unknown => !inventory.is_unreachable(&machine.id),
         _ => false,
     });
-    if !may_run && managers.iter().any(|address| inventory.has_unreachable_host(address)) {
+    if !may_run
+        && managers
+            .iter()
+            .any(|address| inventory.has_unreachable_host(address))
+    {
         return Some("no host of a manager answers and runs Kit");
     }
-    (!may_run && inventory.complete && crate::is_formed(inventory)).then_some("no manager is running")
+    (!may_run && inventory.complete && crate::is_formed(inventory))
+        .then_some("no manager is running")
 }
 
 impl Outlook {
     fn from_status(status: &Status) -> Self {
-        let steps = status.steps.iter().map(|(address, ..)| Promise { address: Some(address.clone()), within_ms: 0 });
+        let steps = status.steps.iter().map(|(address, ..)| Promise {
+            address: Some(address.clone()),
+            within_ms: 0,
+        });
         let timers = status.blocked.iter().filter_map(|blocked| {
-            Some(Promise { address: blocked.address.clone(), within_ms: time_to_step(&blocked.reason)? })
+            Some(Promise {
+                address: blocked.address.clone(),
+                within_ms: time_to_step(&blocked.reason)?,
+            })
         });
         let mut candidates: Vec<Promise> = steps.chain(timers).collect();
         candidates.sort_by_key(|promise| promise.within_ms);
         // Members of a group may have to take turns, so only the first one's time is certain.
         let mut promises: Vec<Promise> = Vec::new();
         for candidate in candidates {
-            if !promises.iter().any(|promise| promise.group() == candidate.group()) {
+            if !promises
+                .iter()
+                .any(|promise| promise.group() == candidate.group())
+            {
                 promises.push(candidate);
             }
         }
-        let has = |holds: fn(&Condition) -> bool| status.blocked.iter().any(|blocked| holds(&blocked.reason));
+        let has = |holds: fn(&Condition) -> bool| {
+            status.blocked.iter().any(|blocked| holds(&blocked.reason))
+        };
         let next = match () {
             () if !promises.is_empty() => Next::Acts { promises },
             () if has(|it| it.needs_action() || it.command(None).is_some()) => Next::NeedsPerson,
             () if has(|it| matches!(it, Condition::NoQuorum { .. })) => Next::WaitsForElection,
             () if status.converged => Next::Nothing,
-            () if status.blocked.is_empty() && status.role == ControllerRole::Standby => Next::Unknown,
+            () if status.blocked.is_empty() && status.role == ControllerRole::Standby => {
+                Next::Unknown
+            }
             () => Next::Waits,
         };
-        Self { next, conditions: status.blocked.clone() }
+        Self {
+            next,
+            conditions: status.blocked.clone(),
+        }
     }
 
     /// True if only `kitc recover` gives the Swarm a leader again.
     #[must_use]
     pub fn needs_recovery(&self) -> bool {
         let mut reasons = self.conditions.iter().map(|blocked| &blocked.reason);
-        reasons.any(|reason| matches!(reason, Condition::NeedsRecovery { .. } | Condition::RecoveryFailed { .. }))
+        reasons.any(|reason| {
+            matches!(
+                reason,
+                Condition::NeedsRecovery { .. } | Condition::RecoveryFailed { .. }
+            )
+        })
     }
 }
 
-/// Returns the milliseconds until the planner ends a condition with a step. Other timers only limit a wait, and a step need not follow.
+/// Returns the milliseconds until the planner ends a condition with a step. Other timers only limit
+/// a wait, and a step need not follow.
 const fn time_to_step(condition: &Condition) -> Option<u64> {
     match condition {
-        Condition::NodeDown { grace_left_ms: left_ms }
-        | Condition::ServiceDown { grace_left_ms: Some(left_ms), .. }
-        | Condition::HostRestarts { is_restarted: false, left_ms: left_ms @ 1.., .. }
+        Condition::NodeDown {
+            grace_left_ms: left_ms,
+        }
+        | Condition::ServiceDown {
+            grace_left_ms: Some(left_ms),
+            ..
+        }
+        | Condition::HostRestarts {
+            is_restarted: false,
+            left_ms: left_ms @ 1..,
+            ..
+        }
         | Condition::RecoveryPending { left_ms, .. } => Some(*left_ms),
         _ => None,
     }
@@ -147,8 +214,8 @@ impl Promise {
 }
 
 impl Next {
-    /// Order of the plans of several controllers. One that waits may be in the middle of a recovery that the others cannot do, and one
-    /// that asks for a person may only be cut off.
+    /// Order of the plans of several controllers. One that waits may be in the middle of a recovery
+    /// that the others cannot do, and one that asks for a person may only be cut off.
     fn rank(&self) -> (u8, u64) {
         match self {
             Self::Acts { promises } => (0, promises.first().map_or(0, |promise| promise.within_ms)),
@@ -165,8 +232,14 @@ impl fmt::Display for Next {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Acts { promises } => promises.first().map_or(Ok(()), |promise| promise.fmt(f)),
-            Self::Unknown => write!(f, "What Kit does next is unknown: no current plan of a controller is known here."),
-            Self::Nothing => write!(f, "The controller had not seen this at its last check, and has no step planned."),
+            Self::Unknown => write!(
+                f,
+                "What Kit does next is unknown: no current plan of a controller is known here."
+            ),
+            Self::Nothing => write!(
+                f,
+                "The controller had not seen this at its last check, and has no step planned."
+            ),
             Self::Waits => write!(f, "Kit waits for this, and then plans its next step."),
             Self::WaitsForElection => write!(
                 f,
@@ -184,7 +257,10 @@ impl fmt::Display for Promise {
             Some(address) if self.within_ms == 0 => write!(f, "Kit works on {address} now."),
             Some(address) => write!(f, "Kit repairs {address} by itself, starting in {time}."),
             None => {
-                write!(f, "Kit restores the quorum by itself, starting in {time}. Do not initialize the Swarm again.")
+                write!(
+                    f,
+                    "Kit restores the quorum by itself, starting in {time}. Do not initialize the Swarm again."
+                )
             }
         }
     }

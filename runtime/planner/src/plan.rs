@@ -45,9 +45,10 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use kit_model::{
-    Action, Address, Approval, Availability, BlockedCondition, ClusterState, Condition, ControllerIdentity, GroupSpec,
-    Inventory, Machine, MachineState, MemberSpec, Node, NodeId, NodeState, Now, OperationKind, Plan, Policy,
-    RevisionId, Risk, Role, Spec, Step, StoppedUpdate, SwarmView, WaveStage,
+    Action, Address, Approval, Availability, BlockedCondition, ClusterState, Condition,
+    ControllerIdentity, GroupSpec, Inventory, Machine, MachineState, MemberSpec, Node, NodeId,
+    NodeState, Now, OperationKind, Plan, Policy, RevisionId, Risk, Role, Spec, Step, StoppedUpdate,
+    SwarmView, WaveStage,
 };
 
 pub use self::node_settings::has_labels_of;
@@ -61,7 +62,8 @@ use crate::observed::{ObservedMember, ObservedState};
 use crate::quorum::Voters;
 use crate::reconcile_state::{Absence, ReconcileState};
 
-/// Number of operations that creations, updates and reboots of workers leave free for removals and small repairs, which they may wait for.
+/// Number of operations that creations, updates and reboots of workers leave free for removals and
+/// small repairs, which they may wait for.
 const RESERVED_OPERATIONS: usize = 8;
 
 /// Result of a planning step: an error is the condition that the member waits for.
@@ -120,9 +122,13 @@ struct MemberContext<'s> {
 
 /// Plans the next requests and the changes of the cluster state.
 ///
-/// `specs` must hold every revision that `state` needs ([`Specs::missing`] is empty). The same input gives the same plan.
+/// `specs` must hold every revision that `state` needs ([`Specs::missing`] is empty). The same
+/// input gives the same plan.
 #[must_use]
-#[allow(clippy::too_many_arguments, reason = "the complete input of a pure function")]
+#[allow(
+    clippy::too_many_arguments,
+    reason = "the complete input of a pure function"
+)]
 pub fn plan(
     specs: &Specs,
     inventory: &Inventory,
@@ -134,14 +140,30 @@ pub fn plan(
     now: Now,
 ) -> Plan {
     let Some(spec) = specs.committed(state) else {
-        return waits(Condition::RevisionUnreadable { why: format!("{} is not loaded", state.revision) });
+        return waits(Condition::RevisionUnreadable {
+            why: format!("{} is not loaded", state.revision),
+        });
     };
-    plan_observed(specs, &ObservedState::new(&spec, inventory, swarm), state, reconcile_state, policy, me, now)
+    plan_observed(
+        specs,
+        &ObservedState::new(&spec, inventory, swarm),
+        state,
+        reconcile_state,
+        policy,
+        me,
+        now,
+    )
 }
 
 /// Returns a plan in which the whole cluster waits.
 fn waits(reason: Condition) -> Plan {
-    Plan { blocked: vec![BlockedCondition { address: None, reason }], ..Plan::default() }
+    Plan {
+        blocked: vec![BlockedCondition {
+            address: None,
+            reason,
+        }],
+        ..Plan::default()
+    }
 }
 
 /// [`plan`] for an observation that is already grouped by the committed revision.
@@ -154,11 +176,21 @@ pub(crate) fn plan_observed(
     me: &ControllerIdentity,
     now: Now,
 ) -> Plan {
-    let ObservedState { spec, inventory, swarm, .. } = *observed;
+    let ObservedState {
+        spec,
+        inventory,
+        swarm,
+        ..
+    } = *observed;
     if state.destroying {
-        let machine = inventory.machines_of(&me.member).find(|machine| machine.state == MachineState::Running);
+        let machine = inventory
+            .machines_of(&me.member)
+            .find(|machine| machine.state == MachineState::Running);
         return match machine.and_then(|machine| restarted(state, machine)) {
-            Some(next) => Plan { cluster_state: Some(Box::new(next)), ..Plan::default() },
+            Some(next) => Plan {
+                cluster_state: Some(Box::new(next)),
+                ..Plan::default()
+            },
             None => waits(Condition::Destroying),
         };
     }
@@ -191,7 +223,8 @@ pub(crate) fn plan_observed(
         planner.finish_first_manager();
         return planner.finish();
     }
-    // Managers come first, so that they get the requests of this lease and the space in the cluster state.
+    // Managers come first, so that they get the requests of this lease and the space in the cluster
+    // state.
     planner.plan_managers();
     planner.plan_workers();
     let plan = planner.finish();
@@ -200,13 +233,20 @@ pub(crate) fn plan_observed(
     if bytes <= WORKER_LIMIT {
         return plan;
     }
-    // The repair of a manager never depends on workers: if they need more than their space, only they wait.
+    // The repair of a manager never depends on workers: if they need more than their space, only
+    // they wait.
     let mut planner = Planner::new(&input);
     planner.plan_managers();
     if bytes <= planner.next_state.state().size() {
         return plan;
     }
-    planner.wait(None, Condition::StateFull { bytes, limit: WORKER_LIMIT });
+    planner.wait(
+        None,
+        Condition::StateFull {
+            bytes,
+            limit: WORKER_LIMIT,
+        },
+    );
     planner.finish()
 }
 
@@ -214,26 +254,41 @@ impl PlanInput<'_> {
     /// Returns the time that is left of `duration_ms`, and records it for [`Plan::next_timer_ms`].
     fn timer(&self, duration_ms: u64, elapsed_ms: u64) -> u64 {
         let left_ms = duration_ms.saturating_sub(elapsed_ms);
-        if left_ms > 0 && self.next_timer_ms.get().is_none_or(|next_ms| left_ms < next_ms) {
+        if left_ms > 0
+            && self
+                .next_timer_ms
+                .get()
+                .is_none_or(|next_ms| left_ms < next_ms)
+        {
             self.next_timer_ms.set(Some(left_ms));
         }
         left_ms
     }
 
-    /// Returns the time until a member has been healthy for `duration_ms`. All of it is left for one that is not healthy.
+    /// Returns the time until a member has been healthy for `duration_ms`. All of it is left for
+    /// one that is not healthy.
     fn healthy_left_ms(&self, address: &Address, duration_ms: u64) -> u64 {
         let healthy_ms = self.reconcile_state.healthy_for(address, self.now);
-        healthy_ms.map_or(duration_ms, |healthy_ms| self.timer(duration_ms, healthy_ms))
+        healthy_ms.map_or(duration_ms, |healthy_ms| {
+            self.timer(duration_ms, healthy_ms)
+        })
     }
 
     /// Returns the time until the Swarm's node states are reliable after the last election.
     fn election_left_ms(&self) -> u64 {
-        self.timer(self.policy.after_election_ms, self.reconcile_state.elected_for(self.now))
+        self.timer(
+            self.policy.after_election_ms,
+            self.reconcile_state.elected_for(self.now),
+        )
     }
 
-    /// Returns the time until no request of this leader or an earlier one can arrive without an answer.
+    /// Returns the time until no request of this leader or an earlier one can arrive without an
+    /// answer.
     fn settle_left_ms(&self) -> u64 {
-        self.timer(self.policy.settle_ms, self.reconcile_state.answered_for(self.now))
+        self.timer(
+            self.policy.settle_ms,
+            self.reconcile_state.answered_for(self.now),
+        )
     }
 
     /// Checks that a healthy member has been so for long enough to disrupt another one.
@@ -247,15 +302,29 @@ impl PlanInput<'_> {
     /// True if the Swarm was initialized. Several voters prove it even if the first volume is lost.
     fn is_formed(&self) -> bool {
         let leader = self.spec.leader.as_deref();
-        let is_formed = |volume: &kit_model::Volume| volume.formed && leader == Some(volume.ownership.address.group());
+        let is_formed = |volume: &kit_model::Volume| {
+            volume.formed && leader == Some(volume.ownership.address.group())
+        };
         self.inventory.volumes.iter().any(is_formed) || self.voters.entries() > 1
     }
 
     /// Checks that the declared resources that machines need are ready.
     fn check_resources(&self) -> StepResult {
-        let is_ready = |address: &Address| self.inventory.resources.iter().any(|it| it.address == *address && it.ready);
-        match self.spec.resources.iter().find(|it| !it.is_load_balancer() && !is_ready(&it.address)) {
-            Some(resource) => Err(Condition::DependsOn { address: resource.address.clone() }),
+        let is_ready = |address: &Address| {
+            self.inventory
+                .resources
+                .iter()
+                .any(|it| it.address == *address && it.ready)
+        };
+        match self
+            .spec
+            .resources
+            .iter()
+            .find(|it| !it.is_load_balancer() && !is_ready(&it.address))
+        {
+            Some(resource) => Err(Condition::DependsOn {
+                address: resource.address.clone(),
+            }),
             None => Ok(()),
         }
     }
@@ -266,8 +335,14 @@ impl PlanInput<'_> {
 
     /// True if a machine uses the IP address of another member.
     fn uses_ip_of_another(&self, machine: &Machine) -> bool {
-        let own = self.spec.members.get(&machine.ownership.address).and_then(|member| member.ip);
-        machine.ip.is_some_and(|ip| own != Some(ip) && self.pinned_ips().contains(&ip))
+        let own = self
+            .spec
+            .members
+            .get(&machine.ownership.address)
+            .and_then(|member| member.ip);
+        machine
+            .ip
+            .is_some_and(|ip| own != Some(ip) && self.pinned_ips().contains(&ip))
     }
 
     /// True if the member has been healthy for long enough to disrupt another one.
@@ -275,7 +350,8 @@ impl PlanInput<'_> {
         self.check_stable(address).is_ok()
     }
 
-    /// Checks that a machine or volume is gone: one complete listing proves it if listings are strongly consistent, else two.
+    /// Checks that a machine or volume is gone: one complete listing proves it if listings are
+    /// strongly consistent, else two.
     fn check_absence(&self, absence: Option<Absence>) -> StepResult {
         if !self.inventory.complete {
             return Err(Condition::PartialListing);
@@ -285,7 +361,10 @@ impl PlanInput<'_> {
         }
         let seen_boot_ms = absence.map_or(self.now.boot_ms, |absence| absence.first_ms);
         let until_boot_ms = seen_boot_ms.saturating_add(self.policy.absence_ms);
-        Err(Condition::ConfirmingAbsence { seen_boot_ms, until_boot_ms })
+        Err(Condition::ConfirmingAbsence {
+            seen_boot_ms,
+            until_boot_ms,
+        })
     }
 
     /// Checks that the Swarm's node states are reliable after the last election.
@@ -300,7 +379,12 @@ impl PlanInput<'_> {
 impl<'s> MemberContext<'s> {
     fn new(input: &'s PlanInput<'s>, group: &'s GroupSpec, address: &Address) -> Self {
         let member = input.spec.members.get(address);
-        Self { address: address.clone(), group, member, observed: input.observed.member(address) }
+        Self {
+            address: address.clone(),
+            group,
+            member,
+            observed: input.observed.member(address),
+        }
     }
 
     fn has_volume(&self) -> bool {
@@ -313,7 +397,10 @@ impl<'s> MemberContext<'s> {
 
     /// The ready nodes of its machines. Only a slot with a successor has two.
     fn ready_nodes(&self) -> impl Iterator<Item = &'s Node> {
-        let nodes = self.observed.live().filter_map(|machine| self.observed.node_of(machine));
+        let nodes = self
+            .observed
+            .live()
+            .filter_map(|machine| self.observed.node_of(machine));
         nodes.filter(|node| node.state == NodeState::Ready)
     }
 
@@ -321,13 +408,18 @@ impl<'s> MemberContext<'s> {
         self.ready_nodes().next()
     }
 
-    /// The node of `machine` if it has neither engine labels nor a record. Only the machine's IP address then tells whose it is.
+    /// The node of `machine` if it has neither engine labels nor a record. Only the machine's IP
+    /// address then tells whose it is.
     fn anonymous_node(&self, machine: &Machine) -> Option<&'s Node> {
-        self.observed.node_of(machine).filter(|node| !node.claims(&self.address) && !node.is_recorded_as(&self.address))
+        self.observed
+            .node_of(machine)
+            .filter(|node| !node.claims(&self.address) && !node.is_recorded_as(&self.address))
     }
 
     fn volume_deleted(&self) -> Condition {
-        Condition::VolumeDeleted { has_snapshots: self.member.is_some_and(|member| member.snapshots.is_some()) }
+        Condition::VolumeDeleted {
+            has_snapshots: self.member.is_some_and(|member| member.snapshots.is_some()),
+        }
     }
 }
 
@@ -335,7 +427,12 @@ impl<'s> Planner<'s> {
     fn new(input: &'s PlanInput<'s>) -> Self {
         Self {
             input,
-            next_state: StateUpdate::new(input.state, input.spec.leader.as_deref(), input.inventory, input.now.wall_ms),
+            next_state: StateUpdate::new(
+                input.state,
+                input.spec.leader.as_deref(),
+                input.inventory,
+                input.now.wall_ms,
+            ),
             steps: Vec::new(),
             blocked: Vec::new(),
             transfer_leadership: None,
@@ -365,7 +462,11 @@ impl<'s> Planner<'s> {
     /// Plans the next steps of all other groups, and records which groups run the revision.
     fn plan_workers(&mut self) {
         let spec = self.input.spec;
-        for group in spec.groups.values().filter(|group| spec.leader.as_ref() != Some(&group.name)) {
+        for group in spec
+            .groups
+            .values()
+            .filter(|group| spec.leader.as_ref() != Some(&group.name))
+        {
             if group.service.is_some() {
                 self.plan_service(group);
             } else if group.members.is_empty() {
@@ -400,7 +501,11 @@ impl<'s> Planner<'s> {
     /// Counts creations that the provider refused as failures.
     fn count_refused_requests(&mut self) {
         for (address, why) in self.input.reconcile_state.refused() {
-            let wave = self.input.state.wave_of(address).filter(|wave| wave.stage != Some(WaveStage::Terminate));
+            let wave = self
+                .input
+                .state
+                .wave_of(address)
+                .filter(|wave| wave.stage != Some(WaveStage::Terminate));
             if let Some(wave) = wave {
                 self.fail_wave(wave, address, why);
             } else if self.next_state.operation(address).is_ok() {
@@ -412,15 +517,24 @@ impl<'s> Planner<'s> {
         }
     }
 
-    /// Resets the failures of members that have been healthy for a long time, and of removed ones. While other workers wait for their
-    /// space, a short time is enough.
+    /// Resets the failures of members that have been healthy for a long time, and of removed ones.
+    /// While other workers wait for their space, a short time is enough.
     fn reset_old_failures(&mut self) {
         let input = self.input;
         let policy = input.policy;
-        let needed_ms = if self.next_state.has_many_failures() { policy.stable_ms } else { policy.reset_failures_ms };
+        let needed_ms = if self.next_state.has_many_failures() {
+            policy.stable_ms
+        } else {
+            policy.reset_failures_ms
+        };
         for address in input.state.failures.keys() {
-            let is_removed = input.spec.content_of(address).is_none() && input.state.intent(address).is_none();
-            let needed_ms = if self.is_manager(address) { policy.reset_failures_ms } else { needed_ms };
+            let is_removed =
+                input.spec.content_of(address).is_none() && input.state.intent(address).is_none();
+            let needed_ms = if self.is_manager(address) {
+                policy.reset_failures_ms
+            } else {
+                needed_ms
+            };
             if is_removed || input.healthy_left_ms(address, needed_ms) == 0 {
                 self.next_state.reset_failures(address);
             }
@@ -428,8 +542,9 @@ impl<'s> Planner<'s> {
         self.next_state.trim_failures();
     }
 
-    /// Withdraws approvals to discard state for members that are healthy: an approval is only for the loss that the operator saw. Also withdraws
-    /// orders that are carried out, or whose member no longer exists.
+    /// Withdraws approvals to discard state for members that are healthy: an approval is only for
+    /// the loss that the operator saw. Also withdraws orders that are carried out, or whose member
+    /// no longer exists.
     fn withdraw_unused_approvals(&mut self) {
         let input = self.input;
         for approval in &input.state.approvals {
@@ -437,17 +552,28 @@ impl<'s> Planner<'s> {
                 Approval::Rejoin(address) if input.spec.content_of(address).is_none() => {
                     input.inventory.complete && input.observed.member(address).volumes.is_empty()
                 }
-                Approval::ReplaceVolume(address) | Approval::Rejoin(address) => match address.owner() {
-                    Some(member) => input.observed.is_healthy(&member) && input.state.intent(&member).is_none(),
+                Approval::ReplaceVolume(address) | Approval::Rejoin(address) => match address
+                    .owner()
+                {
+                    Some(member) => {
+                        input.observed.is_healthy(&member) && input.state.intent(&member).is_none()
+                    }
                     None => input.is_stable(address) && input.state.intent(address).is_none(),
                 },
                 Approval::Replace { address, after } => {
                     // A successor may still fail while the former machine runs.
-                    let generations = input.observed.member(address).live().map(|machine| machine.ownership.generation);
-                    input.spec.content_of(address).is_none() || generations.min().is_some_and(|oldest| oldest >= *after)
+                    let generations = input
+                        .observed
+                        .member(address)
+                        .live()
+                        .map(|machine| machine.ownership.generation);
+                    input.spec.content_of(address).is_none()
+                        || generations.min().is_some_and(|oldest| oldest >= *after)
                 }
                 Approval::Restore { address, .. } => input.spec.volume(address).is_none(),
-                Approval::ReturnVolume { address, volume, .. } => {
+                Approval::ReturnVolume {
+                    address, volume, ..
+                } => {
                     let is_listed = input
                         .inventory
                         .all_volumes()
@@ -465,7 +591,12 @@ impl<'s> Planner<'s> {
     /// Demotes manager entries at an address where another manager answers.
     fn demote_stale_voters(&mut self) {
         let input = self.input;
-        for node in input.swarm.nodes.iter().filter(|node| input.voters.stale().contains(&node.id)) {
+        for node in input
+            .swarm
+            .nodes
+            .iter()
+            .filter(|node| input.voters.stale().contains(&node.id))
+        {
             if let Some(address) = &node.address {
                 let result = self.demote_stale_voter(address, node);
                 self.report(address, result);
@@ -481,11 +612,23 @@ impl<'s> Planner<'s> {
             let content = machine.map(|machine| &machine.ownership.content);
             content == input.spec.content_of(address) && input.observed.is_healthy(address)
         };
-        // A removed manager that still votes is needed if the quorum is lost, and only the former revision has it.
-        let has_vote =
-            |address: &Address| input.observed.member(address).nodes.iter().any(|node| node.manager.is_some());
-        let removed: BTreeSet<&str> =
-            input.observed.removed.iter().filter(|it| has_vote(it)).map(|it| it.group()).collect();
+        // A removed manager that still votes is needed if the quorum is lost, and only the former
+        // revision has it.
+        let has_vote = |address: &Address| {
+            input
+                .observed
+                .member(address)
+                .nodes
+                .iter()
+                .any(|node| node.manager.is_some())
+        };
+        let removed: BTreeSet<&str> = input
+            .observed
+            .removed
+            .iter()
+            .filter(|it| has_vote(it))
+            .map(|it| it.group())
+            .collect();
         if !input.state.ended.is_empty() && input.reconcile_state.absent().next().is_none() {
             self.next_state.forget_destroyed();
         }
@@ -495,33 +638,71 @@ impl<'s> Planner<'s> {
             return;
         }
         let state = self.next_state.state();
-        let mut busy: BTreeSet<&str> = state.operations.keys().map(Address::group).chain(removed).collect();
+        let mut busy: BTreeSet<&str> = state
+            .operations
+            .keys()
+            .map(Address::group)
+            .chain(removed)
+            .collect();
         busy.extend(
-            state.batches.iter().map(|batch| &batch.group).chain(state.stopped_updates.keys()).map(String::as_str),
+            state
+                .batches
+                .iter()
+                .map(|batch| &batch.group)
+                .chain(state.stopped_updates.keys())
+                .map(String::as_str),
         );
         let last_good = |group: &'s GroupSpec| {
             let recorded = state.last_good.get(&group.name);
             let is_settled = !busy.contains(group.name.as_str()) && state.guard.stopped.is_none();
-            let is_good =
-                recorded != Some(&state.revision) && is_settled && group.addresses().all(|it| is_running(&it));
-            (group.name.as_str(), if is_good { Some(&state.revision) } else { recorded })
+            let is_good = recorded != Some(&state.revision)
+                && is_settled
+                && group.addresses().all(|it| is_running(&it));
+            (
+                group.name.as_str(),
+                if is_good {
+                    Some(&state.revision)
+                } else {
+                    recorded
+                },
+            )
         };
         // The removal of a group follows its last good settings.
-        let leaving = input.observed.removed.iter().filter(|it| input.observed.member(it).live().next().is_some());
-        let mut groups: BTreeMap<_, _> = leaving.map(|it| (it.group(), state.last_good.get(it.group()))).collect();
+        let leaving = input
+            .observed
+            .removed
+            .iter()
+            .filter(|it| input.observed.member(it).live().next().is_some());
+        let mut groups: BTreeMap<_, _> = leaving
+            .map(|it| (it.group(), state.last_good.get(it.group())))
+            .collect();
         groups.extend(input.spec.groups.values().map(last_good));
-        let groups = groups.into_iter().map(|(group, revision)| (group.to_owned(), revision.cloned()));
+        let groups = groups
+            .into_iter()
+            .map(|(group, revision)| (group.to_owned(), revision.cloned()));
         let last_good = state.last_good.replaced_by(groups);
         self.next_state.set_last_good(last_good);
     }
 
-    /// Reports a stopped update that no member waits for, because the `health` script has failed on the last one.
+    /// Reports a stopped update that no member waits for, because the `health` script has failed on
+    /// the last one.
     fn report_stopped_updates(&mut self) {
         let input = self.input;
-        for (name, stopped) in input.state.stopped_updates.iter().filter(|(_, it)| it.revision == input.state.revision)
+        for (name, stopped) in input
+            .state
+            .stopped_updates
+            .iter()
+            .filter(|(_, it)| it.revision == input.state.revision)
         {
-            let reason = Condition::UpdateStopped { because: stopped.because.clone(), why: stopped.why.clone() };
-            let has_script = input.spec.groups.get(name).is_some_and(|group| group.health.is_some());
+            let reason = Condition::UpdateStopped {
+                because: stopped.because.clone(),
+                why: stopped.why.clone(),
+            };
+            let has_script = input
+                .spec
+                .groups
+                .get(name)
+                .is_some_and(|group| group.health.is_some());
             if has_script && !self.blocked.iter().any(|blocked| blocked.reason == reason) {
                 self.wait(None, reason);
             }
@@ -535,7 +716,8 @@ impl<'s> Planner<'s> {
             // A leader that steps down can send nothing more, so its requests go first.
             self.wait(Some(&address), Condition::TransferringLeadership);
         }
-        self.blocked.sort_by(|one, other| one.address.cmp(&other.address));
+        self.blocked
+            .sort_by(|one, other| one.address.cmp(&other.address));
         let voters = &self.input.voters;
         let stopped = u32::try_from(self.stopped_managers.len()).unwrap_or(u32::MAX);
         Plan {
@@ -550,46 +732,86 @@ impl<'s> Planner<'s> {
                 majority: voters.majority(),
                 healthy_before: voters.healthy(),
                 healthy_during: voters.healthy().saturating_sub(stopped),
-                healthy_after: self.input.spec.manager_group().map_or(0, |group| group.count),
+                healthy_after: self
+                    .input
+                    .spec
+                    .manager_group()
+                    .map_or(0, |group| group.count),
             },
         }
     }
 
     fn wait(&mut self, address: Option<&Address>, reason: Condition) {
-        self.blocked.push(BlockedCondition { address: address.cloned(), reason });
+        self.blocked.push(BlockedCondition {
+            address: address.cloned(),
+            reason,
+        });
     }
 
     fn report(&mut self, address: &Address, result: StepResult) {
         let Err(condition) = result else { return };
-        let hides_failure = matches!(condition, Condition::Rebooting { .. } | Condition::MassFailure { .. });
+        let hides_failure = matches!(
+            condition,
+            Condition::Rebooting { .. } | Condition::MassFailure { .. }
+        );
         self.wait(Some(address), condition);
-        let service = self.input.observed.member(address).service.filter(|_| hides_failure);
+        let service = self
+            .input
+            .observed
+            .member(address)
+            .service
+            .filter(|_| hides_failure);
         if let Some(why) = service.and_then(|service| service.failure.clone()) {
-            self.wait(Some(address), Condition::ServiceDown { why, grace_left_ms: None });
+            self.wait(
+                Some(address),
+                Condition::ServiceDown {
+                    why,
+                    grace_left_ms: None,
+                },
+            );
         }
     }
 
     /// Adds a request to the plan.
     ///
     /// # Errors
-    /// While an earlier identical request may still take effect, and when the plan has as many requests as fit into one lease.
-    fn add_step(&mut self, address: &Address, action: Action, why: impl Into<String>) -> StepResult {
+    /// While an earlier identical request may still take effect, and when the plan has as many
+    /// requests as fit into one lease.
+    fn add_step(
+        &mut self,
+        address: &Address,
+        action: Action,
+        why: impl Into<String>,
+    ) -> StepResult {
         let input = self.input;
         if self.steps.len() >= input.policy.max_requests {
             return Err(Condition::TooManyOperations);
         }
         let retries = &input.reconcile_state.retries;
-        retries.may_send(address, &action, input.now).map_err(|(why, left_ms)| Condition::Backoff { why, left_ms })?;
-        self.steps.push(Step { address: address.clone(), action, why: why.into() });
+        retries
+            .may_send(address, &action, input.now)
+            .map_err(|(why, left_ms)| Condition::Backoff { why, left_ms })?;
+        self.steps.push(Step {
+            address: address.clone(),
+            action,
+            why: why.into(),
+        });
         Ok(())
     }
 
     /// Makes sure that the cluster state has an operation for `address`.
-    fn start(&mut self, address: &Address, kind: OperationKind, revision: &RevisionId, reserved: usize) -> StepResult {
+    fn start(
+        &mut self,
+        address: &Address,
+        kind: OperationKind,
+        revision: &RevisionId,
+        reserved: usize,
+    ) -> StepResult {
         if self.next_state.state().intent(address).is_some() {
             return Ok(());
         }
-        self.next_state.start(address, kind, revision, reserved, self.input.policy)
+        self.next_state
+            .start(address, kind, revision, reserved, self.input.policy)
     }
 
     /// Makes sure that the cluster state has an operation for the repair of `address`.
@@ -604,15 +826,30 @@ impl<'s> Planner<'s> {
         }
     }
 
-    /// Ends the operation of a member whose replacements are paused. If it drained a node that can return, that is undone first.
+    /// Ends the operation of a member whose replacements are paused. If it drained a node that can
+    /// return, that is undone first.
     fn give_up(&mut self, address: &Address) {
         let input = self.input;
-        let former = self.next_state.state().operations.get(address).and_then(|operation| operation.availability);
-        let former = former.filter(|former| *former != Availability::Drain && input.spec.has_volume(address));
-        let drained = input.observed.member(address).nodes.iter().find(|node| Some(node.availability) != former);
-        let Some((availability, node)) = former.zip(drained) else { return self.end(address) };
+        let former = self
+            .next_state
+            .state()
+            .operations
+            .get(address)
+            .and_then(|operation| operation.availability);
+        let former = former
+            .filter(|former| *former != Availability::Drain && input.spec.has_volume(address));
+        let drained = input
+            .observed
+            .member(address)
+            .nodes
+            .iter()
+            .find(|node| Some(node.availability) != former);
+        let Some((availability, node)) = former.zip(drained) else {
+            return self.end(address);
+        };
         if !self.steps.iter().any(|step| step.address == *address) {
-            let result = self.restore_availability(address, node, availability, "restore its availability");
+            let result =
+                self.restore_availability(address, node, availability, "restore its availability");
             self.report(address, result);
         }
     }
@@ -623,7 +860,9 @@ impl<'s> Planner<'s> {
             Some(failures) if failures.count >= self.input.policy.max_failures => {
                 (failures.count, failures.last.clone())
             }
-            None if !self.next_state.can_record_failure(address) => (0, "too many other nodes have failed".to_owned()),
+            None if !self.next_state.can_record_failure(address) => {
+                (0, "too many other nodes have failed".to_owned())
+            }
             _ => return Ok(()),
         };
         Err(Condition::PausedAfterFailures { failures, last })
@@ -634,13 +873,24 @@ impl<'s> Planner<'s> {
         self.next_state.state().approvals.contains(approval)
     }
 
-    /// Revision for a new machine of `address`: the last good one while an update is stopped, or while it runs and the lost machine
-    /// was not updated yet.
-    fn repair_revision(&self, group: &GroupSpec, address: &Address, dead: Option<&Machine>) -> &'s RevisionId {
+    /// Revision for a new machine of `address`: the last good one while an update is stopped, or
+    /// while it runs and the lost machine was not updated yet.
+    fn repair_revision(
+        &self,
+        group: &GroupSpec,
+        address: &Address,
+        dead: Option<&Machine>,
+    ) -> &'s RevisionId {
         let input = self.input;
         let current = &input.spec.revision;
-        let Some(last_good) = input.state.last_good.get(&group.name) else { return current };
-        let Some(former) = input.specs.get(last_good).filter(|former| former.content_of(address).is_some()) else {
+        let Some(last_good) = input.state.last_good.get(&group.name) else {
+            return current;
+        };
+        let Some(former) = input
+            .specs
+            .get(last_good)
+            .filter(|former| former.content_of(address).is_some())
+        else {
             return current;
         };
         if self.needs_new_data_volume(group, address, former) {
@@ -650,17 +900,28 @@ impl<'s> Planner<'s> {
             operation.kind == OperationKind::Update && address.group() == group.name
         };
         let was_former = dead.is_none_or(|dead| {
-            former.groups.get(&group.name).is_some_and(|former| former.content == dead.ownership.content)
+            former
+                .groups
+                .get(&group.name)
+                .is_some_and(|former| former.content == dead.ownership.content)
         });
-        let is_updating =
-            input.state.operations.iter().any(is_update) || input.state.waves().any(|wave| wave.group == group.name);
-        let is_stopped = self.stopped_update(group).is_some() || input.state.guard.stopped.is_some();
-        if is_stopped || (is_updating && was_former) { last_good } else { current }
+        let is_updating = input.state.operations.iter().any(is_update)
+            || input.state.waves().any(|wave| wave.group == group.name);
+        let is_stopped =
+            self.stopped_update(group).is_some() || input.state.guard.stopped.is_some();
+        if is_stopped || (is_updating && was_former) {
+            last_good
+        } else {
+            current
+        }
     }
 
     /// Returns the last revision that `group` completely ran.
     fn last_good(&self, group: &str) -> Option<&'s Spec> {
-        self.input.specs.get(self.input.state.last_good.get(group)?).map(Arc::as_ref)
+        self.input
+            .specs
+            .get(self.input.state.last_good.get(group)?)
+            .map(Arc::as_ref)
     }
 
     /// The failure that stopped the update of `group` to this revision.

@@ -46,9 +46,17 @@ impl Voters {
             voters.entry(VoterKey::of(node)).or_default().push(node);
         }
         let entries = voters.values().map(Vec::len).sum::<usize>();
-        let stale = voters.values().filter(|nodes| nodes.len() > 1).flat_map(|nodes| stale_among(nodes)).collect();
+        let stale = voters
+            .values()
+            .filter(|nodes| nodes.len() > 1)
+            .flat_map(|nodes| stale_among(nodes))
+            .collect();
         voters.retain(|_, nodes| nodes.iter().any(|node| node.is_healthy_voter()));
-        Self { entries: u32::try_from(entries).unwrap_or(u32::MAX), healthy: voters.into_keys().collect(), stale }
+        Self {
+            entries: u32::try_from(entries).unwrap_or(u32::MAX),
+            healthy: voters.into_keys().collect(),
+            stale,
+        }
     }
 
     /// Number of manager entries, stale voters included.
@@ -74,12 +82,20 @@ impl Voters {
         self.healthy().saturating_sub(u32::from(is_healthy))
     }
 
-    /// Checks that the Swarm has no stale voters. They block every disruption except their own demotion.
+    /// Checks that the Swarm has no stale voters. They block every disruption except their own
+    /// demotion.
     ///
     /// # Errors
-    /// The entries at an address where another one answers, or all entries there if none or several are ready.
+    /// The entries at an address where another one answers, or all entries there if none or several
+    /// are ready.
     pub fn check_stale(&self) -> Result<(), Condition> {
-        if self.stale.is_empty() { Ok(()) } else { Err(Condition::StaleVoter { nodes: self.stale.clone() }) }
+        if self.stale.is_empty() {
+            Ok(())
+        } else {
+            Err(Condition::StaleVoter {
+                nodes: self.stale.clone(),
+            })
+        }
     }
 
     /// Stale voters: see [`Self::check_stale`].
@@ -95,8 +111,8 @@ impl Voters {
         enough(self.healthy_without(address), self.majority())
     }
 
-    /// Checks that the demotion of one entry can be committed, and that the quorum survives it. `healthy` is the manager that no
-    /// longer answers then, if it does now.
+    /// Checks that the demotion of one entry can be committed, and that the quorum survives it.
+    /// `healthy` is the manager that no longer answers then, if it does now.
     ///
     /// # Errors
     /// With the number of managers that would be left.
@@ -108,14 +124,24 @@ impl Voters {
 }
 
 fn enough(healthy: u32, needed: u32) -> Result<(), Condition> {
-    if healthy >= needed { Ok(()) } else { Err(Condition::WouldLoseQuorum { healthy, needed }) }
+    if healthy >= needed {
+        Ok(())
+    } else {
+        Err(Condition::WouldLoseQuorum { healthy, needed })
+    }
 }
 
-/// Returns all entries at one address except the only one that is ready. If none or several are ready, returns all.
+/// Returns all entries at one address except the only one that is ready. If none or several are
+/// ready, returns all.
 fn stale_among(nodes: &[&Node]) -> Vec<NodeId> {
     let is_ready = |node: &&&Node| node.state == NodeState::Ready;
-    let only_ready = nodes.iter().find(is_ready).filter(|_| nodes.iter().filter(is_ready).count() == 1);
-    let stale = nodes.iter().filter(|node| only_ready.is_none_or(|ready| ready.id != node.id));
+    let only_ready = nodes
+        .iter()
+        .find(is_ready)
+        .filter(|_| nodes.iter().filter(is_ready).count() == 1);
+    let stale = nodes
+        .iter()
+        .filter(|node| only_ready.is_none_or(|ready| ready.id != node.id));
     stale.map(|node| node.id.clone()).collect()
 }
 
@@ -136,7 +162,10 @@ mod tests {
             role: NodeRole::Manager,
             availability: Availability::Active,
             state,
-            manager: Some(ManagerStatus { leader: false, reachability }),
+            manager: Some(ManagerStatus {
+                leader: false,
+                reachability,
+            }),
             running_tasks: 0,
             labels: std::sync::Arc::default(),
             version: 1,
@@ -152,13 +181,23 @@ mod tests {
     }
 
     fn swarm(nodes: Vec<Node>) -> Voters {
-        Voters::of(&SwarmView { nodes, ..SwarmView::default() })
+        Voters::of(&SwarmView {
+            nodes,
+            ..SwarmView::default()
+        })
     }
 
     #[test]
     fn one_of_three_managers_may_stop() {
-        let voters = swarm(vec![ready("a", "m.1"), ready("b", "m.2"), ready("c", "m.3")]);
-        assert_eq!((voters.entries(), voters.majority(), voters.healthy()), (3, 2, 3));
+        let voters = swarm(vec![
+            ready("a", "m.1"),
+            ready("b", "m.2"),
+            ready("c", "m.3"),
+        ]);
+        assert_eq!(
+            (voters.entries(), voters.majority(), voters.healthy()),
+            (3, 2, 3)
+        );
         assert_eq!(voters.may_stop(&Address::from("m.1")), Ok(()));
     }
 
@@ -166,18 +205,37 @@ mod tests {
     fn only_the_down_manager_may_stop() {
         let voters = swarm(vec![down("a", "m.1"), ready("b", "m.2"), ready("c", "m.3")]);
         assert_eq!(voters.may_stop(&Address::from("m.1")), Ok(()));
-        assert_eq!(voters.may_stop(&Address::from("m.2")), Err(Condition::WouldLoseQuorum { healthy: 1, needed: 2 }));
+        assert_eq!(
+            voters.may_stop(&Address::from("m.2")),
+            Err(Condition::WouldLoseQuorum {
+                healthy: 1,
+                needed: 2
+            })
+        );
     }
 
     #[test]
     fn stale_voter_counts_as_entry_but_not_as_healthy() {
-        // Measured: a wiped manager rejoined at its address, and Raft reports both entries as reachable.
+        // Measured: a wiped manager rejoined at its address, and Raft reports both entries as
+        // reachable.
         let stale = voter("a", "m.1", NodeState::Down, Reachability::Reachable);
-        let voters = swarm(vec![stale, ready("b", "m.2"), ready("c", "m.3"), ready("d", "m.1")]);
-        assert_eq!((voters.entries(), voters.majority(), voters.healthy()), (4, 3, 3));
+        let voters = swarm(vec![
+            stale,
+            ready("b", "m.2"),
+            ready("c", "m.3"),
+            ready("d", "m.1"),
+        ]);
+        assert_eq!(
+            (voters.entries(), voters.majority(), voters.healthy()),
+            (4, 3, 3)
+        );
         assert_eq!(voters.stale(), [NodeId::from("a")]);
         assert!(voters.may_stop(&Address::from("m.2")).is_err());
-        assert_eq!(voters.may_demote(None), Ok(()), "the stale voter may be demoted");
+        assert_eq!(
+            voters.may_demote(None),
+            Ok(()),
+            "the stale voter may be demoted"
+        );
     }
 
     #[test]
@@ -185,7 +243,10 @@ mod tests {
         let unknown = voter("a", "m.1", NodeState::Unknown, Reachability::Reachable);
         let voters = swarm(vec![unknown.clone(), ready("b", "m.2")]);
         assert_eq!(voters.healthy(), 1);
-        let voters = swarm(vec![unknown, voter("b", "m.1", NodeState::Unknown, Reachability::Reachable)]);
+        let voters = swarm(vec![
+            unknown,
+            voter("b", "m.1", NodeState::Unknown, Reachability::Reachable),
+        ]);
         assert_eq!(voters.stale().len(), 2);
     }
 

@@ -1,19 +1,21 @@
-//! State that the leader keeps between observations, including the retries of requests. A new leader starts with an empty one.
+//! State that the leader keeps between observations, including the retries of requests. A new
+//! leader starts with an empty one.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
 
 use kit_model::{
-    Action, Address, Availability, Batch, BootReport, Call, ClusterState, ContentHash, ErrorClass, Generation,
-    HostWork, Inventory, Machine, MachineId, MachineState, Node, NodeId, Now, Outcome, Policy, RevisionId, Role, Spec,
-    SwarmService, SwarmView, TaskState, Token, WaveStage, Workload,
+    Action, Address, Availability, Batch, BootReport, Call, ClusterState, ContentHash, ErrorClass,
+    Generation, HostWork, Inventory, Machine, MachineId, MachineState, Node, NodeId, Now, Outcome,
+    Policy, RevisionId, Role, Spec, SwarmService, SwarmView, TaskState, Token, WaveStage, Workload,
 };
 use serde::{Deserialize, Serialize};
 
 use crate::budget::service_health;
 use crate::observed::{NodeHealth, ObservedMember, ObservedState};
 
-/// Timers and results of requests, as one leader observed them. Times are milliseconds of its boot clock.
+/// Timers and results of requests, as one leader observed them. Times are milliseconds of its boot
+/// clock.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ReconcileState {
@@ -55,7 +57,8 @@ pub struct ReconcileState {
     emptied: BTreeMap<NodeId, u64>,
     /// Services of the Swarm with a task that is starting.
     starting: BTreeMap<String, u64>,
-    /// Services with a task that has no node although one has room for it, and the number of such nodes.
+    /// Services with a task that has no node although one has room for it, and the number of such
+    /// nodes.
     placeable: BTreeMap<String, (usize, u64)>,
     #[serde(rename = "attempts")]
     pub(crate) retries: RetryTracker,
@@ -64,7 +67,8 @@ pub struct ReconcileState {
     unconfirmed: BTreeMap<Address, u64>,
     /// Last request without an answer.
     unanswered_ms: u64,
-    /// Reboots of open operations that were sent or may have been, and the time since that is known.
+    /// Reboots of open operations that were sent or may have been, and the time since that is
+    /// known.
     #[serde(rename = "reboot_results")]
     reboots: BTreeMap<Address, (Reboot, u64)>,
     /// Machine of each member that this leader asked to reboot last.
@@ -110,7 +114,11 @@ pub(crate) struct HookAnswer {
 }
 
 /// Reads the value of a hook, and rounds it up. A negative one is 0.
-#[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "the cast saturates")]
+#[allow(
+    clippy::cast_possible_truncation,
+    clippy::cast_sign_loss,
+    reason = "the cast saturates"
+)]
 fn machines_in(value: &str) -> Result<u32, String> {
     /// Rounding errors are smaller: 0.1 * 3 / 0.1 is not 3, but needs no fourth machine.
     const TOLERANCE: f64 = 1e-9;
@@ -118,7 +126,10 @@ fn machines_in(value: &str) -> Result<u32, String> {
     let value = value.trim();
     match value.parse::<f64>() {
         Ok(number) if number.is_finite() => Ok((number - TOLERANCE).ceil() as u32),
-        _ => Err(format!("expected one number, found {:?}", value.chars().take(QUOTED_CHARS).collect::<String>())),
+        _ => Err(format!(
+            "expected one number, found {:?}",
+            value.chars().take(QUOTED_CHARS).collect::<String>()
+        )),
     }
 }
 
@@ -129,19 +140,25 @@ pub(crate) struct Absence {
     pub(crate) confirmed: bool,
 }
 
-/// Longest pause between two observations in which no election can have happened unnoticed. A partitioned leader still reports
-/// itself as leader for 11 to 20 s, so none is elected again sooner.
+/// Longest pause between two observations in which no election can have happened unnoticed. A
+/// partitioned leader still reports itself as leader for 11 to 20 s, so none is elected again
+/// sooner.
 const UNSEEN_ELECTION_MS: u64 = 20_000;
 
-/// Time from a request to reboot a machine until the Swarm shows it. Until then, a ready node proves nothing.
+/// Time from a request to reboot a machine until the Swarm shows it. Until then, a ready node
+/// proves nothing.
 const UNSEEN_REBOOT_MS: u64 = 10_000;
 
 /// Time that a listing usually takes at most.
 const LISTING_MS: u64 = 5_000;
 
-/// Returns the time from which a listing that arrives `now` is evidence of absence: its start, unless the controller was frozen since.
+/// Returns the time from which a listing that arrives `now` is evidence of absence: its start,
+/// unless the controller was frozen since.
 pub(crate) fn evidence_ms(inventory: &Inventory, now: Now) -> u64 {
-    inventory.at.boot_ms.max(now.boot_ms.saturating_sub(LISTING_MS))
+    inventory
+        .at
+        .boot_ms
+        .max(now.boot_ms.saturating_sub(LISTING_MS))
 }
 
 /// Input of one [`ReconcileState::observe`], and the timers before it.
@@ -157,7 +174,10 @@ impl ReconcileState {
     /// Creates the state of a new leader.
     #[must_use]
     pub fn new(now: Now) -> Self {
-        Self { began_ms: now.boot_ms, ..Self::default() }
+        Self {
+            began_ms: now.boot_ms,
+            ..Self::default()
+        }
     }
 
     /// Updates all timers. `inventory` and `swarm` are from the same observation.
@@ -170,7 +190,12 @@ impl ReconcileState {
         now: Now,
         policy: &Policy,
     ) {
-        self.update_timers(&ObservedState::new(spec, inventory, swarm), state, now, policy);
+        self.update_timers(
+            &ObservedState::new(spec, inventory, swarm),
+            state,
+            now,
+            policy,
+        );
     }
 
     /// [`Self::observe`] for an observation that is already grouped.
@@ -181,11 +206,17 @@ impl ReconcileState {
         now: Now,
         policy: &Policy,
     ) {
-        let ObservedState { spec, inventory, swarm, .. } = *observed;
+        let ObservedState {
+            spec,
+            inventory,
+            swarm,
+            ..
+        } = *observed;
         self.observe_leader(swarm, now);
         self.observe_reboots(state, now);
         self.observed_ms = Some(now.boot_ms);
-        self.terminations.retain(|_, sent_ms| now.since(*sent_ms) < policy.settle_ms);
+        self.terminations
+            .retain(|_, sent_ms| now.since(*sent_ms) < policy.settle_ms);
         // Each timer continues only if its condition still holds.
         let before = Self {
             healthy: take(&mut self.healthy),
@@ -204,21 +235,45 @@ impl ReconcileState {
             placeable: take(&mut self.placeable),
             ..Self::default()
         };
-        let seen = Observation { before, inventory, state, now, policy };
+        let seen = Observation {
+            before,
+            inventory,
+            state,
+            now,
+            policy,
+        };
         for group in spec.groups.values() {
             for address in group.addresses() {
-                self.observe_member(&seen, &address, group.role, spec.has_volume(&address), observed.member(&address));
+                self.observe_member(
+                    &seen,
+                    &address,
+                    group.role,
+                    spec.has_volume(&address),
+                    observed.member(&address),
+                );
                 if group.role == Role::Manager {
                     self.observe_health(&seen, &address, observed);
                 }
             }
         }
-        for volume in spec.members.values().filter_map(|member| member.data_volume()) {
+        for volume in spec
+            .members
+            .values()
+            .filter_map(|member| member.data_volume())
+        {
             if observed.member(&volume.address).volumes.is_empty() {
-                seen.note_absence(&mut self.absent_volumes, &seen.before.absent_volumes, &volume.address);
+                seen.note_absence(
+                    &mut self.absent_volumes,
+                    &seen.before.absent_volumes,
+                    &volume.address,
+                );
             }
         }
-        let watched: BTreeSet<&Address> = state.operations.keys().chain(state.failures.keys()).collect();
+        let watched: BTreeSet<&Address> = state
+            .operations
+            .keys()
+            .chain(state.failures.keys())
+            .collect();
         for address in watched {
             self.observe_health(&seen, address, observed);
             if spec.content_of(address).is_none() {
@@ -230,15 +285,25 @@ impl ReconcileState {
                 Some((generation, since)) if *generation == operation.generation => *since,
                 _ => now.boot_ms,
             };
-            self.operations.insert(address.clone(), (operation.generation, since));
+            self.operations
+                .insert(address.clone(), (operation.generation, since));
             self.observe_drains(&seen, observed.member(address), swarm);
         }
         for wave in state.waves() {
             self.observe_wave(&seen, wave, observed);
         }
         if let Workload::Services(services) = &swarm.workload {
-            for service in services.iter().filter(|it| it.tasks.iter().any(|task| task.state == TaskState::Starting)) {
-                let since = seen.before.starting.get(&service.name).copied().unwrap_or(now.boot_ms);
+            for service in services.iter().filter(|it| {
+                it.tasks
+                    .iter()
+                    .any(|task| task.state == TaskState::Starting)
+            }) {
+                let since = seen
+                    .before
+                    .starting
+                    .get(&service.name)
+                    .copied()
+                    .unwrap_or(now.boot_ms);
                 self.starting.insert(service.name.clone(), since);
             }
             self.observe_placement(&seen, swarm, services);
@@ -246,29 +311,62 @@ impl ReconcileState {
         self.confirm_requests(observed, state, now, policy);
     }
 
-    fn observe_placement(&mut self, seen: &Observation<'_>, swarm: &SwarmView, services: &[SwarmService]) {
-        if !services.iter().flat_map(|service| &service.tasks).any(|task| task.state == TaskState::Unplaced) {
+    fn observe_placement(
+        &mut self,
+        seen: &Observation<'_>,
+        swarm: &SwarmView,
+        services: &[SwarmService],
+    ) {
+        if !services
+            .iter()
+            .flat_map(|service| &service.tasks)
+            .any(|task| task.state == TaskState::Unplaced)
+        {
             return;
         }
-        for health in service_health(swarm, services, |_| false).iter().filter(|health| health.unplaced > 0) {
-            let (name, nodes) = (&health.service.name, health.destinations_with_room().count());
+        for health in service_health(swarm, services, |_| false)
+            .iter()
+            .filter(|health| health.unplaced > 0)
+        {
+            let (name, nodes) = (
+                &health.service.name,
+                health.destinations_with_room().count(),
+            );
             if nodes > 0 {
-                let earlier = seen.before.placeable.get(name).filter(|(before, _)| nodes <= *before);
-                self.placeable.insert(name.clone(), (nodes, earlier.map_or(seen.now.boot_ms, |(_, since)| *since)));
+                let earlier = seen
+                    .before
+                    .placeable
+                    .get(name)
+                    .filter(|(before, _)| nodes <= *before);
+                self.placeable.insert(
+                    name.clone(),
+                    (nodes, earlier.map_or(seen.now.boot_ms, |(_, since)| *since)),
+                );
             }
         }
     }
 
-    /// Returns the first time after `after_ms` at which a request expires or may be repeated, or an absence is confirmed.
+    /// Returns the first time after `after_ms` at which a request expires or may be repeated, or an
+    /// absence is confirmed.
     pub(crate) fn next_expiry_ms(&self, after_ms: u64, policy: &Policy) -> Option<u64> {
         let requests = self.terminations.values().chain(self.unconfirmed.values());
         let requests = requests.map(|sent_ms| sent_ms.saturating_add(policy.settle_ms));
-        let absences = self.absent.values().chain(self.absent_volumes.values()).filter(|absence| !absence.confirmed);
+        let absences = self
+            .absent
+            .values()
+            .chain(self.absent_volumes.values())
+            .filter(|absence| !absence.confirmed);
         let absences = absences.map(|absence| absence.first_ms.saturating_add(policy.absence_ms));
         let retries = self.retries.last.values();
-        let retries = retries.flat_map(|it| [it.next_ms, it.next_ms.saturating_add(policy.backoff_max_ms)]);
+        let retries =
+            retries.flat_map(|it| [it.next_ms, it.next_ms.saturating_add(policy.backoff_max_ms)]);
         let throttled = self.retries.throttled.map(|(until_ms, _)| until_ms);
-        requests.chain(absences).chain(retries).chain(throttled).filter(|at_ms| *at_ms > after_ms).min()
+        requests
+            .chain(absences)
+            .chain(retries)
+            .chain(throttled)
+            .filter(|at_ms| *at_ms > after_ms)
+            .min()
     }
 
     /// Records that an observation at this time was the same as the last one.
@@ -276,8 +374,8 @@ impl ReconcileState {
         self.observed_ms = self.observed_ms.map(|observed_ms| observed_ms.max(boot_ms));
     }
 
-    /// Restarts the time since the last election. A write stays unanswered if the quorum is lost, and the same manager may lead again
-    /// before its next observation.
+    /// Restarts the time since the last election. A write stays unanswered if the quorum is lost,
+    /// and the same manager may lead again before its next observation.
     pub(crate) fn suspect_election(&mut self) {
         self.leader = None;
     }
@@ -287,7 +385,8 @@ impl ReconcileState {
         self.findings = findings.iter().cloned().collect();
     }
 
-    /// Stores the value or error of the hook of `group`. It ran with the settings of `revision`, while the group had `count` machines.
+    /// Stores the value or error of the hook of `group`. It ran with the settings of `revision`,
+    /// while the group had `count` machines.
     pub fn record_hook_answer(
         &mut self,
         group: &str,
@@ -297,28 +396,58 @@ impl ReconcileState {
         now: Now,
     ) {
         let wanted = value.and_then(|value| machines_in(&value));
-        self.hook_answers.insert(group.to_owned(), HookAnswer { revision, count, at_ms: now.boot_ms, wanted });
+        self.hook_answers.insert(
+            group.to_owned(),
+            HookAnswer {
+                revision,
+                count,
+                at_ms: now.boot_ms,
+                wanted,
+            },
+        );
     }
 
     /// Returns the last answer of the hook that `group` has in `revision`.
     pub(crate) fn hook_answer(&self, group: &str, revision: &RevisionId) -> Option<&HookAnswer> {
-        self.hook_answers.get(group).filter(|answer| answer.revision == *revision)
+        self.hook_answers
+            .get(group)
+            .filter(|answer| answer.revision == *revision)
     }
 
     fn observe_wave(&mut self, seen: &Observation<'_>, wave: &Batch, observed: &ObservedState<'_>) {
-        let known =
-            seen.before.waves.get(&wave.group).filter(|known| (known.0, known.1) == (wave.generation, wave.stage));
+        let known = seen
+            .before
+            .waves
+            .get(&wave.group)
+            .filter(|known| (known.0, known.1) == (wave.generation, wave.stage));
         let since = known.map_or(seen.now.boot_ms, |(.., since)| *since);
-        self.waves.insert(wave.group.clone(), (wave.generation, wave.stage, since));
-        let role = observed.spec.groups.get(&wave.group).map_or(Role::Worker, |group| group.role);
-        for address in wave.addresses().filter(|address| !seen.state.operations.contains_key(address)) {
+        self.waves
+            .insert(wave.group.clone(), (wave.generation, wave.stage, since));
+        let role = observed
+            .spec
+            .groups
+            .get(&wave.group)
+            .map_or(Role::Worker, |group| group.role);
+        for address in wave
+            .addresses()
+            .filter(|address| !seen.state.operations.contains_key(address))
+        {
             let member = observed.member(&address);
             self.observe_drains(seen, member, observed.swarm);
             // The health of a slot in a wave is that of its successor.
-            match member.newest().filter(|it| it.ownership.generation >= wave.generation && member.serves(it, role)) {
+            match member
+                .newest()
+                .filter(|it| it.ownership.generation >= wave.generation && member.serves(it, role))
+            {
                 Some(successor) => {
-                    let since = seen.before.healthy.get(&address).copied().unwrap_or(seen.now.boot_ms);
-                    self.healthy_machines.insert(address.clone(), successor.id.clone());
+                    let since = seen
+                        .before
+                        .healthy
+                        .get(&address)
+                        .copied()
+                        .unwrap_or(seen.now.boot_ms);
+                    self.healthy_machines
+                        .insert(address.clone(), successor.id.clone());
                     self.healthy.insert(address, since);
                 }
                 None => drop(self.healthy.remove(&address)),
@@ -326,10 +455,18 @@ impl ReconcileState {
         }
     }
 
-    fn observe_drains(&mut self, seen: &Observation<'_>, member: &ObservedMember<'_>, swarm: &SwarmView) {
+    fn observe_drains(
+        &mut self,
+        seen: &Observation<'_>,
+        member: &ObservedMember<'_>,
+        swarm: &SwarmView,
+    ) {
         for node in member.nodes.iter() {
             let keep = |timers: &mut BTreeMap<NodeId, u64>, before: &BTreeMap<NodeId, u64>| {
-                timers.insert(node.id.clone(), before.get(&node.id).copied().unwrap_or(seen.now.boot_ms));
+                timers.insert(
+                    node.id.clone(),
+                    before.get(&node.id).copied().unwrap_or(seen.now.boot_ms),
+                );
             };
             match node.availability {
                 Availability::Active => {}
@@ -345,25 +482,50 @@ impl ReconcileState {
     }
 
     fn observe_leader(&mut self, swarm: &SwarmView, now: Now) {
-        let leader = swarm.nodes.iter().find(|node| node.manager.is_some_and(|status| status.leader));
-        let unseen = self.observed_ms.is_some_and(|observed| now.since(observed) >= UNSEEN_ELECTION_MS);
+        let leader = swarm
+            .nodes
+            .iter()
+            .find(|node| node.manager.is_some_and(|status| status.leader));
+        let unseen = self
+            .observed_ms
+            .is_some_and(|observed| now.since(observed) >= UNSEEN_ELECTION_MS);
         // Each election makes the state of all nodes unknown, also if the same manager wins it.
         let is_known = leader.is_some_and(|node| !node.is_unknown());
-        let unseen = (std::mem::replace(&mut self.was_leader_known, is_known) && !is_known) || unseen;
-        let is_same = |node: &Node| !unseen && self.leader.as_ref().is_some_and(|(known, _)| *known == node.id);
+        let unseen =
+            (std::mem::replace(&mut self.was_leader_known, is_known) && !is_known) || unseen;
+        let is_same = |node: &Node| {
+            !unseen
+                && self
+                    .leader
+                    .as_ref()
+                    .is_some_and(|(known, _)| *known == node.id)
+        };
         if !leader.is_some_and(is_same) {
             self.leader = leader.map(|node| (node.id.clone(), now.boot_ms));
         }
     }
 
     fn observe_reboots(&mut self, state: &ClusterState, now: Now) {
-        self.reboots.retain(|address, _| state.operations.get(address).is_some_and(|operation| operation.rebooted));
+        self.reboots.retain(|address, _| {
+            state
+                .operations
+                .get(address)
+                .is_some_and(|operation| operation.rebooted)
+        });
         if self.observed_ms.is_some() {
             return;
         }
         // These reboots are from an earlier leader.
-        for (address, operation) in state.operations.iter().filter(|(_, operation)| operation.rebooted) {
-            let reboot = if operation.reboot_confirmed { Reboot::Done } else { Reboot::Unconfirmed { sent: 0 } };
+        for (address, operation) in state
+            .operations
+            .iter()
+            .filter(|(_, operation)| operation.rebooted)
+        {
+            let reboot = if operation.reboot_confirmed {
+                Reboot::Done
+            } else {
+                Reboot::Unconfirmed { sent: 0 }
+            };
             self.reboots.insert(address.clone(), (reboot, now.boot_ms));
         }
     }
@@ -386,8 +548,13 @@ impl ReconcileState {
         };
         if seen.inventory.is_unreachable(&machine.id) {
             let is_down = member.has_only_down_nodes();
-            let known = before.unreachable.get(address).copied().filter(|(was_down, _)| *was_down == is_down);
-            self.unreachable.insert(address.clone(), known.unwrap_or((is_down, now.boot_ms)));
+            let known = before
+                .unreachable
+                .get(address)
+                .copied()
+                .filter(|(was_down, _)| *was_down == is_down);
+            self.unreachable
+                .insert(address.clone(), known.unwrap_or((is_down, now.boot_ms)));
         }
         let is_running = machine.state == MachineState::Running;
         let node = member.assess(role, has_volume).node;
@@ -400,48 +567,77 @@ impl ReconcileState {
         }
         let is_new = node == NodeHealth::Missing || seen.state.intent(address).is_some();
         if is_new && (is_running || machine.state == MachineState::Pending) {
-            // Kit does not interrupt the `setup` of a host, so the time counts from its end. A script that has failed gets no new time.
+            // Kit does not interrupt the `setup` of a host, so the time counts from its end. A
+            // script that has failed gets no new time.
             let is_in_setup = seen.inventory.busy.get(&machine.id) == Some(&HostWork::Setup)
                 && !seen.inventory.problems.contains_key(&machine.id);
             let since = match before.joining.get(address) {
                 Some((id, since)) if *id == machine.id && !is_in_setup => *since,
                 _ => now.boot_ms,
             };
-            self.joining.insert(address.clone(), (machine.id.clone(), since));
+            self.joining
+                .insert(address.clone(), (machine.id.clone(), since));
         }
     }
 
-    fn observe_health(&mut self, seen: &Observation<'_>, address: &Address, observed: &ObservedState<'_>) {
+    fn observe_health(
+        &mut self,
+        seen: &Observation<'_>,
+        address: &Address,
+        observed: &ObservedState<'_>,
+    ) {
         if !observed.is_healthy(address) {
             return;
         }
         let member = observed.member(address);
-        let Some(machine) = member.live().next() else { return };
-        let is_unlabelled = member.node_of(machine).is_some_and(|node| !node.claims(address));
+        let Some(machine) = member.live().next() else {
+            return;
+        };
+        let is_unlabelled = member
+            .node_of(machine)
+            .is_some_and(|node| !node.claims(address));
         if is_unlabelled {
             self.unlabelled.insert(address.clone());
         }
-        // Each boot sets the labels. Until then, the Swarm may have reported the state of the former machine.
+        // Each boot sets the labels. Until then, the Swarm may have reported the state of the
+        // former machine.
         let has_booted = !is_unlabelled && seen.before.unlabelled.contains(address);
-        let since = seen.before.healthy.get(address).copied().filter(|_| !has_booted);
+        let since = seen
+            .before
+            .healthy
+            .get(address)
+            .copied()
+            .filter(|_| !has_booted);
         let rebooted_ms = match self.reboots.get(address) {
             Some((Reboot::Done, confirmed_ms)) => confirmed_ms.saturating_add(UNSEEN_REBOOT_MS),
             _ => 0,
         };
-        self.healthy.insert(address.clone(), since.unwrap_or(seen.now.boot_ms).max(rebooted_ms));
-        self.healthy_machines.insert(address.clone(), machine.id.clone());
+        self.healthy.insert(
+            address.clone(),
+            since.unwrap_or(seen.now.boot_ms).max(rebooted_ms),
+        );
+        self.healthy_machines
+            .insert(address.clone(), machine.id.clone());
     }
 
     /// Removes requests that had a visible effect, or can no longer have one.
-    fn confirm_requests(&mut self, observed: &ObservedState<'_>, state: &ClusterState, now: Now, policy: &Policy) {
+    fn confirm_requests(
+        &mut self,
+        observed: &ObservedState<'_>,
+        state: &ClusterState,
+        now: Now,
+        policy: &Policy,
+    ) {
         self.unconfirmed.retain(|address, since| {
             let generation = state.intent(address).map(|intent| intent.generation);
             let machines = &observed.member(address).machines;
-            let is_listed =
-                machines.iter().any(|it| generation.is_none_or(|requested| it.ownership.generation >= requested));
+            let is_listed = machines
+                .iter()
+                .any(|it| generation.is_none_or(|requested| it.ownership.generation >= requested));
             !is_listed && now.since(*since) < policy.settle_ms
         });
-        self.retries.note_created(|address, token| observed.created_with(address, token));
+        self.retries
+            .note_created(|address, token| observed.created_with(address, token));
         let is_done = |address: &Address| {
             self.healthy.contains_key(address)
                 && !state.operations.contains_key(address)
@@ -460,7 +656,10 @@ impl ReconcileState {
                     (Reboot::Unconfirmed { sent }, _) => sent + 1,
                     _ => 1,
                 };
-                self.reboots.insert(call.address.clone(), (Reboot::Unconfirmed { sent }, now.boot_ms));
+                self.reboots.insert(
+                    call.address.clone(),
+                    (Reboot::Unconfirmed { sent }, now.boot_ms),
+                );
             }
             Action::TerminateMachine { .. } => {
                 self.terminations.insert(call.address.clone(), now.boot_ms);
@@ -478,10 +677,13 @@ impl ReconcileState {
             let reboot = match outcome {
                 Outcome::Done => Reboot::Done,
                 Outcome::Unknown(_) => self.reboot(&call.address, now).0.clone(),
-                Outcome::Refused(error) if error.class == ErrorClass::Fatal => Reboot::Refused(error.message.clone()),
+                Outcome::Refused(error) if error.class == ErrorClass::Fatal => {
+                    Reboot::Refused(error.message.clone())
+                }
                 Outcome::Refused(_) | Outcome::NotSent(_) => Reboot::Unsent,
             };
-            self.reboots.insert(call.address.clone(), (reboot, now.boot_ms));
+            self.reboots
+                .insert(call.address.clone(), (reboot, now.boot_ms));
         }
         let creates = matches!(
             call.action,
@@ -498,7 +700,9 @@ impl ReconcileState {
             Outcome::Done | Outcome::Unknown(_) => {
                 self.unconfirmed.insert(call.address.clone(), now.boot_ms);
             }
-            Outcome::Refused(error) if matches!(error.class, ErrorClass::Conflict | ErrorClass::Fatal) => {
+            Outcome::Refused(error)
+                if matches!(error.class, ErrorClass::Conflict | ErrorClass::Fatal) =>
+            {
                 self.refused.insert(call.address.clone(), error.to_string());
             }
             Outcome::Refused(_) | Outcome::NotSent(_) => {}
@@ -512,7 +716,9 @@ impl ReconcileState {
 
     /// Refused creations and their errors.
     pub(crate) fn refused(&self) -> impl Iterator<Item = (&Address, &str)> {
-        self.refused.iter().map(|(address, why)| (address, why.as_str()))
+        self.refused
+            .iter()
+            .map(|(address, why)| (address, why.as_str()))
     }
 
     pub(crate) fn absence(&self, address: &Address) -> Option<Absence> {
@@ -539,18 +745,27 @@ impl ReconcileState {
 
     /// Time since a host does not answer and its node is as it is now: down or not.
     pub(crate) fn unreachable_for(&self, address: &Address, now: Now) -> u64 {
-        self.unreachable.get(address).map_or(0, |(_, since)| now.since(*since))
+        self.unreachable
+            .get(address)
+            .map_or(0, |(_, since)| now.since(*since))
     }
 
     /// Time since this new machine is expected to join.
     pub(crate) fn joining_for(&self, address: &Address, machine: &MachineId, now: Now) -> u64 {
-        self.joining.get(address).map_or(0, |(id, since)| if id == machine { now.since(*since) } else { 0 })
+        self.joining.get(address).map_or(
+            0,
+            |(id, since)| if id == machine { now.since(*since) } else { 0 },
+        )
     }
 
     /// Time since the start of an operation, or of the present stage of its group's wave.
     pub(crate) fn operation_for(&self, address: &Address, now: Now) -> u64 {
         let of_wave = || self.waves.get(address.group()).map(|(.., since)| *since);
-        self.operations.get(address).map(|(_, since)| *since).or_else(of_wave).map_or(0, |since| now.since(since))
+        self.operations
+            .get(address)
+            .map(|(_, since)| *since)
+            .or_else(of_wave)
+            .map_or(0, |since| now.since(since))
     }
 
     /// Time in which each request got an answer. For an earlier leader, that is not known.
@@ -559,12 +774,16 @@ impl ReconcileState {
     }
 
     pub(crate) fn paused_for(&self, node: &Node, now: Now) -> u64 {
-        self.paused.get(&node.id).map_or(0, |since| now.since(*since))
+        self.paused
+            .get(&node.id)
+            .map_or(0, |since| now.since(*since))
     }
 
     /// Time since a node is drained. An operation may begin long before it drains its node.
     pub(crate) fn draining_for(&self, node: &Node, now: Now) -> u64 {
-        self.draining.get(&node.id).map_or(0, |since| now.since(*since))
+        self.draining
+            .get(&node.id)
+            .map_or(0, |since| now.since(*since))
     }
 
     /// Time since a drained node has no tasks, in a Swarm with services.
@@ -579,7 +798,9 @@ impl ReconcileState {
 
     /// Time since another node has got room for a task of a service that still has no node.
     pub(crate) fn placeable_for(&self, service: &str, now: Now) -> Option<u64> {
-        self.placeable.get(service).map(|(_, since)| now.since(*since))
+        self.placeable
+            .get(service)
+            .map(|(_, since)| now.since(*since))
     }
 
     pub(crate) fn boot_report(&self, address: &Address) -> Option<&BootReport> {
@@ -588,18 +809,33 @@ impl ReconcileState {
 
     /// Time since the last election.
     pub(crate) fn elected_for(&self, now: Now) -> u64 {
-        now.since(self.leader.as_ref().map_or(now.boot_ms, |(_, since)| *since).max(self.began_ms))
+        now.since(
+            self.leader
+                .as_ref()
+                .map_or(now.boot_ms, |(_, since)| *since)
+                .max(self.began_ms),
+        )
     }
 
-    /// Time since the last creation for `address` that may still take effect. For requests of an earlier leader, it counts from the start
-    /// of this one.
+    /// Time since the last creation for `address` that may still take effect. For requests of an
+    /// earlier leader, it counts from the start of this one.
     pub(crate) fn unconfirmed_for(&self, address: &Address, now: Now) -> u64 {
-        now.since(self.unconfirmed.get(address).copied().unwrap_or(self.began_ms).max(self.began_ms))
+        now.since(
+            self.unconfirmed
+                .get(address)
+                .copied()
+                .unwrap_or(self.began_ms)
+                .max(self.began_ms),
+        )
     }
 
     /// Progress of the reboot in the operation of `address`, and the milliseconds since then.
     pub(crate) fn reboot(&self, address: &Address, now: Now) -> (&Reboot, u64) {
-        self.reboots.get(address).map_or((&Reboot::Unsent, 0), |(reboot, since)| (reboot, now.since(*since)))
+        self.reboots
+            .get(address)
+            .map_or((&Reboot::Unsent, 0), |(reboot, since)| {
+                (reboot, now.since(*since))
+            })
     }
 
     /// True if this leader asked to reboot this very machine.
@@ -607,7 +843,8 @@ impl ReconcileState {
         self.rebooted.get(&machine.ownership.address) == Some(&machine.id)
     }
 
-    /// True if a request of this leader to terminate the machine of `address` can still take effect.
+    /// True if a request of this leader to terminate the machine of `address` can still take
+    /// effect.
     pub(crate) fn may_be_terminated(&self, address: &Address) -> bool {
         self.terminations.contains_key(address)
     }
@@ -621,7 +858,8 @@ impl ReconcileState {
         self.unconfirmed.keys()
     }
 
-    /// Members and slots with a node that is down, on a running machine or on a host that does not answer.
+    /// Members and slots with a node that is down, on a running machine or on a host that does not
+    /// answer.
     pub(crate) fn down(&self) -> impl Iterator<Item = &Address> {
         let hosts = self.unreachable.iter().filter(|(_, (is_down, _))| *is_down);
         self.down.keys().chain(hosts.map(|(address, _)| address))
@@ -642,25 +880,38 @@ impl Observation<'_> {
     ) {
         let known = before.get(address).copied();
         let listed_ms = self.inventory.at.boot_ms;
-        let first_ms = known.map_or(evidence_ms(self.inventory, self.now), |known| known.first_ms);
-        let confirmed = self.inventory.strong || listed_ms.saturating_sub(first_ms) >= self.policy.absence_ms;
+        let first_ms = known.map_or(evidence_ms(self.inventory, self.now), |known| {
+            known.first_ms
+        });
+        let confirmed =
+            self.inventory.strong || listed_ms.saturating_sub(first_ms) >= self.policy.absence_ms;
         // An incomplete listing proves nothing, so an earlier result stays.
-        let absence = if self.inventory.complete { Some(Absence { first_ms, confirmed }) } else { known };
+        let absence = if self.inventory.complete {
+            Some(Absence {
+                first_ms,
+                confirmed,
+            })
+        } else {
+            known
+        };
         absences.extend(absence.map(|absence| (address.clone(), absence)));
     }
 }
 
-/// First pause before an answered request without visible effect is repeated. Providers need less to show an effect.
+/// First pause before an answered request without visible effect is repeated. Providers need less
+/// to show an effect.
 const REPEAT_MS: u64 = 30_000;
 
-/// Longest time until a listing shows what was created. On EC2 it is a minute, and listings follow every few seconds.
+/// Longest time until a listing shows what was created. On EC2 it is a minute, and listings follow
+/// every few seconds.
 const VISIBLE_MS: u64 = 90_000;
 
-/// Maximum number of lost tokens in a row. More machines that disappear before they serve need a person.
+/// Maximum number of lost tokens in a row. More machines that disappear before they serve need a
+/// person.
 const MAX_LOST_TOKENS: usize = 100;
 
-/// Retry and backoff state of provider requests. A leader keeps one in its [`ReconcileState`]; quorum recovery and the operator's process
-/// have their own.
+/// Retry and backoff state of provider requests. A leader keeps one in its [`ReconcileState`];
+/// quorum recovery and the operator's process have their own.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct RetryTracker {
@@ -697,15 +948,22 @@ impl RetryTracker {
     pub fn sent(&mut self, call: &Call, now: Now, policy: &Policy) {
         let what = request_key(&call.action);
         let count = match self.last.get(&call.address) {
-            Some(attempt) if attempt.is_repeated_by(&call.action) => attempt.count.saturating_add(1),
+            Some(attempt) if attempt.is_repeated_by(&call.action) => {
+                attempt.count.saturating_add(1)
+            }
             _ => 1,
         };
-        let retry_ms = now.boot_ms.saturating_add(growing(REPEAT_MS, count, policy));
+        let retry_ms = now
+            .boot_ms
+            .saturating_add(growing(REPEAT_MS, count, policy));
         let attempt = Attempt {
             what,
             count,
             next_ms: retry_ms,
-            why: format!("\"{}\" was sent and shows no effect yet", call.action.verb()),
+            why: format!(
+                "\"{}\" was sent and shows no effect yet",
+                call.action.verb()
+            ),
             done: false,
             lacks_capacity: false,
             retry_ms,
@@ -716,14 +974,23 @@ impl RetryTracker {
 
     /// Records the result of a request. Returns false if it is not the last one for its address.
     pub fn answered(&mut self, call: &Call, outcome: &Outcome, now: Now, policy: &Policy) -> bool {
-        let Some(attempt) = self.last.get_mut(&call.address) else { return false };
+        let Some(attempt) = self.last.get_mut(&call.address) else {
+            return false;
+        };
         let count = attempt.count;
         match outcome {
             Outcome::Done => {
                 attempt.done = true;
                 // The request may have arrived as late as now.
-                let creates = matches!(call.action, Action::CreateMachine(_) | Action::CreateVolume { .. });
-                let pause_ms = if creates { VISIBLE_MS } else { growing(REPEAT_MS, count, policy) };
+                let creates = matches!(
+                    call.action,
+                    Action::CreateMachine(_) | Action::CreateVolume { .. }
+                );
+                let pause_ms = if creates {
+                    VISIBLE_MS
+                } else {
+                    growing(REPEAT_MS, count, policy)
+                };
                 attempt.next_ms = now.boot_ms.saturating_add(pause_ms);
                 if !call.action.is_for_swarm() {
                     self.throttled = None;
@@ -734,19 +1001,31 @@ impl RetryTracker {
                 attempt.next_ms = now.boot_ms;
             }
             Outcome::Unknown(why) => {
-                attempt.next_ms = now.boot_ms.saturating_add(growing(policy.backoff_ms, count, policy));
+                attempt.next_ms =
+                    now.boot_ms
+                        .saturating_add(growing(policy.backoff_ms, count, policy));
                 attempt.why = format!("the result of \"{}\" is unknown: {why}", call.action.verb());
             }
             Outcome::Refused(error) => {
-                attempt.next_ms = now.boot_ms.saturating_add(growing(policy.backoff_ms, count, policy));
+                attempt.next_ms =
+                    now.boot_ms
+                        .saturating_add(growing(policy.backoff_ms, count, policy));
                 attempt.why = error.to_string();
                 attempt.lacks_capacity = error.class == ErrorClass::Capacity;
                 if error.class == ErrorClass::Throttled {
                     attempt.count = count.saturating_sub(1);
-                    let times = self.throttled.map_or(0, |(_, times)| times).saturating_add(1);
+                    let times = self
+                        .throttled
+                        .map_or(0, |(_, times)| times)
+                        .saturating_add(1);
                     // The refusals of one batch count once.
-                    if self.throttled.is_none_or(|(until_ms, _)| now.boot_ms >= until_ms) {
-                        let until_ms = now.boot_ms.saturating_add(growing(policy.backoff_ms, times, policy));
+                    if self
+                        .throttled
+                        .is_none_or(|(until_ms, _)| now.boot_ms >= until_ms)
+                    {
+                        let until_ms =
+                            now.boot_ms
+                                .saturating_add(growing(policy.backoff_ms, times, policy));
                         self.throttled = Some((until_ms, times));
                     }
                 }
@@ -758,13 +1037,22 @@ impl RetryTracker {
     /// Checks that `action` may be sent for `address` now.
     ///
     /// # Errors
-    /// The reason and the milliseconds left, during the provider's rate limit and between two identical requests.
-    pub fn may_send(&self, address: &Address, action: &Action, now: Now) -> Result<(), (String, u64)> {
+    /// The reason and the milliseconds left, during the provider's rate limit and between two
+    /// identical requests.
+    pub fn may_send(
+        &self,
+        address: &Address,
+        action: &Action,
+        now: Now,
+    ) -> Result<(), (String, u64)> {
         if !action.is_for_swarm()
             && let Some((until_ms, _)) = self.throttled
             && now.boot_ms < until_ms
         {
-            return Err(("the provider asks for fewer requests".to_owned(), until_ms - now.boot_ms));
+            return Err((
+                "the provider asks for fewer requests".to_owned(),
+                until_ms - now.boot_ms,
+            ));
         }
         match self.last.get(address) {
             Some(attempt) if now.boot_ms < attempt.next_ms && attempt.is_repeated_by(action) => {
@@ -774,9 +1062,12 @@ impl RetryTracker {
         }
     }
 
-    /// Records which created machines are listed; `machine_of` finds one by address and token. From then on, a missing machine is a
-    /// lost one, and the pause before the next creation grows.
-    pub(crate) fn note_created<'m>(&mut self, machine_of: impl Fn(&Address, &str) -> Option<&'m Machine>) {
+    /// Records which created machines are listed; `machine_of` finds one by address and token. From
+    /// then on, a missing machine is a lost one, and the pause before the next creation grows.
+    pub(crate) fn note_created<'m>(
+        &mut self,
+        machine_of: impl Fn(&Address, &str) -> Option<&'m Machine>,
+    ) {
         for (address, attempt) in &mut self.last {
             if attempt.created.is_none()
                 && let Some(token) = attempt.what.strip_prefix(CREATE_MACHINE)
@@ -789,27 +1080,38 @@ impl RetryTracker {
         }
     }
 
-    /// The provider's error, if it has refused the same request repeatedly, the last time for lack of capacity or quota.
+    /// The provider's error, if it has refused the same request repeatedly, the last time for lack
+    /// of capacity or quota.
     pub(crate) fn lacks_capacity(&self, address: &Address) -> Option<&str> {
-        self.last.get(address).filter(|it| it.lacks_capacity && it.count > 1).map(|attempt| attempt.why.as_str())
+        self.last
+            .get(address)
+            .filter(|it| it.lacks_capacity && it.count > 1)
+            .map(|attempt| attempt.why.as_str())
     }
 
     /// The machine that was created with `token`, if a listing showed it.
     pub(crate) fn created_machine(&self, address: &Address, token: &Token) -> Option<&MachineId> {
         let attempt = self.last.get(address)?;
-        attempt.created.as_ref().filter(|_| attempt.what.strip_prefix(CREATE_MACHINE) == Some(token.as_str()))
+        attempt
+            .created
+            .as_ref()
+            .filter(|_| attempt.what.strip_prefix(CREATE_MACHINE) == Some(token.as_str()))
     }
 
-    /// True if the provider reported the creation with `token` as done, but the listing of `listed` does not show its result after
-    /// [`VISIBLE_MS`]. Sending it again would return the same lost result.
+    /// True if the provider reported the creation with `token` as done, but the listing of `listed`
+    /// does not show its result after [`VISIBLE_MS`]. Sending it again would return the same lost
+    /// result.
     pub(crate) fn is_lost(&self, address: &Address, token: &Token, listed: Now) -> bool {
         self.last.get(address).is_some_and(|attempt| {
-            attempt.done && listed.boot_ms >= attempt.next_ms && attempt.what.ends_with(token.as_str())
+            attempt.done
+                && listed.boot_ms >= attempt.next_ms
+                && attempt.what.ends_with(token.as_str())
         })
     }
 
-    /// Returns the token for a creation without a committed generation: `token`, or its first successor that is not lost. All
-    /// processes arrive at the same one. The listing of `listed` is complete and does not show a result.
+    /// Returns the token for a creation without a committed generation: `token`, or its first
+    /// successor that is not lost. All processes arrive at the same one. The listing of `listed` is
+    /// complete and does not show a result.
     pub fn token(&mut self, address: &Address, token: Token, listed: Now) -> Token {
         let mut token = token;
         for _ in 0..MAX_LOST_TOKENS {
@@ -830,14 +1132,17 @@ impl RetryTracker {
         self.last.retain(|address, attempt| {
             now.boot_ms < attempt.next_ms.saturating_add(policy.backoff_max_ms) && !is_done(address)
         });
-        self.throttled = self.throttled.filter(|(until_ms, _)| now.boot_ms < until_ms.saturating_add(REPEAT_MS));
+        self.throttled = self
+            .throttled
+            .filter(|(until_ms, _)| now.boot_ms < until_ms.saturating_add(REPEAT_MS));
     }
 }
 
 impl Attempt {
     /// True if `action` is the same request, or creates the successor of a created machine.
     fn is_repeated_by(&self, action: &Action) -> bool {
-        self.what == request_key(action) || (self.created.is_some() && matches!(action, Action::CreateMachine(_)))
+        self.what == request_key(action)
+            || (self.created.is_some() && matches!(action, Action::CreateMachine(_)))
     }
 }
 
@@ -848,9 +1153,13 @@ const CREATE_MACHINE: &str = "create machine ";
 fn request_key(action: &Action) -> String {
     let verb = action.verb();
     match action {
-        Action::CreateResource { token, .. } | Action::CreateVolume { token, .. } => format!("{verb} {token}"),
+        Action::CreateResource { token, .. } | Action::CreateVolume { token, .. } => {
+            format!("{verb} {token}")
+        }
         Action::CreateMachine(request) => format!("{CREATE_MACHINE}{}", request.token),
-        Action::StartMachine { machine } | Action::RebootMachine { machine } | Action::TerminateMachine { machine } => {
+        Action::StartMachine { machine }
+        | Action::RebootMachine { machine }
+        | Action::TerminateMachine { machine } => {
             format!("{verb} {machine}")
         }
         Action::AttachVolume { volume, machine } | Action::ForceDetach { volume, machine } => {
@@ -866,7 +1175,9 @@ fn request_key(action: &Action) -> String {
         Action::SetAvailability { node, version, .. }
         | Action::SetRole { node, version, .. }
         | Action::SetLabels { node, version, .. } => format!("{verb} {node} {version}"),
-        Action::ChangeService { service, version, .. } => format!("{verb} {service} {version}"),
+        Action::ChangeService {
+            service, version, ..
+        } => format!("{verb} {service} {version}"),
         Action::RemoveNode { node } => format!("{verb} {node}"),
         Action::ChangeTags { machines, .. }
         | Action::RegisterTargets { machines, .. }
@@ -887,12 +1198,17 @@ fn growing(first_ms: u64, count: u32, policy: &Policy) -> u64 {
 mod tests {
     use std::sync::Arc;
 
-    use kit_model::{Authority, CallId, ClusterUid, Epoch, Generation, MachineState, OwnershipTags};
+    use kit_model::{
+        Authority, CallId, ClusterUid, Epoch, Generation, MachineState, OwnershipTags,
+    };
 
     use super::*;
 
     fn at(boot_ms: u64) -> Now {
-        Now { boot_ms, wall_ms: 0 }
+        Now {
+            boot_ms,
+            wall_ms: 0,
+        }
     }
 
     fn address() -> Address {
@@ -904,18 +1220,41 @@ mod tests {
     }
 
     fn call(action: Action) -> Call {
-        Call { id: CallId(1), address: address(), authority: Authority::Lease(Epoch(1)), not_after_boot_ms: 0, action }
+        Call {
+            id: CallId(1),
+            address: address(),
+            authority: Authority::Lease(Epoch(1)),
+            not_after_boot_ms: 0,
+            action,
+        }
     }
 
     fn machine(generation: u64) -> Machine {
         let (uid, generation) = (ClusterUid::from("u"), Generation(generation));
         let token = Token::of_generation(&uid, &address(), generation);
-        let ownership = OwnershipTags { uid, address: address(), generation, content: "c".into(), token };
-        Machine { id: format!("i-{}", generation.0).as_str().into(), ownership, state: MachineState::Running, ip: None }
+        let ownership = OwnershipTags {
+            uid,
+            address: address(),
+            generation,
+            content: "c".into(),
+            token,
+        };
+        Machine {
+            id: format!("i-{}", generation.0).as_str().into(),
+            ownership,
+            state: MachineState::Running,
+            ip: None,
+        }
     }
 
     fn creation_of(machine: &Machine) -> Action {
-        let OwnershipTags { uid, address, generation, content, token } = &machine.ownership;
+        let OwnershipTags {
+            uid,
+            address,
+            generation,
+            content,
+            token,
+        } = &machine.ownership;
         let request = serde_json::json!({
             "address": address, "generation": generation, "token": token, "content": content, "request": content,
             "machine": { "type": "sim.Machine", "properties": {} },
@@ -929,8 +1268,10 @@ mod tests {
 
     fn creation() -> Call {
         let (address, generation, properties) = (address(), Generation(1), Arc::default());
-        let machine =
-            Arc::new(kit_graph::Instance { kind: "sim.Machine".into(), properties: kit_graph::Properties::new() });
+        let machine = Arc::new(kit_graph::Instance {
+            kind: "sim.Machine".into(),
+            properties: kit_graph::Properties::new(),
+        });
         call(Action::CreateVolume {
             address,
             generation,
@@ -950,12 +1291,23 @@ mod tests {
         retries.answered(&creation(), &Outcome::Done, at(2_000), &policy);
         let last_ms = 2_000 + VISIBLE_MS - 1;
         for now_ms in [2_000, 40_000, last_ms] {
-            assert!(retries.may_send(&address(), &creation().action, at(now_ms)).is_err(), "at {now_ms}");
-            assert!(!retries.is_lost(&address(), &token(), at(now_ms)), "at {now_ms}");
+            assert!(
+                retries
+                    .may_send(&address(), &creation().action, at(now_ms))
+                    .is_err(),
+                "at {now_ms}"
+            );
+            assert!(
+                !retries.is_lost(&address(), &token(), at(now_ms)),
+                "at {now_ms}"
+            );
         }
         // From then on the result is lost, and the next token is used.
         assert!(retries.is_lost(&address(), &token(), at(last_ms + 1)));
-        assert_eq!(retries.token(&address(), token(), at(last_ms + 1)), token().after());
+        assert_eq!(
+            retries.token(&address(), token(), at(last_ms + 1)),
+            token().after()
+        );
     }
 
     #[test]
@@ -979,12 +1331,25 @@ mod tests {
             let creation = call(creation_of(&before));
             retries.sent(&creation, at(sent_ms), &policy);
             retries.answered(&creation, &Outcome::Done, at(sent_ms + 10), &policy);
-            assert_eq!(retries.created_machine(&address(), &before.ownership.token), None);
-            retries.note_created(|_, token| Some(&before).filter(|one| one.ownership.token.as_str() == token));
-            assert_eq!(retries.created_machine(&address(), &before.ownership.token), Some(&before.id));
+            assert_eq!(
+                retries.created_machine(&address(), &before.ownership.token),
+                None
+            );
+            retries.note_created(|_, token| {
+                Some(&before).filter(|one| one.ownership.token.as_str() == token)
+            });
+            assert_eq!(
+                retries.created_machine(&address(), &before.ownership.token),
+                Some(&before.id)
+            );
             let again = creation_of(&next);
-            let (why, left_ms) = retries.may_send(&address(), &again, at(sent_ms + 20)).unwrap_err();
-            assert!(why.contains("only recently") && left_ms == pause_ms - 20, "{why}, {left_ms} ms");
+            let (why, left_ms) = retries
+                .may_send(&address(), &again, at(sent_ms + 20))
+                .unwrap_err();
+            assert!(
+                why.contains("only recently") && left_ms == pause_ms - 20,
+                "{why}, {left_ms} ms"
+            );
             sent_ms += pause_ms;
             assert!(retries.may_send(&address(), &again, at(sent_ms)).is_ok());
         }
@@ -995,9 +1360,18 @@ mod tests {
         let policy = Policy::default();
         let mut retries = RetryTracker::default();
         retries.sent(&creation(), at(1_000), &policy);
-        retries.answered(&creation(), &Outcome::Unknown("lost".to_owned()), at(2_000), &policy);
+        retries.answered(
+            &creation(),
+            &Outcome::Unknown("lost".to_owned()),
+            at(2_000),
+            &policy,
+        );
         let again_ms = 2_000 + policy.backoff_ms;
-        assert!(retries.may_send(&address(), &creation().action, at(again_ms)).is_ok());
+        assert!(
+            retries
+                .may_send(&address(), &creation().action, at(again_ms))
+                .is_ok()
+        );
         assert!(!retries.is_lost(&address(), &token(), at(2_000 + VISIBLE_MS)));
     }
 
@@ -1005,14 +1379,24 @@ mod tests {
     fn other_requests_repeat_after_growing_pauses() {
         let policy = Policy::default();
         let mut retries = RetryTracker::default();
-        let start = call(Action::StartMachine { machine: MachineId::from("i-1") });
+        let start = call(Action::StartMachine {
+            machine: MachineId::from("i-1"),
+        });
         let mut now_ms = 1_000;
         for pause_ms in [REPEAT_MS, 2 * REPEAT_MS] {
             retries.sent(&start, at(now_ms), &policy);
             retries.answered(&start, &Outcome::Done, at(now_ms), &policy);
-            assert!(retries.may_send(&address(), &start.action, at(now_ms + pause_ms - 1)).is_err());
+            assert!(
+                retries
+                    .may_send(&address(), &start.action, at(now_ms + pause_ms - 1))
+                    .is_err()
+            );
             now_ms += pause_ms;
-            assert!(retries.may_send(&address(), &start.action, at(now_ms)).is_ok());
+            assert!(
+                retries
+                    .may_send(&address(), &start.action, at(now_ms))
+                    .is_ok()
+            );
         }
     }
 }

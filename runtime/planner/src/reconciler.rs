@@ -1,4 +1,5 @@
-//! State machine of one controller: observe, plan, commit the cluster state, send requests. Events go in, effects come out.
+//! State machine of one controller: observe, plan, commit the cluster state, send requests. Events
+//! go in, effects come out.
 
 mod hooks;
 mod quorum_recovery;
@@ -8,10 +9,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use kit_model::{
-    Address, Approval, Authority, BlockedCondition, Call, CallId, ClusterState, CommitResult, Condition,
-    ControllerIdentity, Effect, EffectId, Epoch, Event, Inventory, Leadership, Lease, LeaseHolder, LeaseState, Level,
-    MAX_STATE_BYTES, Machine, Now, Observation, OperationKind, Outcome, Plan, Policy, Report, RevisionId, Spec,
-    StateError, StateVersion, Step, StoreError, SwarmView, Versioned, Workload,
+    Address, Approval, Authority, BlockedCondition, Call, CallId, ClusterState, CommitResult,
+    Condition, ControllerIdentity, Effect, EffectId, Epoch, Event, Inventory, Leadership, Lease,
+    LeaseHolder, LeaseState, Level, MAX_STATE_BYTES, Machine, Now, Observation, OperationKind,
+    Outcome, Plan, Policy, Report, RevisionId, Spec, StateError, StateVersion, Step, StoreError,
+    SwarmView, Versioned, Workload,
 };
 
 use self::hooks::count_changes;
@@ -162,7 +164,8 @@ impl Reconciler {
         }
     }
 
-    /// Lets this controller write the first cluster state, because its machine was created as the first manager from `revision`.
+    /// Lets this controller write the first cluster state, because its machine was created as the
+    /// first manager from `revision`.
     #[must_use]
     pub fn with_first_revision(mut self, revision: RevisionId) -> Self {
         self.first_revision = Some(revision);
@@ -172,7 +175,10 @@ impl Reconciler {
     /// Restores the cluster state that is cached on the state volume. Only quorum recovery uses it.
     pub fn restore(&mut self, state: Versioned<ClusterState>, spec: Arc<Spec>, now: Now) {
         self.specs.insert(spec);
-        self.last_state.get_or_insert(SeenState { state, first_ms: now.boot_ms });
+        self.last_state.get_or_insert(SeenState {
+            state,
+            first_ms: now.boot_ms,
+        });
     }
 
     /// The requests that may be sent now. The driver reads it after each [`Self::handle`].
@@ -193,7 +199,8 @@ impl Reconciler {
         self.reconcile_state.as_ref()
     }
 
-    /// Highest epoch of a write without an answer. Plans start from it, if the cluster state has a lower one.
+    /// Highest epoch of a write without an answer. Plans start from it, if the cluster state has a
+    /// lower one.
     #[must_use]
     pub const fn tried_epoch(&self) -> Epoch {
         self.tried_epoch
@@ -211,8 +218,9 @@ impl Reconciler {
         self.last_state.as_ref().map(|seen| &seen.state)
     }
 
-    /// Returns the time of the boot clock until which this controller does nothing but observe, as long as each observation is the same as
-    /// the last one. The simulator skips those observations.
+    /// Returns the time of the boot clock until which this controller does nothing but observe, as
+    /// long as each observation is the same as the last one. The simulator skips those
+    /// observations.
     #[must_use]
     pub fn idle_until_ms(&self) -> u64 {
         let is_busy = self.observing.is_some()
@@ -224,8 +232,8 @@ impl Reconciler {
         if is_busy { 0 } else { self.idle_until_ms }
     }
 
-    /// Continues as if the last observation had been repeated until `last_ms`, which is before [`Self::idle_until_ms`]. The next one starts
-    /// at `next_ms`.
+    /// Continues as if the last observation had been repeated until `last_ms`, which is before
+    /// [`Self::idle_until_ms`]. The next one starts at `next_ms`.
     pub fn skip_observations(&mut self, last_ms: u64, next_ms: u64) {
         self.next_observation_ms = next_ms;
         if let Some(reconcile_state) = &mut self.reconcile_state {
@@ -241,11 +249,17 @@ impl Reconciler {
         match event {
             Event::Tick | Event::EngineStarted(_, Ok(())) => {}
             Event::Observed(id, observation) => {
-                if self.observing.take_if(|observing| observing.id == id).is_some() {
+                if self
+                    .observing
+                    .take_if(|observing| observing.id == id)
+                    .is_some()
+                {
                     self.on_observation(*observation, now, &mut out);
                 }
             }
-            Event::Revision(id, revision, answer) => self.on_revision(id, revision, answer, now, &mut out),
+            Event::Revision(id, revision, answer) => {
+                self.on_revision(id, revision, answer, now, &mut out)
+            }
             Event::Committed(id, result) => self.on_write_result(id, result, now, &mut out),
             Event::Called(id, outcome) => self.on_call_result(id, &outcome, now, &mut out),
             Event::HookAnswered(id, value) => self.on_hook_result(id, value, now),
@@ -276,24 +290,45 @@ impl Reconciler {
         let timeout_ms = self.timeout_ms();
         let is_lost = |effect: &Pending| now.since(effect.started_ms) >= timeout_ms;
         self.observing.take_if(|observing| is_lost(observing));
-        if let Some(id) = self.writing.as_ref().filter(|writing| is_lost(&writing.effect)).map(|it| it.effect.id) {
+        if let Some(id) = self
+            .writing
+            .as_ref()
+            .filter(|writing| is_lost(&writing.effect))
+            .map(|it| it.effect.id)
+        {
             self.on_write_result(id, CommitResult::Unknown("no answer".to_owned()), now, out);
         }
-        let lost = self.requests.iter().filter(|requests| now.boot_ms >= requests.timeout_ms);
-        for id in lost.flat_map(|requests| requests.calls.keys().copied()).collect::<Vec<_>>() {
+        let lost = self
+            .requests
+            .iter()
+            .filter(|requests| now.boot_ms >= requests.timeout_ms);
+        for id in lost
+            .flat_map(|requests| requests.calls.keys().copied())
+            .collect::<Vec<_>>()
+        {
             self.on_call_result(id, &Outcome::Unknown("no answer".to_owned()), now, out);
         }
-        if let Some(id) = self.stopping_engine.as_ref().filter(|stopping| is_lost(stopping)).map(|it| it.id) {
+        if let Some(id) = self
+            .stopping_engine
+            .as_ref()
+            .filter(|stopping| is_lost(stopping))
+            .map(|it| it.id)
+        {
             self.on_engine_stopped(id, Err("no answer".to_owned()), now, out);
         }
     }
 
-    /// Starts the next observation when it is due and nothing is pending, and the hooks that are due.
+    /// Starts the next observation when it is due and nothing is pending, and the hooks that are
+    /// due.
     fn schedule(&mut self, now: Now, out: &mut Vec<Effect>) {
         let timeout_ms = self.timeout_ms();
         let pending = [
-            self.observing.as_ref().map(|observing| observing.started_ms + timeout_ms),
-            self.writing.as_ref().map(|writing| writing.effect.started_ms + timeout_ms),
+            self.observing
+                .as_ref()
+                .map(|observing| observing.started_ms + timeout_ms),
+            self.writing
+                .as_ref()
+                .map(|writing| writing.effect.started_ms + timeout_ms),
             self.requests.as_ref().map(|requests| requests.timeout_ms),
         ];
         let boot_ms = match pending.into_iter().flatten().min() {
@@ -301,13 +336,24 @@ impl Reconciler {
             None if now.boot_ms < self.next_observation_ms => self.next_observation_ms,
             None => {
                 let id = self.effect_id();
-                self.observing = Some(Pending { id, started_ms: now.boot_ms });
-                let full = self.leads || self.role == ControllerRole::Recovering || self.quorum_loss.takes_listing(now);
-                out.push(Effect::Observe { id, full, tasks: self.leads && self.reads_tasks });
+                self.observing = Some(Pending {
+                    id,
+                    started_ms: now.boot_ms,
+                });
+                let full = self.leads
+                    || self.role == ControllerRole::Recovering
+                    || self.quorum_loss.takes_listing(now);
+                out.push(Effect::Observe {
+                    id,
+                    full,
+                    tasks: self.leads && self.reads_tasks,
+                });
                 now.boot_ms + timeout_ms
             }
         };
-        let boot_ms = self.start_hooks(now, out).map_or(boot_ms, |hook_ms| hook_ms.min(boot_ms));
+        let boot_ms = self
+            .start_hooks(now, out)
+            .map_or(boot_ms, |hook_ms| hook_ms.min(boot_ms));
         out.push(Effect::WakeAt { boot_ms });
     }
 
@@ -315,20 +361,45 @@ impl Reconciler {
         self.next_observation_ms = now.boot_ms.saturating_add(wait_ms);
     }
 
-    /// Shortest pause between two observations that concern only workers. Listing thousands of machines takes seconds and many requests.
+    /// Shortest pause between two observations that concern only workers. Listing thousands of
+    /// machines takes seconds and many requests.
     fn listing_pause_ms(&self) -> u64 {
-        let machines = self.last.inventory.as_ref().map_or(0, |inventory| inventory.machines.len() as u64);
-        if machines < MANY_MACHINES { 0 } else { (machines * PAUSE_PER_MACHINE_MS).min(MAX_PAUSE_MS) }
+        let machines = self
+            .last
+            .inventory
+            .as_ref()
+            .map_or(0, |inventory| inventory.machines.len() as u64);
+        if machines < MANY_MACHINES {
+            0
+        } else {
+            (machines * PAUSE_PER_MACHINE_MS).min(MAX_PAUSE_MS)
+        }
     }
 
-    /// Reports each new condition once. Members of a group with the same condition share one report.
-    fn report_conditions(&mut self, blocked: Vec<BlockedCondition>, now: Now, out: &mut Vec<Effect>) {
+    /// Reports each new condition once. Members of a group with the same condition share one
+    /// report.
+    fn report_conditions(
+        &mut self,
+        blocked: Vec<BlockedCondition>,
+        now: Now,
+        out: &mut Vec<Effect>,
+    ) {
         let key = |blocked: &BlockedCondition| (blocked.address.clone(), blocked.reason.code());
         let mut new: Vec<(&BlockedCondition, usize)> = Vec::new();
-        for one in blocked.iter().filter(|one| !self.reported.contains(&key(one))) {
-            let group = |blocked: &BlockedCondition| blocked.address.as_ref().map(|address| address.group().to_owned());
+        for one in blocked
+            .iter()
+            .filter(|one| !self.reported.contains(&key(one)))
+        {
+            let group = |blocked: &BlockedCondition| {
+                blocked
+                    .address
+                    .as_ref()
+                    .map(|address| address.group().to_owned())
+            };
             let is_same = |other: &BlockedCondition| {
-                !one.reason.needs_action() && other.reason.code() == one.reason.code() && group(other) == group(one)
+                !one.reason.needs_action()
+                    && other.reason.code() == one.reason.code()
+                    && group(other) == group(one)
             };
             match new.iter_mut().find(|(first, _)| is_same(first)) {
                 Some((_, others)) => *others += 1,
@@ -336,8 +407,16 @@ impl Reconciler {
             }
         }
         for (one, others) in new {
-            let kind = if one.reason.needs_action() { "action-required" } else { "pending" };
-            let more = if others > 0 { format!(" (and {others} more of the group)") } else { String::new() };
+            let kind = if one.reason.needs_action() {
+                "action-required"
+            } else {
+                "pending"
+            };
+            let more = if others > 0 {
+                format!(" (and {others} more of the group)")
+            } else {
+                String::new()
+            };
             out.push(Effect::Report(Report {
                 level: level_of(&one.reason),
                 kind: kind.to_owned(),
@@ -347,17 +426,32 @@ impl Reconciler {
             }));
         }
         if blocked.is_empty() && !self.reported.is_empty() {
-            out.push(report(Level::Info, "resolved", None, "nothing is pending".to_owned()));
+            out.push(report(
+                Level::Info,
+                "resolved",
+                None,
+                "nothing is pending".to_owned(),
+            ));
         }
         self.reported = blocked.iter().map(key).collect();
-        self.last.plan = Plan { blocked, risk: self.last.plan.risk, ..Plan::default() };
+        self.last.plan = Plan {
+            blocked,
+            risk: self.last.plan.risk,
+            ..Plan::default()
+        };
         self.last.planned = Some(now);
         self.last.converged = false;
     }
 }
 
 fn report(level: Level, kind: &str, address: Option<Address>, message: String) -> Effect {
-    Effect::Report(Report { level, kind: kind.to_owned(), address, message, reason: None })
+    Effect::Report(Report {
+        level,
+        kind: kind.to_owned(),
+        address,
+        message,
+        reason: None,
+    })
 }
 
 /// Log level of a condition.
@@ -395,16 +489,24 @@ const MAX_PAUSE_MS: u64 = 20_000;
 /// Interval between the starts of observations without a leader: a new leader acts at once.
 const ELECTION_POLL_MS: u64 = 500;
 
-/// Handles observations: checks the leadership, loads missing revisions, waits for the previous lease, and plans.
+/// Handles observations: checks the leadership, loads missing revisions, waits for the previous
+/// lease, and plans.
 impl Reconciler {
     fn on_observation(&mut self, mut seen: Observation, now: Now, out: &mut Vec<Effect>) {
         if let (Some(Ok(inventory)), Some(Ok(swarm))) = (&seen.inventory, &seen.swarm) {
-            seen.swarm = Some(Ok(Arc::new(identify_observed(&seen, swarm, inventory, &self.identity.member))));
+            seen.swarm = Some(Ok(Arc::new(identify_observed(
+                &seen,
+                swarm,
+                inventory,
+                &self.identity.member,
+            ))));
         }
         self.observe_in(self.policy.standby_every_ms, now);
         let former = self.note_state(&seen, now);
         // Only the controller on the leader logs the changes of operators.
-        if let (Some(former), Some(seen), Leadership::Leader) = (&former, &self.last_state, &seen.leadership) {
+        if let (Some(former), Some(seen), Leadership::Leader) =
+            (&former, &self.last_state, &seen.leadership)
+        {
             out.extend(operator_changes(&former.state.value, &seen.state.value));
             out.extend(count_changes(&former.state.value, &seen.state.value));
         }
@@ -424,13 +526,21 @@ impl Reconciler {
         let led = std::mem::replace(&mut self.leads, leads);
         if leads {
             if !led {
-                let other_recovery_deadline_ms =
-                    self.quorum_loss.other_recovery_deadline_ms(self.was_last_holder(&seen), &self.policy, now);
+                let other_recovery_deadline_ms = self.quorum_loss.other_recovery_deadline_ms(
+                    self.was_last_holder(&seen),
+                    &self.policy,
+                    now,
+                );
                 self.recovery_until_ms = self.recovery_until_ms.max(other_recovery_deadline_ms);
                 self.reconcile_state = Some(ReconcileState::new(now));
                 self.lease_guard = LeaseGuard::closed();
                 self.role = ControllerRole::Waiting;
-                out.push(report(Level::Info, "leads", None, "elected as Swarm leader".to_owned()));
+                out.push(report(
+                    Level::Info,
+                    "leads",
+                    None,
+                    "elected as Swarm leader".to_owned(),
+                ));
             }
             self.quorum_loss.reset(now);
             self.observe_in(self.policy.observe_every_ms, now);
@@ -440,13 +550,21 @@ impl Reconciler {
             return;
         }
         if led {
-            out.push(report(Level::Info, "follows", None, "no longer Swarm leader".to_owned()));
+            out.push(report(
+                Level::Info,
+                "follows",
+                None,
+                "no longer Swarm leader".to_owned(),
+            ));
         }
         if self.role != ControllerRole::Recovering {
             self.stand_down(ControllerRole::Standby);
         }
         if !matches!(seen.leadership, Leadership::Follower(_)) {
-            self.observe_in(ELECTION_POLL_MS.saturating_sub(now.since(seen.begun.boot_ms)), now);
+            self.observe_in(
+                ELECTION_POLL_MS.saturating_sub(now.since(seen.begun.boot_ms)),
+                now,
+            );
         }
         // A quorum recovery needs the revisions, and could not read them any more.
         self.load_missing(now, out);
@@ -457,18 +575,33 @@ impl Reconciler {
     }
 
     fn me(&self) -> LeaseHolder {
-        LeaseHolder { member: self.identity.member.clone(), boot_id: self.identity.boot_id.clone() }
+        LeaseHolder {
+            member: self.identity.member.clone(),
+            boot_id: self.identity.boot_id.clone(),
+        }
     }
 
     /// Reports a condition of the whole cluster.
     fn wait(&mut self, reason: Condition, now: Now, out: &mut Vec<Effect>) {
-        self.report_conditions(vec![BlockedCondition { address: None, reason }], now, out);
+        self.report_conditions(
+            vec![BlockedCondition {
+                address: None,
+                reason,
+            }],
+            now,
+            out,
+        );
     }
 
-    /// True if no other controller acted since the machine booted, as in a new cluster or after a restart of kitc.
+    /// True if no other controller acted since the machine booted, as in a new cluster or after a
+    /// restart of kitc.
     fn was_last_holder(&self, seen: &Observation) -> bool {
         match &seen.cluster_state {
-            Ok(Some(state)) => state.value.holder.as_ref().is_none_or(|holder| *holder == self.me()),
+            Ok(Some(state)) => state
+                .value
+                .holder
+                .as_ref()
+                .is_none_or(|holder| *holder == self.me()),
             Ok(None) => true,
             Err(_) => false,
         }
@@ -476,19 +609,36 @@ impl Reconciler {
 
     /// Stores a new version of the cluster state, and returns the former one.
     fn note_state(&mut self, seen: &Observation, now: Now) -> Option<SeenState> {
-        let Ok(Some(state)) = &seen.cluster_state else { return None };
-        if self.last_state.as_ref().is_some_and(|known| known.state.version == state.version) {
+        let Ok(Some(state)) = &seen.cluster_state else {
+            return None;
+        };
+        if self
+            .last_state
+            .as_ref()
+            .is_some_and(|known| known.state.version == state.version)
+        {
             return None;
         }
-        let is_other = state.value.holder.as_ref().is_some_and(|holder| *holder != self.me());
+        let is_other = state
+            .value
+            .holder
+            .as_ref()
+            .is_some_and(|holder| *holder != self.me());
         if is_other && self.reconcile_state.is_some() {
             // After changes by another controller, the timers and results of this one are outdated.
             self.reconcile_state = Some(ReconcileState::new(now));
         }
-        // A redeemed join ticket opens no lease. Otherwise many joins would delay the leader again and again.
-        let same = self.last_state.as_ref().filter(|known| known.state.value.differs_only_in_tickets(&state.value));
+        // A redeemed join ticket opens no lease. Otherwise many joins would delay the leader again
+        // and again.
+        let same = self
+            .last_state
+            .as_ref()
+            .filter(|known| known.state.value.differs_only_in_tickets(&state.value));
         let first_ms = same.map_or(now.boot_ms, |known| known.first_ms);
-        self.last_state.replace(SeenState { state: state.clone().map(Arc::unwrap_or_clone), first_ms })
+        self.last_state.replace(SeenState {
+            state: state.clone().map(Arc::unwrap_or_clone),
+            first_ms,
+        })
     }
 
     fn stand_down(&mut self, role: ControllerRole) {
@@ -499,14 +649,26 @@ impl Reconciler {
     }
 
     /// Plans and commits the next steps, if this controller may act.
-    fn reconcile(&mut self, seen: &Observation, now: Now, out: &mut Vec<Effect>) -> Result<(), Condition> {
+    fn reconcile(
+        &mut self,
+        seen: &Observation,
+        now: Now,
+        out: &mut Vec<Effect>,
+    ) -> Result<(), Condition> {
         let state = match &seen.cluster_state {
-            Err(StoreError::Corrupt(why)) => return Err(Condition::StoreCorrupt { why: why.clone() }),
-            Err(error) => return Err(Condition::NoQuorum { why: error.to_string() }),
+            Err(StoreError::Corrupt(why)) => {
+                return Err(Condition::StoreCorrupt { why: why.clone() });
+            }
+            Err(error) => {
+                return Err(Condition::NoQuorum {
+                    why: error.to_string(),
+                });
+            }
             Ok(None) => return self.write_first_state(seen, now, out),
             Ok(Some(state)) => {
                 let mut state = state.clone();
-                // A write without an answer may still be committed, with the generations of its epoch.
+                // A write without an answer may still be committed, with the generations of its
+                // epoch.
                 if state.value.epoch < self.tried_epoch {
                     Arc::make_mut(&mut state.value).epoch = self.tried_epoch;
                 }
@@ -514,14 +676,24 @@ impl Reconciler {
             }
         };
         if let Some(error) = &seen.state_unreadable {
-            return Err(Condition::RevisionUnreadable { why: error.to_string() });
+            return Err(Condition::RevisionUnreadable {
+                why: error.to_string(),
+            });
         }
-        if self.identity.uid.as_ref().is_some_and(|uid| *uid != state.value.uid) {
+        if self
+            .identity
+            .uid
+            .as_ref()
+            .is_some_and(|uid| *uid != state.value.uid)
+        {
             let why = format!("it belongs to {}, another cluster", state.value.uid);
             return Err(Condition::RevisionUnreadable { why });
         }
         if self.load_missing(now, out) {
-            let unloadable = self.unloadable.as_ref().map(|(revision, why, _)| format!("{revision}: {why}"));
+            let unloadable = self
+                .unloadable
+                .as_ref()
+                .map(|(revision, why, _)| format!("{revision}: {why}"));
             return unloadable.map_or(Ok(()), |why| Err(Condition::RevisionUnreadable { why }));
         }
         let fresh_ms = self.check_previous_lease(&state.value, now)?;
@@ -534,11 +706,20 @@ impl Reconciler {
             self.observe_in(0, now);
             return Ok(());
         }
-        let inventory = inventory.as_ref().map_err(|why| Condition::ListingFailed { why: why.clone() })?;
-        let swarm = swarm.as_ref().map_err(|why| Condition::SwarmUnreadable { why: why.clone() })?;
+        let inventory = inventory
+            .as_ref()
+            .map_err(|why| Condition::ListingFailed { why: why.clone() })?;
+        let swarm = swarm
+            .as_ref()
+            .map_err(|why| Condition::SwarmUnreadable { why: why.clone() })?;
         if self.role != ControllerRole::LeaseHolder {
             self.role = ControllerRole::LeaseHolder;
-            out.push(report(Level::Info, "took-over", None, "this controller now manages the cluster".to_owned()));
+            out.push(report(
+                Level::Info,
+                "took-over",
+                None,
+                "this controller now manages the cluster".to_owned(),
+            ));
         }
         if self.stopping_engine.is_none() {
             self.plan(seen, state, inventory, swarm, now, out);
@@ -546,19 +727,38 @@ impl Reconciler {
         Ok(())
     }
 
-    /// Waits until no earlier leader and no quorum recovery can send requests. Returns the earliest start of a usable observation.
+    /// Waits until no earlier leader and no quorum recovery can send requests. Returns the earliest
+    /// start of a usable observation.
     fn check_previous_lease(&mut self, state: &ClusterState, now: Now) -> Result<u64, Condition> {
-        let first_ms = self.last_state.as_ref().map_or(now.boot_ms, |seen| seen.first_ms);
-        let is_mine = state.holder.as_ref().is_none_or(|holder| *holder == self.me());
+        let first_ms = self
+            .last_state
+            .as_ref()
+            .map_or(now.boot_ms, |seen| seen.first_ms);
+        let is_mine = state
+            .holder
+            .as_ref()
+            .is_none_or(|holder| *holder == self.me());
         let is_open = !is_mine && state.lease == LeaseState::Open;
-        let lease_ms = if is_open { first_ms.saturating_add(self.policy.takeover_ms) } else { 0 };
-        let until_boot_ms = if now.boot_ms < self.recovery_until_ms { self.recovery_until_ms } else { lease_ms };
+        let lease_ms = if is_open {
+            first_ms.saturating_add(self.policy.takeover_ms)
+        } else {
+            0
+        };
+        let until_boot_ms = if now.boot_ms < self.recovery_until_ms {
+            self.recovery_until_ms
+        } else {
+            lease_ms
+        };
         if now.boot_ms < until_boot_ms {
             self.role = ControllerRole::Waiting;
-            self.next_observation_ms = until_boot_ms.min(now.boot_ms + self.policy.observe_every_ms);
+            self.next_observation_ms =
+                until_boot_ms.min(now.boot_ms + self.policy.observe_every_ms);
             return Err(Condition::PreviousLease { until_boot_ms });
         }
-        Ok(first_ms.max(self.settled_ms).max(self.recovery_until_ms).max(lease_ms))
+        Ok(first_ms
+            .max(self.settled_ms)
+            .max(self.recovery_until_ms)
+            .max(lease_ms))
     }
 
     fn plan(
@@ -570,17 +770,39 @@ impl Reconciler {
         now: Now,
         out: &mut Vec<Effect>,
     ) {
-        let Some(spec) = self.specs.committed(&state.value) else { return };
-        let timers = self.reconcile_state.get_or_insert_with(|| ReconcileState::new(now));
+        let Some(spec) = self.specs.committed(&state.value) else {
+            return;
+        };
+        let timers = self
+            .reconcile_state
+            .get_or_insert_with(|| ReconcileState::new(now));
         timers.record_boot_reports(&seen.boot_reports);
         let observed = ObservedState::new(&spec, inventory, swarm);
         timers.update_timers(&observed, &state.value, now, &self.policy);
         let (specs, me) = (&self.specs, &self.identity);
-        let planned = plan_observed(specs, &observed, &state.value, timers, &self.policy, me, now);
-        let timer_ms = planned.next_timer_ms.map(|left_ms| now.boot_ms.saturating_add(left_ms));
+        let planned = plan_observed(
+            specs,
+            &observed,
+            &state.value,
+            timers,
+            &self.policy,
+            me,
+            now,
+        );
+        let timer_ms = planned
+            .next_timer_ms
+            .map(|left_ms| now.boot_ms.saturating_add(left_ms));
         let expiry_ms = timers.next_expiry_ms(seen.begun.boot_ms, &self.policy);
-        self.idle_until_ms = timer_ms.into_iter().chain(expiry_ms).min().unwrap_or(u64::MAX);
-        let is_updating = state.value.operations.values().any(|operation| operation.kind == OperationKind::Update)
+        self.idle_until_ms = timer_ms
+            .into_iter()
+            .chain(expiry_ms)
+            .min()
+            .unwrap_or(u64::MAX);
+        let is_updating = state
+            .value
+            .operations
+            .values()
+            .any(|operation| operation.kind == OperationKind::Update)
             || state.value.waves().next().is_some();
         self.reads_tasks = planned.reads_tasks || (self.reads_tasks && is_updating);
         if self.reads_tasks && swarm.workload == Workload::NotRead {
@@ -592,22 +814,42 @@ impl Reconciler {
 
     /// Remembers terminated managers for a quorum recovery.
     fn note_dead_managers(&mut self) {
-        let (Some(inventory), Some(seen)) = (&self.last.inventory, &self.last_state) else { return };
-        let Some(spec) = self.specs.get(&seen.state.value.revision) else { return };
-        for address in spec.manager_group().into_iter().flat_map(|group| &group.members) {
-            if inventory.machines_of(address).any(|machine| !machine.state.is_terminal()) {
+        let (Some(inventory), Some(seen)) = (&self.last.inventory, &self.last_state) else {
+            return;
+        };
+        let Some(spec) = self.specs.get(&seen.state.value.revision) else {
+            return;
+        };
+        for address in spec
+            .manager_group()
+            .into_iter()
+            .flat_map(|group| &group.members)
+        {
+            if inventory
+                .machines_of(address)
+                .any(|machine| !machine.state.is_terminal())
+            {
                 self.dead.remove(address);
                 continue;
             }
-            let member = ObservedMember { machines: inventory.machines_of(address).collect(), ..Default::default() };
+            let member = ObservedMember {
+                machines: inventory.machines_of(address).collect(),
+                ..Default::default()
+            };
             if let Some(dead) = member.dead() {
                 self.dead.insert(address.clone(), dead.clone());
             }
         }
     }
 
-    /// Writes the first cluster state. Only the first manager does, and only if no volume was ever formed.
-    fn write_first_state(&mut self, seen: &Observation, now: Now, out: &mut Vec<Effect>) -> Result<(), Condition> {
+    /// Writes the first cluster state. Only the first manager does, and only if no volume was ever
+    /// formed.
+    fn write_first_state(
+        &mut self,
+        seen: &Observation,
+        now: Now,
+        out: &mut Vec<Effect>,
+    ) -> Result<(), Condition> {
         let inventory = match &seen.inventory {
             Some(Ok(inventory)) => inventory,
             Some(Err(why)) => return Err(Condition::ListingFailed { why: why.clone() }),
@@ -622,38 +864,70 @@ impl Reconciler {
         if !inventory.complete {
             return Err(Condition::PartialListing);
         }
-        let uid = self.identity.uid.clone().or_else(|| seen.cluster_claim.as_ref().map(|claim| claim.uid.clone()));
-        let (Some(revision), Some(uid), Some(_)) =
-            (self.first_revision.clone(), uid, inventory.volume_of(&self.identity.member))
-        else {
+        let uid = self
+            .identity
+            .uid
+            .clone()
+            .or_else(|| seen.cluster_claim.as_ref().map(|claim| claim.uid.clone()));
+        let (Some(revision), Some(uid), Some(_)) = (
+            self.first_revision.clone(),
+            uid,
+            inventory.volume_of(&self.identity.member),
+        ) else {
             return Err(Condition::NotFormed);
         };
-        let effect = Pending { id: self.effect_id(), started_ms: now.boot_ms };
+        let effect = Pending {
+            id: self.effect_id(),
+            started_ms: now.boot_ms,
+        };
         let state = Box::new(ClusterState::first(uid, revision.clone()));
-        out.push(Effect::CreateState { id: effect.id, cluster_state: state.clone(), revision });
-        out.push(report(Level::Info, "forms", None, "new cluster: writing the first cluster state".to_owned()));
-        self.writing = Some(PendingWrite { effect, state, then: AfterCommit::Nothing });
+        out.push(Effect::CreateState {
+            id: effect.id,
+            cluster_state: state.clone(),
+            revision,
+        });
+        out.push(report(
+            Level::Info,
+            "forms",
+            None,
+            "new cluster: writing the first cluster state".to_owned(),
+        ));
+        self.writing = Some(PendingWrite {
+            effect,
+            state,
+            then: AfterCommit::Nothing,
+        });
         Ok(())
     }
 
     /// Loads revisions that are needed. Returns true if some are missing.
     fn load_missing(&mut self, now: Now, out: &mut Vec<Effect>) -> bool {
-        let Some(seen) = &self.last_state else { return false };
+        let Some(seen) = &self.last_state else {
+            return false;
+        };
         if self.loaded_for == Some(seen.state.version) {
             return false;
         }
         self.specs.retain(&seen.state.value);
         let missing = self.specs.missing(&seen.state.value);
         self.loaded_for = missing.is_empty().then_some(seen.state.version);
-        self.unloadable.take_if(|(revision, ..)| !missing.contains(revision));
-        if self.unloadable.as_ref().is_some_and(|(_, _, retry_ms)| now.boot_ms < *retry_ms) {
+        self.unloadable
+            .take_if(|(revision, ..)| !missing.contains(revision));
+        if self
+            .unloadable
+            .as_ref()
+            .is_some_and(|(_, _, retry_ms)| now.boot_ms < *retry_ms)
+        {
             return true;
         }
         for revision in missing.iter().take(MAX_LOADS) {
             if !self.loading.values().any(|loading| loading == revision) {
                 let id = self.effect_id();
                 self.loading.insert(id, revision.clone());
-                out.push(Effect::LoadRevision { id, revision: revision.clone() });
+                out.push(Effect::LoadRevision {
+                    id,
+                    revision: revision.clone(),
+                });
             }
         }
         !missing.is_empty()
@@ -679,9 +953,21 @@ impl Reconciler {
                 }
             }
             answer => {
-                let why = answer.map_or_else(|why| why, |spec| format!("it contains revision {}", spec.revision));
-                out.push(report(Level::Warn, "revision", None, format!("cannot read revision {revision}: {why}")));
-                self.unloadable = Some((revision, why, now.boot_ms.saturating_add(self.policy.backoff_ms)));
+                let why = answer.map_or_else(
+                    |why| why,
+                    |spec| format!("it contains revision {}", spec.revision),
+                );
+                out.push(report(
+                    Level::Warn,
+                    "revision",
+                    None,
+                    format!("cannot read revision {revision}: {why}"),
+                ));
+                self.unloadable = Some((
+                    revision,
+                    why,
+                    now.boot_ms.saturating_add(self.policy.backoff_ms),
+                ));
             }
         }
     }
@@ -690,7 +976,9 @@ impl Reconciler {
 /// Returns a log entry for each change that an operator made between two cluster states.
 fn operator_changes(before: &ClusterState, now: &ClusterState) -> Vec<Effect> {
     let mut entries = Vec::new();
-    let mut add = |kind: &str, address, message: String| entries.push(report(Level::Info, kind, address, message));
+    let mut add = |kind: &str, address, message: String| {
+        entries.push(report(Level::Info, kind, address, message))
+    };
     // A commit, and a rollback too, puts the revision that it replaces into the history.
     if before.history.contains(&now.revision)
         && now.revision != before.revision
@@ -703,41 +991,81 @@ fn operator_changes(before: &ClusterState, now: &ClusterState) -> Vec<Effect> {
         return vec![report(Level::Warn, "restored", None, text)];
     }
     if now.revision != before.revision {
-        let by = now.commits.get(&now.revision).map_or_else(String::new, |commit| format!("{} committed ", commit.by));
-        let text = format!("{by}revision {}, replacing {}", now.revision.short(), before.revision.short());
+        let by = now
+            .commits
+            .get(&now.revision)
+            .map_or_else(String::new, |commit| format!("{} committed ", commit.by));
+        let text = format!(
+            "{by}revision {}, replacing {}",
+            now.revision.short(),
+            before.revision.short()
+        );
         add("committed", None, text);
     }
     match (&before.paused, &now.paused) {
-        (Some(_), None) => add("resumed", None, "the cluster is no longer paused".to_owned()),
+        (Some(_), None) => add(
+            "resumed",
+            None,
+            "the cluster is no longer paused".to_owned(),
+        ),
         (was, Some(why)) if was.as_ref() != Some(why) => add("paused", None, why.clone()),
         _ => {}
     }
     for approval in now.approvals.difference(&before.approvals) {
         let text = match approval {
             Approval::ReplaceVolume(_) => "replacing its volume with an empty one was approved",
-            Approval::Outage(_) => "replacing it was approved, although the Swarm has no leader until it is back",
-            Approval::Rejoin(_) => "rejoining as a new node with the data on its volume was approved",
+            Approval::Outage(_) => {
+                "replacing it was approved, although the Swarm has no leader until it is back"
+            }
+            Approval::Rejoin(_) => {
+                "rejoining as a new node with the data on its volume was approved"
+            }
             Approval::Replace { .. } => "an operator wants a new machine for it",
-            Approval::ReturnVolume { volume, .. } => &format!("an operator wants its retired volume {volume} back"),
-            Approval::Restore { snapshot, .. } => &format!("an operator wants its volume restored from {snapshot}"),
+            Approval::ReturnVolume { volume, .. } => {
+                &format!("an operator wants its retired volume {volume} back")
+            }
+            Approval::Restore { snapshot, .. } => {
+                &format!("an operator wants its volume restored from {snapshot}")
+            }
         };
-        add("approved", Some(approval.address().clone()), text.to_owned());
+        add(
+            "approved",
+            Some(approval.address().clone()),
+            text.to_owned(),
+        );
     }
     if now.destroying && !before.destroying {
-        add("destroying", None, "the cluster is being destroyed; repairs have ended".to_owned());
+        add(
+            "destroying",
+            None,
+            "the cluster is being destroyed; repairs have ended".to_owned(),
+        );
     }
     entries
 }
 
-/// From a plan to its results: commits the cluster state, sends the requests under its lease, and handles their answers.
+/// From a plan to its results: commits the cluster state, sends the requests under its lease, and
+/// handles their answers.
 impl Reconciler {
     /// Commits the changes of a plan. Without requests and changes, nothing is written.
-    fn commit_and_lease(&mut self, state: Versioned<Arc<ClusterState>>, plan: Plan, now: Now, out: &mut Vec<Effect>) {
-        let Versioned { version, value: state } = state;
+    fn commit_and_lease(
+        &mut self,
+        state: Versioned<Arc<ClusterState>>,
+        plan: Plan,
+        now: Now,
+        out: &mut Vec<Effect>,
+    ) {
+        let Versioned {
+            version,
+            value: state,
+        } = state;
         let is_busy = !state.operations.is_empty() || !state.batches.is_empty();
         let changes = plan.cluster_state.is_some();
         // More observations do not help a hook that fails.
-        let is_waiting = plan.blocked.iter().any(|one| !matches!(one.reason, Condition::HookFailed { .. }));
+        let is_waiting = plan
+            .blocked
+            .iter()
+            .any(|one| !matches!(one.reason, Condition::HookFailed { .. }));
         let is_idle = !changes && plan.steps.is_empty() && !is_busy && !is_waiting;
         self.last.converged = is_idle && plan.transfer_leadership.is_none();
         let then = if let Some(address) = &plan.transfer_leadership {
@@ -750,10 +1078,27 @@ impl Reconciler {
         let changed_state = plan.cluster_state.clone();
         self.last.plan = plan;
         let closing_ms = self.lease_closing_ms(&state, is_busy);
-        if then == AfterCommit::Nothing && !changes && closing_ms.is_none_or(|closing_ms| now.boot_ms < closing_ms) {
-            let is_urgent = state.operations.keys().any(|address| address.group() == self.identity.member.group());
-            let every_ms = if is_idle { self.policy.idle_every_ms } else { self.policy.observe_every_ms };
-            self.observe_in(if is_urgent { every_ms } else { every_ms.max(self.listing_pause_ms()) }, now);
+        if then == AfterCommit::Nothing
+            && !changes
+            && closing_ms.is_none_or(|closing_ms| now.boot_ms < closing_ms)
+        {
+            let is_urgent = state
+                .operations
+                .keys()
+                .any(|address| address.group() == self.identity.member.group());
+            let every_ms = if is_idle {
+                self.policy.idle_every_ms
+            } else {
+                self.policy.observe_every_ms
+            };
+            self.observe_in(
+                if is_urgent {
+                    every_ms
+                } else {
+                    every_ms.max(self.listing_pause_ms())
+                },
+                now,
+            );
             self.idle_until_ms = self.idle_until_ms.min(closing_ms.unwrap_or(u64::MAX));
             return;
         }
@@ -761,41 +1106,79 @@ impl Reconciler {
         let mut next = changed_state.unwrap_or_else(|| Box::new(ClusterState::clone(&state)));
         let sends = matches!(then, AfterCommit::Send(_));
         let epoch = state.epoch;
-        let starts = next.operations.values().any(|operation| operation.generation.0 > epoch.0)
-            || next.batches.iter().any(|batch| batch.generation.0 > epoch.0);
+        let starts = next
+            .operations
+            .values()
+            .any(|operation| operation.generation.0 > epoch.0)
+            || next
+                .batches
+                .iter()
+                .any(|batch| batch.generation.0 > epoch.0);
         if sends || starts {
             next.epoch.0 = epoch.0.saturating_add(1);
         }
         next.holder = Some(self.me());
-        next.lease = if sends { LeaseState::Open } else { LeaseState::Closed };
+        next.lease = if sends {
+            LeaseState::Open
+        } else {
+            LeaseState::Closed
+        };
         if let Err(error) = next.to_bytes() {
             out.push(report(Level::Error, "pending", None, error.to_string()));
-            self.wait(Condition::StateFull { bytes: next.size(), limit: MAX_STATE_BYTES }, now, out);
+            self.wait(
+                Condition::StateFull {
+                    bytes: next.size(),
+                    limit: MAX_STATE_BYTES,
+                },
+                now,
+                out,
+            );
             return;
         }
         self.lease_guard = LeaseGuard::closed();
-        let effect = Pending { id: self.effect_id(), started_ms: now.boot_ms };
-        out.push(Effect::CommitState { id: effect.id, base: version, cluster_state: next.clone() });
-        self.writing = Some(PendingWrite { effect, state: next, then });
+        let effect = Pending {
+            id: self.effect_id(),
+            started_ms: now.boot_ms,
+        };
+        out.push(Effect::CommitState {
+            id: effect.id,
+            base: version,
+            cluster_state: next.clone(),
+        });
+        self.writing = Some(PendingWrite {
+            effect,
+            state: next,
+            then,
+        });
     }
 
-    /// Returns the time from which the lease of this controller is no longer needed, if it is open in the cluster state. With a closed
-    /// lease, a successor does not have to wait.
+    /// Returns the time from which the lease of this controller is no longer needed, if it is open
+    /// in the cluster state. With a closed lease, a successor does not have to wait.
     fn lease_closing_ms(&self, state: &ClusterState, is_busy: bool) -> Option<u64> {
         let is_halted = state.destroying || state.paused.is_some();
         let is_open = state.lease == LeaseState::Open && state.holder.as_ref() == Some(&self.me());
         let needed = self.last_state.as_ref().filter(|_| is_busy);
-        (is_open && !is_halted).then(|| needed.map_or(0, |seen| seen.first_ms.saturating_add(self.policy.lease_ms)))
+        (is_open && !is_halted)
+            .then(|| needed.map_or(0, |seen| seen.first_ms.saturating_add(self.policy.lease_ms)))
     }
 
-    fn on_write_result(&mut self, id: EffectId, result: CommitResult, now: Now, out: &mut Vec<Effect>) {
-        let Some(writing) = self.writing.take_if(|writing| writing.effect.id == id) else { return };
+    fn on_write_result(
+        &mut self,
+        id: EffectId,
+        result: CommitResult,
+        now: Now,
+        out: &mut Vec<Effect>,
+    ) {
+        let Some(writing) = self.writing.take_if(|writing| writing.effect.id == id) else {
+            return;
+        };
         self.settled_ms = now.boot_ms;
         self.observe_in(0, now);
         let version = match result {
             CommitResult::Committed(version) => version,
             CommitResult::Stale => {
-                let text = "another controller changed the cluster state first; reading it again".to_owned();
+                let text = "another controller changed the cluster state first; reading it again"
+                    .to_owned();
                 out.push(report(Level::Info, "stale", None, text));
                 return;
             }
@@ -806,23 +1189,44 @@ impl Reconciler {
                 if let Some(reconcile_state) = &mut self.reconcile_state {
                     reconcile_state.suspect_election();
                 }
-                let wait_ms = self.policy.observe_every_ms.saturating_mul(u64::from(self.unknown_writes.min(8)));
+                let wait_ms = self
+                    .policy
+                    .observe_every_ms
+                    .saturating_mul(u64::from(self.unknown_writes.min(8)));
                 self.observe_in(wait_ms, now);
-                let text = format!("cannot tell if the cluster state was written ({why}); reading it again");
+                let text = format!(
+                    "cannot tell if the cluster state was written ({why}); reading it again"
+                );
                 out.push(report(Level::Warn, "unknown-write", None, text));
                 return;
             }
         };
         self.unknown_writes = 0;
         let epoch = writing.state.epoch;
-        let state = Versioned { version, value: *writing.state };
-        out.extend(self.last_state.iter().flat_map(|seen| count_changes(&seen.state.value, &state.value)));
-        self.last_state = Some(SeenState { state, first_ms: now.boot_ms });
+        let state = Versioned {
+            version,
+            value: *writing.state,
+        };
+        out.extend(
+            self.last_state
+                .iter()
+                .flat_map(|seen| count_changes(&seen.state.value, &state.value)),
+        );
+        self.last_state = Some(SeenState {
+            state,
+            first_ms: now.boot_ms,
+        });
         if let Some(reconcile_state) = &mut self.reconcile_state {
             reconcile_state.forget_refused();
         }
         // The lease lasts from the start of the write.
-        let lease = Lease { epoch, not_after_boot_ms: writing.effect.started_ms.saturating_add(self.policy.lease_ms) };
+        let lease = Lease {
+            epoch,
+            not_after_boot_ms: writing
+                .effect
+                .started_ms
+                .saturating_add(self.policy.lease_ms),
+        };
         match writing.then {
             AfterCommit::Nothing => {}
             AfterCommit::TransferLeadership(address) => {
@@ -830,26 +1234,41 @@ impl Reconciler {
                 if now.boot_ms < lease.not_after_boot_ms {
                     self.stop_engine(address, now, out);
                 } else {
-                    let text = "writing the cluster state took too long; checking the quorum again".to_owned();
+                    let text = "writing the cluster state took too long; checking the quorum again"
+                        .to_owned();
                     out.push(report(Level::Warn, "late", Some(address), text));
                 }
             }
             AfterCommit::Send(steps) => {
-                if now.boot_ms.saturating_add(self.policy.lease_margin_ms) >= lease.not_after_boot_ms {
-                    let text = "writing the cluster state took longer than the lease; trying again".to_owned();
+                if now.boot_ms.saturating_add(self.policy.lease_margin_ms)
+                    >= lease.not_after_boot_ms
+                {
+                    let text = "writing the cluster state took longer than the lease; trying again"
+                        .to_owned();
                     out.push(report(Level::Warn, "late", None, text));
                     return;
                 }
                 self.lease_guard = LeaseGuard::lease(lease);
-                self.send(steps, Authority::Lease(epoch), lease.not_after_boot_ms, now, out);
+                self.send(
+                    steps,
+                    Authority::Lease(epoch),
+                    lease.not_after_boot_ms,
+                    now,
+                    out,
+                );
             }
         }
     }
 
     fn stop_engine(&mut self, address: Address, now: Now, out: &mut Vec<Effect>) {
         let id = self.effect_id();
-        self.stopping_engine = Some(Pending { id, started_ms: now.boot_ms });
-        let text = "stopping its Docker Engine, so that another manager becomes leader and replaces it".to_owned();
+        self.stopping_engine = Some(Pending {
+            id,
+            started_ms: now.boot_ms,
+        });
+        let text =
+            "stopping its Docker Engine, so that another manager becomes leader and replaces it"
+                .to_owned();
         out.push(report(Level::Info, "hand-over", Some(address), text));
         out.push(Effect::StopLocalEngine { id });
     }
@@ -868,8 +1287,19 @@ impl Reconciler {
             let id = CallId(self.next_call);
             self.next_call += 1;
             let text = format!("{}: {}", step.action.verb(), step.why);
-            out.push(report(Level::Info, "step", Some(step.address.clone()), text));
-            let call = Call { id, address: step.address, authority, not_after_boot_ms, action: step.action };
+            out.push(report(
+                Level::Info,
+                "step",
+                Some(step.address.clone()),
+                text,
+            ));
+            let call = Call {
+                id,
+                address: step.address,
+                authority,
+                not_after_boot_ms,
+                action: step.action,
+            };
             if authority == Authority::Recovery {
                 self.quorum_loss.retries.sent(&call, now, &self.policy);
             } else if let Some(reconcile_state) = &mut self.reconcile_state {
@@ -881,15 +1311,27 @@ impl Reconciler {
         if !calls.is_empty() {
             let timeout_ms = not_after_boot_ms.saturating_add(self.timeout_ms());
             let is_recovery = authority == Authority::Recovery;
-            let is_urgent = calls.values().any(|call| call.address.group() == self.identity.member.group());
-            self.requests = Some(SentRequests { calls, reported: BTreeSet::new(), timeout_ms, is_recovery, is_urgent });
+            let is_urgent = calls
+                .values()
+                .any(|call| call.address.group() == self.identity.member.group());
+            self.requests = Some(SentRequests {
+                calls,
+                reported: BTreeSet::new(),
+                timeout_ms,
+                is_recovery,
+                is_urgent,
+            });
         }
     }
 
     /// Handles the result of a request.
     fn on_call_result(&mut self, id: CallId, outcome: &Outcome, now: Now, out: &mut Vec<Effect>) {
-        let Some(requests) = &mut self.requests else { return };
-        let Some(call) = requests.calls.remove(&id) else { return };
+        let Some(requests) = &mut self.requests else {
+            return;
+        };
+        let Some(call) = requests.calls.remove(&id) else {
+            return;
+        };
         let verb = call.action.verb();
         let (level, text) = match outcome {
             Outcome::Done => (Level::Debug, format!("{verb}: done")),
@@ -898,20 +1340,31 @@ impl Reconciler {
             Outcome::Unknown(why) => (Level::Warn, format!("{verb}: result unknown: {why}")),
         };
         // The same result of many requests for a group is reported once.
-        if requests.reported.insert((call.address.group().to_owned(), text.clone())) {
+        if requests
+            .reported
+            .insert((call.address.group().to_owned(), text.clone()))
+        {
             out.push(report(level, "outcome", Some(call.address.clone()), text));
         }
         if requests.is_recovery {
-            self.quorum_loss.retries.answered(&call, outcome, now, &self.policy);
+            self.quorum_loss
+                .retries
+                .answered(&call, outcome, now, &self.policy);
         } else if let Some(reconcile_state) = &mut self.reconcile_state {
             reconcile_state.answered(&call, outcome, now, &self.policy);
         }
         if requests.calls.is_empty() {
             // The time that the requests took counts as a pause.
-            let sent_ms = self.last.planned.map_or(0, |planned| now.since(planned.boot_ms));
+            let sent_ms = self
+                .last
+                .planned
+                .map_or(0, |planned| now.since(planned.boot_ms));
             let has_more = self.last.plan.steps.len() >= self.policy.max_requests;
-            let pause_ms =
-                if requests.is_urgent || has_more { 0 } else { self.listing_pause_ms().saturating_sub(sent_ms) };
+            let pause_ms = if requests.is_urgent || has_more {
+                0
+            } else {
+                self.listing_pause_ms().saturating_sub(sent_ms)
+            };
             self.requests = None;
             self.lease_guard = LeaseGuard::closed();
             self.settled_ms = now.boot_ms;
@@ -919,15 +1372,28 @@ impl Reconciler {
         }
     }
 
-    fn on_engine_stopped(&mut self, id: EffectId, answer: Result<(), String>, now: Now, out: &mut Vec<Effect>) {
-        if self.stopping_engine.take_if(|stopping| stopping.id == id).is_none() {
+    fn on_engine_stopped(
+        &mut self,
+        id: EffectId,
+        answer: Result<(), String>,
+        now: Now,
+        out: &mut Vec<Effect>,
+    ) {
+        if self
+            .stopping_engine
+            .take_if(|stopping| stopping.id == id)
+            .is_none()
+        {
             return;
         }
         let (level, text) = match answer {
             Ok(()) => (Level::Info, "stopped the local Docker Engine".to_owned()),
             Err(why) => {
                 self.observe_in(self.policy.backoff_ms, now);
-                (Level::Warn, format!("cannot stop the local Docker Engine: {why}"))
+                (
+                    Level::Warn,
+                    format!("cannot stop the local Docker Engine: {why}"),
+                )
             }
         };
         out.push(report(level, "engine-stopped", None, text));

@@ -1,14 +1,14 @@
 //! Next step that brings a member's machine back, at its IP address and with its volume.
 //!
-//! The planner, quorum recovery and the operator's process share [`next_step`]. They differ in who may act, in how they prove that a
-//! machine is gone, and in the token of a creation.
+//! The planner, quorum recovery and the operator's process share [`next_step`]. They differ in who
+//! may act, in how they prove that a machine is gone, and in the token of a creation.
 
 use std::net::IpAddr;
 use std::sync::Arc;
 
 use kit_model::{
-    Action, Address, BootDocument, ClusterUid, Condition, Generation, Inventory, Machine, MachineId, MachineRequest,
-    MachineState, Now, Role, Spec, Token, Volume, VolumeState,
+    Action, Address, BootDocument, ClusterUid, Condition, Generation, Inventory, Machine,
+    MachineId, MachineRequest, MachineState, Now, Role, Spec, Token, Volume, VolumeState,
 };
 
 use crate::observed::ObservedMember;
@@ -39,23 +39,38 @@ pub(crate) fn next_step(
     let machine = match live[..] {
         [] => None,
         [machine] => Some(machine),
-        _ => return Err(Condition::TwoMachines { machines: live.iter().map(|machine| machine.id.clone()).collect() }),
+        _ => {
+            return Err(Condition::TwoMachines {
+                machines: live.iter().map(|machine| machine.id.clone()).collect(),
+            });
+        }
     };
     match machine {
         None => check_ip(ip, inventory)?,
         Some(machine) if machine.state == MachineState::Stopped => {
-            let action = Action::StartMachine { machine: machine.id.clone() };
-            return Ok(RepairStep::Send(action, format!("machine {} is stopped", machine.id)));
+            let action = Action::StartMachine {
+                machine: machine.id.clone(),
+            };
+            return Ok(RepairStep::Send(
+                action,
+                format!("machine {} is stopped", machine.id),
+            ));
         }
         Some(machine) => check_running(machine)?,
     }
     if has_volume {
-        let volume = member.volume().ok_or(Condition::VolumeDeleted { has_snapshots: false })?;
+        let volume = member.volume().ok_or(Condition::VolumeDeleted {
+            has_snapshots: false,
+        })?;
         if let Some((action, why)) = volume_step(volume, machine, inventory)? {
             return Ok(RepairStep::Send(action, why));
         }
     }
-    Ok(if machine.is_some() { RepairStep::Done } else { RepairStep::Create })
+    Ok(if machine.is_some() {
+        RepairStep::Done
+    } else {
+        RepairStep::Create
+    })
 }
 
 /// Checks that the state of a machine is not about to change, and is known.
@@ -73,22 +88,36 @@ pub(crate) fn check_running(machine: &Machine) -> Result<(), Condition> {
     }
 }
 
-/// Checks that no machine and no unmanaged resource uses the IP address of a member without a machine.
+/// Checks that no machine and no unmanaged resource uses the IP address of a member without a
+/// machine.
 ///
 /// # Errors
 /// The user of the address.
 pub(crate) fn check_ip(ip: Option<IpAddr>, inventory: &Inventory) -> Result<(), Condition> {
     let Some(ip) = ip else { return Ok(()) };
-    if let Some(unmanaged) = inventory.unmanaged.iter().find(|unmanaged| unmanaged.ip == ip) {
-        return Err(Condition::IpHeldByUnmanaged { what: unmanaged.what.clone() });
+    if let Some(unmanaged) = inventory
+        .unmanaged
+        .iter()
+        .find(|unmanaged| unmanaged.ip == ip)
+    {
+        return Err(Condition::IpHeldByUnmanaged {
+            what: unmanaged.what.clone(),
+        });
     }
-    match inventory.machines.iter().find(|machine| machine.ip == Some(ip) && !machine.state.is_terminal()) {
-        Some(machine) => Err(Condition::IpHeldByMachine { machine: machine.id.clone() }),
+    match inventory
+        .machines
+        .iter()
+        .find(|machine| machine.ip == Some(ip) && !machine.state.is_terminal())
+    {
+        Some(machine) => Err(Condition::IpHeldByMachine {
+            machine: machine.id.clone(),
+        }),
         None => Ok(()),
     }
 }
 
-/// Returns the request that attaches `volume` to `machine`, or frees it for a new machine. `None` if nothing is left to do.
+/// Returns the request that attaches `volume` to `machine`, or frees it for a new machine. `None`
+/// if nothing is left to do.
 ///
 /// # Errors
 /// The condition that the volume waits for.
@@ -103,22 +132,44 @@ pub(crate) fn volume_step(
         (VolumeState::Unknown, _) => Err(Condition::VolumeUnknown { volume: id() }),
         (VolumeState::Available, None) => Ok(None),
         (VolumeState::Available, Some(machine)) => {
-            let action = Action::AttachVolume { volume: id(), machine: machine.id.clone() };
-            Ok(Some((action, format!("machine {} runs without its volume", machine.id))))
+            let action = Action::AttachVolume {
+                volume: id(),
+                machine: machine.id.clone(),
+            };
+            Ok(Some((
+                action,
+                format!("machine {} runs without its volume", machine.id),
+            )))
         }
         (VolumeState::Held(holder), Some(machine)) if holder.machine == machine.id => {
-            let busy = || Condition::VolumeBusy { volume: id(), machine: machine.id.clone() };
-            if holder.attached { Ok(None) } else { Err(busy()) }
+            let busy = || Condition::VolumeBusy {
+                volume: id(),
+                machine: machine.id.clone(),
+            };
+            if holder.attached {
+                Ok(None)
+            } else {
+                Err(busy())
+            }
         }
         (VolumeState::Held(holder), _) => {
             let machine = holder.machine.clone();
             // A machine that is not listed is not known to be terminated.
             let is_dead = |listed: &Machine| listed.id == machine && listed.state.is_terminal();
             if !inventory.machines.iter().any(is_dead) {
-                return Err(Condition::VolumeInUse { volume: id(), machine });
+                return Err(Condition::VolumeInUse {
+                    volume: id(),
+                    machine,
+                });
             }
             let why = format!("volume is still attached to the terminated machine {machine}");
-            Ok(Some((Action::ForceDetach { volume: id(), machine }, why)))
+            Ok(Some((
+                Action::ForceDetach {
+                    volume: id(),
+                    machine,
+                },
+                why,
+            )))
         }
     }
 }
@@ -130,11 +181,18 @@ pub(crate) struct LostMachine {
 }
 
 impl LostMachine {
-    /// Returns the newest terminated machine, or one that no listing shows any more. Its volume and the revision identify the latter.
+    /// Returns the newest terminated machine, or one that no listing shows any more. Its volume and
+    /// the revision identify the latter.
     pub(crate) fn of(dead: Option<&Machine>, volume: &Volume, spec: &Spec) -> Self {
         match dead {
-            Some(dead) => Self { id: dead.id.clone(), generation: dead.ownership.generation },
-            None => Self { id: unlisted_machine(volume, spec), generation: volume.ownership.generation },
+            Some(dead) => Self {
+                id: dead.id.clone(),
+                generation: dead.ownership.generation,
+            },
+            None => Self {
+                id: unlisted_machine(volume, spec),
+                generation: volume.ownership.generation,
+            },
         }
     }
 }
@@ -150,8 +208,10 @@ pub(crate) fn unlisted_machine(volume: &Volume, spec: &Spec) -> MachineId {
     MachineId::new(format!("{} {}", volume.id, spec.revision))
 }
 
-/// Returns the request that creates a member's machine again while nothing can be committed. Every process with the same revision
-/// arrives at the same token. The IP address prevents a second machine from another one. The complete listing of `listed` does not show one. `None` if the revision has no such member.
+/// Returns the request that creates a member's machine again while nothing can be committed. Every
+/// process with the same revision arrives at the same token. The IP address prevents a second
+/// machine from another one. The complete listing of `listed` does not show one. `None` if the
+/// revision has no such member.
 pub(crate) fn recreate(
     uid: &ClusterUid,
     spec: &Spec,
@@ -160,14 +220,19 @@ pub(crate) fn recreate(
     retries: &mut RetryTracker,
     listed: Now,
 ) -> Option<Action> {
-    let token = Token::of_recovery(uid, address, &lost.id, spec.content_of(address)?).in_revision(&spec.revision);
+    let token = Token::of_recovery(uid, address, &lost.id, spec.content_of(address)?)
+        .in_revision(&spec.revision);
     let token = retries.token(address, token, listed);
     let request = machine_request(uid, spec, address, lost.generation, token)?;
     // The Swarm exists, so the first manager must not initialize another one.
-    Some(Action::CreateMachine(Arc::new(with_boot(request, |boot| boot.seed = false))))
+    Some(Action::CreateMachine(Arc::new(with_boot(
+        request,
+        |boot| boot.seed = false,
+    ))))
 }
 
-/// Returns the request for the machine of `address`, or `None` if the revision has no such member or slot.
+/// Returns the request for the machine of `address`, or `None` if the revision has no such member
+/// or slot.
 #[must_use]
 pub fn machine_request(
     uid: &ClusterUid,
@@ -186,9 +251,14 @@ pub fn machine_request(
         generation,
         revision: spec.revision.clone(),
         manager: group.role == Role::Manager,
-        manager_ips: if group.role == Role::Plain { Vec::new() } else { spec.manager_ips() },
+        manager_ips: if group.role == Role::Plain {
+            Vec::new()
+        } else {
+            spec.manager_ips()
+        },
         // Only the first machine of the first manager may initialize a Swarm.
-        seed: generation == Generation(0) && spec.seed().is_some_and(|seed| seed.address == *address),
+        seed: generation == Generation(0)
+            && spec.seed().is_some_and(|seed| seed.address == *address),
         has_volume: spec.has_volume(address),
         new_node: false,
         health: group.health.is_some(),
@@ -212,9 +282,17 @@ pub fn machine_request(
 }
 
 /// Returns the request with a changed boot document, and its new hash.
-pub(crate) fn with_boot(mut request: MachineRequest, change: impl FnOnce(&mut BootDocument)) -> MachineRequest {
+pub(crate) fn with_boot(
+    mut request: MachineRequest,
+    change: impl FnOnce(&mut BootDocument),
+) -> MachineRequest {
     change(&mut request.boot);
-    request.hash =
-        MachineRequest::hash_of(&request.address, request.generation, &request.content, request.ip, &request.boot);
+    request.hash = MachineRequest::hash_of(
+        &request.address,
+        request.generation,
+        &request.content,
+        request.ip,
+        &request.boot,
+    );
     request
 }

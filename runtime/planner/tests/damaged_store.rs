@@ -1,15 +1,22 @@
 //! Errors of the store.
 
 use kit_model::{
-    Address, BootId, Condition, ControllerIdentity, Effect, EffectId, Event, Leadership, Level, Now, Observation,
-    Policy, StoreError,
+    Address, BootId, Condition, ControllerIdentity, Effect, EffectId, Event, Leadership, Level,
+    Now, Observation, Policy, StoreError,
 };
 use kit_planner::Reconciler;
 
 fn condition_for(cluster_state: StoreError) -> (Level, Condition) {
-    let me = ControllerIdentity { member: Address::from("managers.m1"), boot_id: BootId::from("boot"), uid: None };
+    let me = ControllerIdentity {
+        member: Address::from("managers.m1"),
+        boot_id: BootId::from("boot"),
+        uid: None,
+    };
     let mut reconciler = Reconciler::new(me, Policy::default());
-    let now = Now { boot_ms: 1_000_000, wall_ms: 1_000_000 };
+    let now = Now {
+        boot_ms: 1_000_000,
+        wall_ms: 1_000_000,
+    };
     let begun = reconciler.handle(Event::Tick, now);
     let id: EffectId = begun
         .iter()
@@ -40,7 +47,10 @@ fn condition_for(cluster_state: StoreError) -> (Level, Condition) {
 fn damaged_state_is_not_a_missing_leader() {
     let (level, reason) = condition_for(StoreError::Corrupt("it has 3 bytes".to_owned()));
     assert_eq!((level, reason.code()), (Level::Error, "KIT7054"));
-    assert_eq!(reason.to_string(), "the cluster state is damaged: it has 3 bytes");
+    assert_eq!(
+        reason.to_string(),
+        "the cluster state is damaged: it has 3 bytes"
+    );
     let (level, reason) = condition_for(StoreError::Unavailable("no leader".to_owned()));
     assert_eq!((level, reason.code()), (Level::Warn, "KIT7044"));
 }

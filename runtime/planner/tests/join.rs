@@ -9,13 +9,14 @@ use std::sync::Arc;
 
 use cluster::{TestCluster, UID, ownership, spec};
 use kit_model::{
-    Attachment, Availability, Batch, ClusterState, ControllerIdentity, Effect, Event, Generation, Inventory,
-    Leadership, LeaseHolder, LeaseState, MAX_STATE_BYTES, Machine, MachineState, Node, NodeRole, NodeState, Nonce, Now,
-    Observation, Operation, Policy, Spec, StateVersion, SwarmView, Versioned, Volume, VolumeState,
+    Attachment, Availability, Batch, ClusterState, ControllerIdentity, Effect, Event, Generation,
+    Inventory, Leadership, LeaseHolder, LeaseState, MAX_STATE_BYTES, Machine, MachineState, Node,
+    NodeRole, NodeState, Nonce, Now, Observation, Operation, Policy, Spec, StateVersion, SwarmView,
+    Versioned, Volume, VolumeState,
 };
 use kit_planner::{
-    JoinDenied, JoinPurpose, JoinRequest, MAX_JOINING, Reconciler, TicketRejected, precheck, redeem, tokens_rotated,
-    tokens_to_rotate,
+    JoinDenied, JoinPurpose, JoinRequest, MAX_JOINING, Reconciler, TicketRejected, precheck,
+    redeem, tokens_rotated, tokens_to_rotate,
 };
 
 struct Cluster {
@@ -66,10 +67,22 @@ fn cluster() -> Cluster {
     state.operations.insert(address, operation(4));
     let address = "managers.m2".into();
     let ownership = ownership(&address, 4, "a");
-    let machine =
-        Machine { id: "i-1".into(), ownership: ownership.clone(), state: MachineState::Running, ip: Some(ip(2)) };
-    let held = VolumeState::Held(Attachment { machine: "i-1".into(), attached: true });
-    let volume = Volume { id: "v".into(), ownership, state: held, formed: false };
+    let machine = Machine {
+        id: "i-1".into(),
+        ownership: ownership.clone(),
+        state: MachineState::Running,
+        ip: Some(ip(2)),
+    };
+    let held = VolumeState::Held(Attachment {
+        machine: "i-1".into(),
+        attached: true,
+    });
+    let volume = Volume {
+        id: "v".into(),
+        ownership,
+        state: held,
+        formed: false,
+    };
     let request = JoinRequest {
         uid: UID.into(),
         address,
@@ -82,27 +95,49 @@ fn cluster() -> Cluster {
     Cluster {
         state,
         spec: spec("sha256:1", 3, 2, "a"),
-        inventory: Inventory { machines: vec![machine], volumes: vec![volume], complete: true, ..Inventory::default() },
+        inventory: Inventory {
+            machines: vec![machine],
+            volumes: vec![volume],
+            complete: true,
+            ..Inventory::default()
+        },
         nodes: SwarmView::default(),
         request,
-        now: Now { boot_ms: 0, wall_ms: 2000 },
+        now: Now {
+            boot_ms: 0,
+            wall_ms: 2000,
+        },
     }
 }
 
 impl Cluster {
     fn redeem(&self) -> Result<kit_planner::TicketAccepted, TicketRejected> {
         let (policy, now) = (Policy::default(), self.now);
-        redeem(&self.state, &self.spec, &self.inventory, &self.nodes, &self.request, &policy, now)
+        redeem(
+            &self.state,
+            &self.spec,
+            &self.inventory,
+            &self.nodes,
+            &self.request,
+            &policy,
+            now,
+        )
     }
 
     /// Redeems the ticket and commits the new state.
     fn redeemed(mut self) -> Self {
-        self.state = *self.redeem().expect("redeemed").journal.expect("a new state");
+        self.state = *self
+            .redeem()
+            .expect("redeemed")
+            .journal
+            .expect("a new state");
         self
     }
 
     fn to_rotate(&self) -> Vec<NodeRole> {
-        tokens_to_rotate(&self.state, &self.nodes, &Policy::default(), self.now).into_iter().collect()
+        tokens_to_rotate(&self.state, &self.nodes, &Policy::default(), self.now)
+            .into_iter()
+            .collect()
     }
 }
 
@@ -114,15 +149,51 @@ fn only_the_created_machine_can_redeem_its_ticket() {
     let denied = |why: JoinDenied| Err(TicketRejected::Denied(why));
     let table: [(&str, Change, Result<(), TicketRejected>); 23] = [
         ("valid", |_| {}, Ok(())),
-        ("at the last moment", |it| it.now.wall_ms = 1000 + Policy::default().ticket_ms, Ok(())),
-        ("too late", |it| it.now.wall_ms = 1001 + Policy::default().ticket_ms, denied(JoinDenied::TooLate)),
-        ("another ticket", |it| it.request.has_valid_ticket = false, Err(TicketRejected::WrongTicket)),
-        ("another cluster", |it| it.request.uid = "v".into(), Err(TicketRejected::WrongTicket)),
-        ("another member", |it| it.request.address = "managers.m3".into(), denied(JoinDenied::NotIntended)),
-        ("another generation", |it| it.request.generation = Generation(3), denied(JoinDenied::NotIntended)),
-        ("from another address", |it| it.request.from = ip(3), Err(TicketRejected::OtherAddress)),
-        ("listed elsewhere", |it| it.inventory.machines[0].ip = Some(ip(9)), Err(TicketRejected::OtherAddress)),
-        ("fixed address, not listed", |it| it.inventory.machines[0].ip = None, Ok(())),
+        (
+            "at the last moment",
+            |it| it.now.wall_ms = 1000 + Policy::default().ticket_ms,
+            Ok(()),
+        ),
+        (
+            "too late",
+            |it| it.now.wall_ms = 1001 + Policy::default().ticket_ms,
+            denied(JoinDenied::TooLate),
+        ),
+        (
+            "another ticket",
+            |it| it.request.has_valid_ticket = false,
+            Err(TicketRejected::WrongTicket),
+        ),
+        (
+            "another cluster",
+            |it| it.request.uid = "v".into(),
+            Err(TicketRejected::WrongTicket),
+        ),
+        (
+            "another member",
+            |it| it.request.address = "managers.m3".into(),
+            denied(JoinDenied::NotIntended),
+        ),
+        (
+            "another generation",
+            |it| it.request.generation = Generation(3),
+            denied(JoinDenied::NotIntended),
+        ),
+        (
+            "from another address",
+            |it| it.request.from = ip(3),
+            Err(TicketRejected::OtherAddress),
+        ),
+        (
+            "listed elsewhere",
+            |it| it.inventory.machines[0].ip = Some(ip(9)),
+            Err(TicketRejected::OtherAddress),
+        ),
+        (
+            "fixed address, not listed",
+            |it| it.inventory.machines[0].ip = None,
+            Ok(()),
+        ),
         (
             "fixed address, not listed, wrong source",
             |it| {
@@ -131,30 +202,68 @@ fn only_the_created_machine_can_redeem_its_ticket() {
             },
             Err(TicketRejected::OtherAddress),
         ),
-        ("no machine", |it| it.inventory.machines.clear(), Err(TicketRejected::NoMachine)),
+        (
+            "no machine",
+            |it| it.inventory.machines.clear(),
+            Err(TicketRejected::NoMachine),
+        ),
         (
             "machine of another generation",
             |it| it.inventory.machines[0].ownership.generation = Generation(3),
             Err(TicketRejected::NoMachine),
         ),
-        ("terminated", |it| it.inventory.machines[0].state = MachineState::Terminated, Err(TicketRejected::NoMachine)),
-        ("stopped", |it| it.inventory.machines[0].state = MachineState::Stopped, denied(JoinDenied::NotRunning)),
-        ("in the Swarm", |it| it.nodes.nodes.push(node("managers.m2", 4)), denied(JoinDenied::Listed)),
-        ("formed volume", |it| it.inventory.volumes[0].formed = true, denied(JoinDenied::Formed)),
+        (
+            "terminated",
+            |it| it.inventory.machines[0].state = MachineState::Terminated,
+            Err(TicketRejected::NoMachine),
+        ),
+        (
+            "stopped",
+            |it| it.inventory.machines[0].state = MachineState::Stopped,
+            denied(JoinDenied::NotRunning),
+        ),
+        (
+            "in the Swarm",
+            |it| it.nodes.nodes.push(node("managers.m2", 4)),
+            denied(JoinDenied::Listed),
+        ),
+        (
+            "formed volume",
+            |it| it.inventory.volumes[0].formed = true,
+            denied(JoinDenied::Formed),
+        ),
         (
             "without its volume",
             |it| it.inventory.volumes[0].state = VolumeState::Available,
             denied(JoinDenied::NoVolume),
         ),
-        ("volume not listed", |it| it.inventory.volumes.clear(), denied(JoinDenied::NoVolume)),
-        ("incomplete listing", |it| it.inventory.complete = false, Err(TicketRejected::PartialListing)),
-        ("paused", |it| it.state.paused = Some("maintenance".to_owned()), denied(JoinDenied::Stopped)),
-        ("destroying", |it| it.state.destroying = true, denied(JoinDenied::Stopped)),
+        (
+            "volume not listed",
+            |it| it.inventory.volumes.clear(),
+            denied(JoinDenied::NoVolume),
+        ),
+        (
+            "incomplete listing",
+            |it| it.inventory.complete = false,
+            Err(TicketRejected::PartialListing),
+        ),
+        (
+            "paused",
+            |it| it.state.paused = Some("maintenance".to_owned()),
+            denied(JoinDenied::Stopped),
+        ),
+        (
+            "destroying",
+            |it| it.state.destroying = true,
+            denied(JoinDenied::Stopped),
+        ),
         (
             "state is full",
             |it| {
                 let bytes = it.state.to_bytes().expect("a valid state").len();
-                it.state.history.push(kit_model::RevisionId::new("x".repeat(MAX_STATE_BYTES - bytes - 100)));
+                it.state.history.push(kit_model::RevisionId::new(
+                    "x".repeat(MAX_STATE_BYTES - bytes - 100),
+                ));
             },
             Err(TicketRejected::JournalFull),
         ),
@@ -181,11 +290,17 @@ fn only_the_first_nonce_can_repeat_a_request() {
     assert_eq!(other.redeem(), Err(TicketRejected::OtherNonce));
     assert!(!TicketRejected::OtherNonce.passes());
     // A new generation has a new ticket.
-    other.state.operations.insert("managers.m2".into(), operation(5));
+    other
+        .state
+        .operations
+        .insert("managers.m2".into(), operation(5));
     other.request.generation = Generation(5);
     other.inventory.machines[0].ownership.generation = Generation(5);
     let renewed = other.redeemed();
-    assert_eq!(renewed.state.redeemed[&renewed.request.address].nonce, nonce(2));
+    assert_eq!(
+        renewed.state.redeemed[&renewed.request.address].nonce,
+        nonce(2)
+    );
 }
 
 #[test]
@@ -203,7 +318,11 @@ fn secrets_redeem_the_ticket_without_a_token() {
     it.request.from = ip(3);
     assert_eq!(it.redeem(), Err(TicketRejected::OtherAddress));
     // It joins with the same ticket after its setup.
-    it.request = JoinRequest { from: ip(2), purpose: JoinPurpose::ToJoin, ..it.request };
+    it.request = JoinRequest {
+        from: ip(2),
+        purpose: JoinPurpose::ToJoin,
+        ..it.request
+    };
     assert_eq!(it.redeem(), Err(TicketRejected::Denied(JoinDenied::Formed)));
     it.inventory.volumes[0].formed = false;
     let it = it.redeemed();
@@ -228,8 +347,18 @@ fn slot_joins_only_from_its_listed_address() {
     });
     let address = "workers.2".into();
     let ownership = ownership(&address, 7, "a");
-    it.inventory.machines.push(Machine { id: "i-2".into(), ownership, state: MachineState::Running, ip: Some(ip(77)) });
-    it.request = JoinRequest { address, generation: Generation(7), from: ip(77), ..it.request };
+    it.inventory.machines.push(Machine {
+        id: "i-2".into(),
+        ownership,
+        state: MachineState::Running,
+        ip: Some(ip(77)),
+    });
+    it.request = JoinRequest {
+        address,
+        generation: Generation(7),
+        from: ip(77),
+        ..it.request
+    };
     let redeemed = it.redeem().expect("redeemed");
     assert_eq!(redeemed.role, NodeRole::Worker);
     it.request.from = ip(78);
@@ -255,9 +384,15 @@ fn number_of_joining_workers_is_limited_and_never_delays_a_manager() {
         let address = kit_model::Address::new(format!("others.{number}"));
         it.state.operations.insert(address.clone(), operation(4));
         let redemption = serde_json::json!({ "generation": 4, "role": "worker", "nonce": "00" });
-        it.state.redeemed.insert(address, serde_json::from_value(redemption).expect("a redemption"));
+        it.state.redeemed.insert(
+            address,
+            serde_json::from_value(redemption).expect("a redemption"),
+        );
     }
-    assert_eq!(it.redeem().map(|accepted| accepted.role), Ok(NodeRole::Manager));
+    assert_eq!(
+        it.redeem().map(|accepted| accepted.role),
+        Ok(NodeRole::Manager)
+    );
     it.spec.groups.get_mut("managers").expect("the group").role = kit_model::Role::Worker;
     assert_eq!(it.redeem(), Err(TicketRejected::TooMany));
     assert!(TicketRejected::TooMany.passes());
@@ -266,7 +401,10 @@ fn number_of_joining_workers_is_limited_and_never_delays_a_manager() {
     it.state.operations.remove(&"others.1".into());
     let next = it.redeem().expect("redeemed").journal.expect("a new state");
     assert_eq!(next.redeemed.len(), MAX_JOINING - 1);
-    assert!(!next.redeemed.contains_key(&"others.0".into()) && !next.redeemed.contains_key(&"others.1".into()));
+    assert!(
+        !next.redeemed.contains_key(&"others.0".into())
+            && !next.redeemed.contains_key(&"others.1".into())
+    );
     let full = next.to_bytes().expect("it has room").len();
     assert!(full < 16 * 1024, "{full} bytes");
 }
@@ -284,12 +422,22 @@ fn used_token_is_rotated_after_the_last_join() {
     // A joining worker needs the other token.
     it.state.operations.insert("workers.1".into(), operation(4));
     let worker = serde_json::json!({ "generation": 4, "role": "worker", "nonce": "00" });
-    it.state.redeemed.insert("workers.1".into(), serde_json::from_value(worker).expect("a redemption"));
+    it.state.redeemed.insert(
+        "workers.1".into(),
+        serde_json::from_value(worker).expect("a redemption"),
+    );
     it.state.tokens_used.insert(NodeRole::Worker);
     assert_eq!(it.to_rotate(), [NodeRole::Manager]);
     it.state = *tokens_rotated(&it.state, &BTreeSet::from([NodeRole::Manager]));
     assert_eq!(it.to_rotate(), []);
-    assert_eq!(it.state.redeemed.keys().map(kit_model::Address::as_str).collect::<Vec<_>>(), ["workers.1"]);
+    assert_eq!(
+        it.state
+            .redeemed
+            .keys()
+            .map(kit_model::Address::as_str)
+            .collect::<Vec<_>>(),
+        ["workers.1"]
+    );
     // A machine that never joins blocks the rotation only while its ticket is valid.
     it.now.wall_ms = 1001 + Policy::default().ticket_ms;
     assert_eq!(it.to_rotate(), [NodeRole::Worker]);
@@ -315,14 +463,24 @@ fn rejections_have_unique_codes() {
     ];
     let words: BTreeSet<&str> = all.iter().map(|one| one.code()).collect();
     assert_eq!(words.len(), all.len());
-    let for_good: Vec<&str> = all.iter().filter(|one| !one.passes()).map(|one| one.code()).collect();
-    assert_eq!(for_good, ["wrong-ticket", "other-nonce", "too-late", "formed"]);
+    let for_good: Vec<&str> = all
+        .iter()
+        .filter(|one| !one.passes())
+        .map(|one| one.code())
+        .collect();
+    assert_eq!(
+        for_good,
+        ["wrong-ticket", "other-nonce", "too-late", "formed"]
+    );
 }
 
 #[test]
 fn plan_keeps_redemptions_of_open_operations() {
     let mut before = TestCluster::new();
-    for line in ["revision A managers 3 workers 2 image old", "healthy managers.m1 managers.m2 managers.m3"] {
+    for line in [
+        "revision A managers 3 workers 2 image old",
+        "healthy managers.m1 managers.m2 managers.m3",
+    ] {
         before.apply(line);
     }
     let redemption = |generation: u64| {
@@ -335,20 +493,36 @@ fn plan_keeps_redemptions_of_open_operations() {
     let mut creation = operation(4);
     creation.revision = "A".into();
     before.state.operations.insert("workers.1".into(), creation);
-    before.state.redeemed.insert("workers.1".into(), redemption(4));
+    before
+        .state
+        .redeemed
+        .insert("workers.1".into(), redemption(4));
     before.state.tokens_used.insert(NodeRole::Worker);
     let plan = before.plan();
     let next = plan.cluster_state.expect("a new state");
-    assert_ne!(next.operations.len() + next.batches.len(), before.state.operations.len());
+    assert_ne!(
+        next.operations.len() + next.batches.len(),
+        before.state.operations.len()
+    );
     assert_eq!(next.redeemed, before.state.redeemed);
     assert_eq!(next.tokens_used, before.state.tokens_used);
 }
 
-/// Runs the controller until `until_ms`, with the cluster state of `it` in this version. Returns true once it acts.
-fn acts(controller: &mut Reconciler, it: &Cluster, version: u64, from_ms: u64, until_ms: u64) -> bool {
+/// Runs the controller until `until_ms`, with the cluster state of `it` in this version. Returns
+/// true once it acts.
+fn acts(
+    controller: &mut Reconciler,
+    it: &Cluster,
+    version: u64,
+    from_ms: u64,
+    until_ms: u64,
+) -> bool {
     let mut acts = false;
     for boot_ms in (from_ms..=until_ms).step_by(500) {
-        let now = Now { boot_ms, wall_ms: 1_000_000 + boot_ms };
+        let now = Now {
+            boot_ms,
+            wall_ms: 1_000_000 + boot_ms,
+        };
         let mut events = vec![Event::Tick];
         while let Some(event) = events.pop() {
             for effect in controller.handle(event, now) {
@@ -386,25 +560,45 @@ fn acts(controller: &mut Reconciler, it: &Cluster, version: u64, from_ms: u64, u
 
 #[test]
 fn redemption_does_not_delay_a_new_leader() {
-    let me = ControllerIdentity { member: "managers.m3".into(), boot_id: "boot".into(), uid: Some(UID.into()) };
+    let me = ControllerIdentity {
+        member: "managers.m3".into(),
+        boot_id: "boot".into(),
+        uid: Some(UID.into()),
+    };
     let mut controller = Reconciler::new(me, Policy::default());
     let mut it = cluster();
     it.state.epoch = kit_model::Epoch(4);
-    it.state.holder = Some(LeaseHolder { member: "managers.m1".into(), boot_id: "other".into() });
+    it.state.holder = Some(LeaseHolder {
+        member: "managers.m1".into(),
+        boot_id: "other".into(),
+    });
     it.state.lease = LeaseState::Open;
     assert_eq!(Policy::default().takeover_ms, 15_000);
-    assert!(!acts(&mut controller, &it, 1, 0, 10_000), "the previous lease is open");
+    assert!(
+        !acts(&mut controller, &it, 1, 0, 10_000),
+        "the previous lease is open"
+    );
     let it = it.redeemed();
-    assert!(acts(&mut controller, &it, 2, 10_500, 16_500), "a redemption opens no lease");
+    assert!(
+        acts(&mut controller, &it, 2, 10_500, 16_500),
+        "a redemption opens no lease"
+    );
 }
 
 #[test]
 fn new_lease_delays_a_new_leader() {
-    let me = ControllerIdentity { member: "managers.m3".into(), boot_id: "boot".into(), uid: Some(UID.into()) };
+    let me = ControllerIdentity {
+        member: "managers.m3".into(),
+        boot_id: "boot".into(),
+        uid: Some(UID.into()),
+    };
     let mut controller = Reconciler::new(me, Policy::default());
     let mut it = cluster();
     it.state.epoch = kit_model::Epoch(4);
-    it.state.holder = Some(LeaseHolder { member: "managers.m1".into(), boot_id: "other".into() });
+    it.state.holder = Some(LeaseHolder {
+        member: "managers.m1".into(),
+        boot_id: "other".into(),
+    });
     it.state.lease = LeaseState::Open;
     assert!(!acts(&mut controller, &it, 1, 0, 10_000));
     let mut it = it.redeemed();

@@ -9,7 +9,13 @@ use kit_model::{Action, Address, ClusterState, MachineState, NodeRole, Plan, Tok
 use kit_planner::ReconcileState;
 use proptest::prelude::*;
 
-const MEMBERS: [&str; 5] = ["managers.m1", "managers.m2", "managers.m3", "managers.m4", "managers.m5"];
+const MEMBERS: [&str; 5] = [
+    "managers.m1",
+    "managers.m2",
+    "managers.m3",
+    "managers.m4",
+    "managers.m5",
+];
 const SLOTS: [&str; 4] = ["workers.1", "workers.2", "workers.3", "workers.4"];
 
 fn any_address() -> impl Strategy<Value = &'static str> {
@@ -32,7 +38,12 @@ fn any_line() -> impl Strategy<Value = String> {
     ]);
     let volumes = prop::sample::select(vec!["gone", "free", "unformed", "held i-m3", "held i-x"]);
     let kinds = prop::sample::select(vec!["create", "repair", "update", "remove"]);
-    let extras = prop::sample::select(vec!["", " rebooted", " availability active", " request abc"]);
+    let extras = prop::sample::select(vec![
+        "",
+        " rebooted",
+        " availability active",
+        " request abc",
+    ]);
     let pending_termination = prop::sample::select(vec![
         "",
         " terminating i-m1",
@@ -43,14 +54,17 @@ fn any_line() -> impl Strategy<Value = String> {
     prop_oneof![
         (any_address(), states.clone()).prop_map(|(who, state)| format!("machine {who} {state}")),
         (any_address(), nodes.clone()).prop_map(|(who, state)| format!("node {who} {state}")),
-        (prop::sample::select(&MEMBERS[..]), volumes).prop_map(|(who, state)| format!("volume {who} {state}")),
+        (prop::sample::select(&MEMBERS[..]), volumes)
+            .prop_map(|(who, state)| format!("volume {who} {state}")),
         any_address().prop_map(|who| format!("no machine {who}")),
         (any_address(), 0u64..6, states).prop_map(|(who, generation, state)| format!(
             "also machine i-x{generation} {who} gen {generation} state {state}"
         )),
-        (prop::sample::select(&MEMBERS[..]), 0u64..6, nodes).prop_map(|(who, generation, state)| format!(
-            "also node n-x{generation} {who} gen {generation} voter {state}"
-        )),
+        (prop::sample::select(&MEMBERS[..]), 0u64..6, nodes).prop_map(
+            |(who, generation, state)| format!(
+                "also node n-x{generation} {who} gen {generation} voter {state}"
+            )
+        ),
         (any_address(), kinds, 1u64..5, extras, pending_termination).prop_map(
             |(who, kind, generation, extra, pending_termination)| format!(
                 "operation {who} {kind} gen {generation} revision A{extra}{pending_termination}"
@@ -76,7 +90,10 @@ fn any_line() -> impl Strategy<Value = String> {
 }
 
 fn any_world() -> impl Strategy<Value = (u32, Vec<String>)> {
-    (prop::sample::select(vec![1u32, 3, 5]), prop::collection::vec(any_line(), 0..9))
+    (
+        prop::sample::select(vec![1u32, 3, 5]),
+        prop::collection::vec(any_line(), 0..9),
+    )
 }
 
 fn cluster_with(managers: u32, lines: &[String]) -> TestCluster {
@@ -91,15 +108,33 @@ fn cluster_with(managers: u32, lines: &[String]) -> TestCluster {
         let words: Vec<&str> = line.split_whitespace().collect();
         // Lines about something that an earlier one removed have no effect.
         let known = match words[0] {
-            "machine" => cluster.inventory.machines.iter().any(|it| it.ownership.address.as_str() == words[1]),
-            "volume" => cluster.inventory.volumes.iter().any(|it| it.ownership.address.as_str() == words[1]),
-            "node" => {
-                cluster.swarm.nodes.iter().any(|it| it.address.as_ref().is_some_and(|at| at.as_str() == words[1]))
-            }
+            "machine" => cluster
+                .inventory
+                .machines
+                .iter()
+                .any(|it| it.ownership.address.as_str() == words[1]),
+            "volume" => cluster
+                .inventory
+                .volumes
+                .iter()
+                .any(|it| it.ownership.address.as_str() == words[1]),
+            "node" => cluster.swarm.nodes.iter().any(|it| {
+                it.address
+                    .as_ref()
+                    .is_some_and(|at| at.as_str() == words[1])
+            }),
             "me" => members.contains(&words[1]),
             "also" => match words[1] {
-                "machine" => cluster.inventory.machines.iter().all(|it| it.id.as_str() != words[2]),
-                _ => cluster.swarm.nodes.iter().all(|it| it.id.as_str() != words[2]),
+                "machine" => cluster
+                    .inventory
+                    .machines
+                    .iter()
+                    .all(|it| it.id.as_str() != words[2]),
+                _ => cluster
+                    .swarm
+                    .nodes
+                    .iter()
+                    .all(|it| it.id.as_str() != words[2]),
             },
             _ => true,
         };
@@ -112,12 +147,21 @@ fn cluster_with(managers: u32, lines: &[String]) -> TestCluster {
 
 /// Addresses of healthy voters, counted independently.
 fn healthy(cluster: &TestCluster) -> BTreeSet<Address> {
-    let voters = cluster.swarm.nodes.iter().filter(|node| node.is_healthy_voter());
+    let voters = cluster
+        .swarm
+        .nodes
+        .iter()
+        .filter(|node| node.is_healthy_voter());
     voters.filter_map(|node| node.address.clone()).collect()
 }
 
 fn entries(cluster: &TestCluster) -> usize {
-    cluster.swarm.nodes.iter().filter(|node| node.manager.is_some()).count()
+    cluster
+        .swarm
+        .nodes
+        .iter()
+        .filter(|node| node.manager.is_some())
+        .count()
 }
 
 fn new_state<'a>(cluster: &'a TestCluster, plan: &'a Plan) -> &'a ClusterState {
@@ -132,7 +176,12 @@ fn stopped_voters(cluster: &TestCluster, plan: &Plan) -> (BTreeSet<Address>, usi
     for step in &plan.steps {
         match &step.action {
             Action::TerminateMachine { machine } | Action::RebootMachine { machine } => {
-                let found = cluster.inventory.machines.iter().find(|it| it.id == *machine).expect("a listed machine");
+                let found = cluster
+                    .inventory
+                    .machines
+                    .iter()
+                    .find(|it| it.id == *machine)
+                    .expect("a listed machine");
                 // A second machine has no vote.
                 let carries = cluster.swarm.nodes.iter().any(|node| {
                     node.is_healthy_voter()
@@ -143,14 +192,24 @@ fn stopped_voters(cluster: &TestCluster, plan: &Plan) -> (BTreeSet<Address>, usi
                     stopped.insert(found.ownership.address.clone());
                 }
             }
-            Action::SetRole { node, role: NodeRole::Worker, .. } => {
-                let found = cluster.swarm.nodes.iter().find(|it| it.id == *node).expect("a listed node");
+            Action::SetRole {
+                node,
+                role: NodeRole::Worker,
+                ..
+            } => {
+                let found = cluster
+                    .swarm
+                    .nodes
+                    .iter()
+                    .find(|it| it.id == *node)
+                    .expect("a listed node");
                 demoted += 1;
                 let address = found.address.clone().expect("an address");
-                let twin =
-                    cluster.swarm.nodes.iter().any(|other| {
-                        other.id != found.id && other.is_healthy_voter() && other.address == found.address
-                    });
+                let twin = cluster.swarm.nodes.iter().any(|other| {
+                    other.id != found.id
+                        && other.is_healthy_voter()
+                        && other.address == found.address
+                });
                 if found.is_healthy_voter() && !twin {
                     stopped.insert(address);
                 }
@@ -163,18 +222,35 @@ fn stopped_voters(cluster: &TestCluster, plan: &Plan) -> (BTreeSet<Address>, usi
 
 /// All managers with a vote that the plan stops.
 fn stopped_managers(cluster: &TestCluster, plan: &Plan) -> BTreeSet<Address> {
-    let voters = || cluster.swarm.nodes.iter().filter(|node| node.manager.is_some());
+    let voters = || {
+        cluster
+            .swarm
+            .nodes
+            .iter()
+            .filter(|node| node.manager.is_some())
+    };
     let taken = plan.steps.iter().filter(|step| match &step.action {
         Action::TerminateMachine { machine } | Action::RebootMachine { machine } => {
-            let found = cluster.inventory.machines.iter().find(|it| it.id == *machine).expect("a listed machine");
+            let found = cluster
+                .inventory
+                .machines
+                .iter()
+                .find(|it| it.id == *machine)
+                .expect("a listed machine");
             voters().any(|node| {
                 node.address.as_ref() == Some(&found.ownership.address)
                     && node.generation == Some(found.ownership.generation)
             })
         }
-        Action::SetRole { node, role: NodeRole::Worker, .. } => {
+        Action::SetRole {
+            node,
+            role: NodeRole::Worker,
+            ..
+        } => {
             // Of two entries at one address, one may be removed.
-            voters().filter(|it| it.address.as_ref() == Some(&step.address)).all(|it| it.id == *node)
+            voters()
+                .filter(|it| it.address.as_ref() == Some(&step.address))
+                .all(|it| it.id == *node)
         }
         _ => false,
     });
@@ -206,7 +282,8 @@ proptest! {
         }
 
         for step in &plan.steps {
-            // I11: the cluster state has an operation. The tag of a voter's volume needs none: the next leader sees if it is missing.
+            // I11: the cluster state has an operation. The tag of a voter's volume needs none: the
+            // next leader sees if it is missing.
             let is_tag = matches!(step.action, Action::MarkFormed { .. });
             prop_assert!(is_tag || state.intent(&step.address).is_some(), "no intent for {}", step.address);
             match &step.action {

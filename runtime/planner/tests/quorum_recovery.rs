@@ -7,9 +7,9 @@ use std::sync::Arc;
 
 use cluster::{TestCluster, UID};
 use kit_model::{
-    Action, Address, Authority, BlockedCondition, BootId, Call, CommitResult, Condition, ControllerIdentity, Effect,
-    EffectId, Event, Generation, Leadership, LeaseState, MachineState, Now, Observation, Outcome, StateVersion,
-    StoreError, Versioned, VolumeState,
+    Action, Address, Authority, BlockedCondition, BootId, Call, CommitResult, Condition,
+    ControllerIdentity, Effect, EffectId, Event, Generation, Leadership, LeaseState, MachineState,
+    Now, Observation, Outcome, StateVersion, StoreError, Versioned, VolumeState,
 };
 use kit_planner::{Next, Outlook, Reconciler, outlook};
 
@@ -17,7 +17,10 @@ const M2: &str = "managers.m2";
 const M3: &str = "managers.m3";
 
 fn at(seconds: u64) -> Now {
-    Now { boot_ms: seconds * 1_000, wall_ms: seconds * 1_000 }
+    Now {
+        boot_ms: seconds * 1_000,
+        wall_ms: seconds * 1_000,
+    }
 }
 
 /// The controller on managers.m1 with a cached cluster state, and the cluster that it observes.
@@ -49,7 +52,10 @@ impl Recovery {
             uid: Some(UID.into()),
         };
         let mut controller = Reconciler::new(identity, cluster.policy.clone());
-        let cluster_state = Versioned { version: StateVersion(7), value: cluster.state.clone() };
+        let cluster_state = Versioned {
+            version: StateVersion(7),
+            value: cluster.state.clone(),
+        };
         controller.restore(cluster_state, Arc::clone(&cluster.specs["A"]), at(0));
         let mut it = Self {
             cluster,
@@ -71,7 +77,10 @@ impl Recovery {
     fn lose_two(&mut self) {
         for (member, volume) in [(M2, "free"), (M3, "free")] {
             self.cluster.apply(&format!("volume {member} {volume}"));
-            self.cluster.inventory.machines.retain(|machine| machine.ownership.address.as_str() != member);
+            self.cluster
+                .inventory
+                .machines
+                .retain(|machine| machine.ownership.address.as_str() != member);
         }
     }
 
@@ -95,10 +104,15 @@ impl Recovery {
                     Effect::StartLocalEngine { .. } => self.started += 1,
                     Effect::StopLocalEngine { .. } => self.stopped += 1,
                     Effect::Report(report) => self.logged.extend(report.reason),
-                    Effect::CommitState { id, cluster_state, .. } => {
+                    Effect::CommitState {
+                        id, cluster_state, ..
+                    } => {
                         self.cluster.state = *cluster_state;
                         self.version += 1;
-                        events.push(Event::Committed(id, CommitResult::Committed(StateVersion(self.version))));
+                        events.push(Event::Committed(
+                            id,
+                            CommitResult::Committed(StateVersion(self.version)),
+                        ));
                     }
                     _ => {}
                 }
@@ -144,7 +158,10 @@ impl Recovery {
     }
 
     fn created(&self) -> Vec<&str> {
-        let made = self.calls.iter().filter(|call| matches!(call.action, Action::CreateMachine(_)));
+        let made = self
+            .calls
+            .iter()
+            .filter(|call| matches!(call.action, Action::CreateMachine(_)));
         made.map(|call| call.address.as_str()).collect()
     }
 }
@@ -153,14 +170,19 @@ fn no_leader() -> Leadership {
     Leadership::NoLeader("no leader".to_owned())
 }
 
-/// Docker lists removed containers neither as running nor as terminated. Its listings never lag, so one is proof enough.
+/// Docker lists removed containers neither as running nor as terminated. Its listings never lag, so
+/// one is proof enough.
 #[test]
 fn managers_missing_in_listings_are_recreated() {
     let mut it = Recovery::begin();
     it.lose_two();
     it.observe(1, 15, &no_leader());
     assert_eq!(it.created(), [M2, M3], "{:?}", it.controller.blocked());
-    assert!(it.calls.iter().all(|call| call.authority == Authority::Recovery));
+    assert!(
+        it.calls
+            .iter()
+            .all(|call| call.authority == Authority::Recovery)
+    );
     // An operator creates the same machines with the same tokens.
     let absent = [M2, M3].map(Address::from).into();
     let (spec, uid) = (Arc::clone(&it.cluster.specs["A"]), UID.into());
@@ -204,14 +226,30 @@ fn weak_listings_need_a_minute_to_prove_absence() {
     it.observe(1, 90, &no_leader());
     assert_eq!(it.created(), [M3]);
     // The first listing without m2.
-    it.cluster.inventory.machines.retain(|machine| machine.ownership.address.as_str() != M2);
+    it.cluster
+        .inventory
+        .machines
+        .retain(|machine| machine.ownership.address.as_str() != M2);
     it.observe(91, 58, &no_leader());
     assert_eq!(it.created(), [M3]);
     let waits = |blocked: &BlockedCondition| {
-        blocked.address.as_ref().is_some_and(|address| address.as_str() == M2)
-            && matches!(blocked.reason, Condition::ConfirmingAbsence { until_boot_ms: 151_000..154_000, .. })
+        blocked
+            .address
+            .as_ref()
+            .is_some_and(|address| address.as_str() == M2)
+            && matches!(
+                blocked.reason,
+                Condition::ConfirmingAbsence {
+                    until_boot_ms: 151_000..154_000,
+                    ..
+                }
+            )
     };
-    assert!(it.controller.blocked().iter().any(waits), "{:?}", it.controller.blocked());
+    assert!(
+        it.controller.blocked().iter().any(waits),
+        "{:?}",
+        it.controller.blocked()
+    );
     it.observe(149, 15, &no_leader());
     assert!(it.created().contains(&M2), "{:?}", it.controller.blocked());
 }
@@ -225,7 +263,13 @@ fn managers_without_formed_volume_are_not_created() {
             volume.formed &= volume.ownership.address.as_str() != M2;
             !formed || volume.ownership.address.as_str() != M2
         });
-        assert!(it.cluster.inventory.volumes.iter().any(|volume| volume.state == VolumeState::Available));
+        assert!(
+            it.cluster
+                .inventory
+                .volumes
+                .iter()
+                .any(|volume| volume.state == VolumeState::Available)
+        );
         it.observe(1, 200, &no_leader());
         assert!(!it.created().contains(&M2));
     }
@@ -265,7 +309,11 @@ fn with_missing_manager() -> Recovery {
     let mut it = Recovery::begin();
     cluster::held_by(&mut it.cluster.state, M2);
     it.cluster.state.lease = LeaseState::Closed;
-    for line in ["machine managers.m3 terminated", "volume managers.m3 free", "node managers.m3 down"] {
+    for line in [
+        "machine managers.m3 terminated",
+        "volume managers.m3 free",
+        "node managers.m3 down",
+    ] {
         it.cluster.apply(line);
     }
     it
@@ -312,7 +360,9 @@ fn failing_managers_are_created_three_times() {
     for minute in 0..60 {
         it.observe(1 + minute * 60, 60, &no_leader());
         for call in &it.calls[ended..] {
-            let Action::CreateMachine(request) = &call.action else { continue };
+            let Action::CreateMachine(request) = &call.action else {
+                continue;
+            };
             let mut machine = it.cluster.inventory.machines[0].clone();
             machine.id = format!("i-{}", request.token).as_str().into();
             machine.ownership.address.clone_from(&call.address);
@@ -324,8 +374,17 @@ fn failing_managers_are_created_three_times() {
         ended = it.calls.len();
     }
     assert_eq!(it.created().iter().filter(|made| **made == M2).count(), 3);
-    let has_failed = |blocked: &BlockedCondition| matches!(blocked.reason, Condition::RecoveryFailed { made: 3, .. });
-    assert_eq!(it.controller.blocked().iter().filter(|blocked| has_failed(blocked)).count(), 2);
+    let has_failed = |blocked: &BlockedCondition| {
+        matches!(blocked.reason, Condition::RecoveryFailed { made: 3, .. })
+    };
+    assert_eq!(
+        it.controller
+            .blocked()
+            .iter()
+            .filter(|blocked| has_failed(blocked))
+            .count(),
+        2
+    );
 }
 
 #[test]
@@ -333,7 +392,8 @@ fn outdated_controller_recovers_last() {
     let mut it = Recovery::begin();
     it.lose_two();
     // It was created after the cached cluster state.
-    it.cluster.inventory.machines[0].ownership.generation = Generation(it.cluster.state.epoch.0 + 1);
+    it.cluster.inventory.machines[0].ownership.generation =
+        Generation(it.cluster.state.epoch.0 + 1);
     it.observe(1, 175, &no_leader());
     assert_eq!(it.created(), Vec::<&str>::new(), "others go first");
     it.observe(176, 20, &no_leader());
@@ -363,7 +423,13 @@ fn wait_for_a_recovery_is_logged_once() {
     it.lose_two();
     it.observe(1, 50, &no_leader());
     assert!(
-        matches!(it.logged[..], [Condition::NoQuorum { .. }, Condition::RecoveryPending { .. }]),
+        matches!(
+            it.logged[..],
+            [
+                Condition::NoQuorum { .. },
+                Condition::RecoveryPending { .. }
+            ]
+        ),
         "{:?}",
         it.logged
     );
@@ -374,10 +440,20 @@ fn wait_for_a_recovery_is_logged_once() {
 fn loss_of_a_new_manager_restarts_the_minute() {
     let mut it = Recovery::begin();
     it.cluster.apply(&format!("volume {M2} free"));
-    it.cluster.inventory.machines.retain(|machine| machine.ownership.address.as_str() != M2);
-    it.cluster.inventory.volumes.iter_mut().for_each(|volume| volume.formed = volume.ownership.address.as_str() != M3);
+    it.cluster
+        .inventory
+        .machines
+        .retain(|machine| machine.ownership.address.as_str() != M2);
+    it.cluster
+        .inventory
+        .volumes
+        .iter_mut()
+        .for_each(|volume| volume.formed = volume.ownership.address.as_str() != M3);
     it.observe(1, 100, &no_leader());
-    it.cluster.inventory.machines.retain(|machine| machine.ownership.address.as_str() != M3);
+    it.cluster
+        .inventory
+        .machines
+        .retain(|machine| machine.ownership.address.as_str() != M3);
     it.observe(101, 58, &no_leader());
     assert_eq!(it.created(), Vec::<&str>::new());
     it.observe(159, 15, &no_leader());
@@ -388,12 +464,25 @@ fn loss_of_a_new_manager_restarts_the_minute() {
 #[test]
 fn stopped_manager_starts_when_another_host_does_not_answer() {
     let mut it = Recovery::begin();
-    for line in ["machine managers.m2 terminated", "volume managers.m2 free", "host managers.m3 power"] {
+    for line in [
+        "machine managers.m2 terminated",
+        "volume managers.m2 free",
+        "host managers.m3 power",
+    ] {
         it.cluster.apply(line);
     }
     it.observe(1, 23, &no_leader());
-    assert!(it.outlook(0).next.to_string().starts_with("Kit restores the quorum by itself, starting in 4"));
-    assert_eq!(it.outlook(60_000).next, Next::Unknown, "an old plan promises nothing");
+    assert!(
+        it.outlook(0)
+            .next
+            .to_string()
+            .starts_with("Kit restores the quorum by itself, starting in 4")
+    );
+    assert_eq!(
+        it.outlook(60_000).next,
+        Next::Unknown,
+        "an old plan promises nothing"
+    );
     it.observe(24, 45, &no_leader());
     assert_eq!(it.created(), [M2], "{:?}", it.controller.blocked());
     assert_eq!(it.calls.len(), 1, "no power command runs without a leader");
@@ -401,7 +490,9 @@ fn stopped_manager_starts_when_another_host_does_not_answer() {
 
 fn assert_needs_recovery(outlook: &Outlook, why: &str) {
     assert_eq!(outlook.next, Next::NeedsPerson, "{outlook:?}");
-    let [BlockedCondition { reason, .. }] = &outlook.conditions[..] else { panic!("{outlook:?}") };
+    let [BlockedCondition { reason, .. }] = &outlook.conditions[..] else {
+        panic!("{outlook:?}")
+    };
     assert!(reason.to_string().contains(why), "{reason}");
     assert_eq!(reason.command(None).as_deref(), Some("kitc recover"));
 }
@@ -413,7 +504,10 @@ fn too_few_answering_hosts_need_a_person() {
     it.cluster.apply("host managers.m3 power");
     it.observe(1, 200, &no_leader());
     assert_eq!(it.calls, []);
-    assert_needs_recovery(&it.outlook(0), "reaches the hosts of 1 of 3 managers, and the Swarm needs 2");
+    assert_needs_recovery(
+        &it.outlook(0),
+        "reaches the hosts of 1 of 3 managers, and the Swarm needs 2",
+    );
 }
 
 #[test]

@@ -1,4 +1,5 @@
-//! Scenarios of the planner. Each file in `tests/scenarios` describes clusters, and the plan for each. `KIT_UPDATE=1` updates the plans.
+//! Scenarios of the planner. Each file in `tests/scenarios` describes clusters, and the plan for
+//! each. `KIT_UPDATE=1` updates the plans.
 #![allow(clippy::disallowed_methods, reason = "a test reads files")]
 
 mod cluster;
@@ -26,7 +27,10 @@ fn scenarios_match_the_plans() {
         if writes {
             std::fs::write(&path, &updated).expect("a writable scenario");
         } else if updated != text {
-            wrong.push(format!("{}\n--- expected\n{text}\n--- actual\n{updated}", path.display()));
+            wrong.push(format!(
+                "{}\n--- expected\n{text}\n--- actual\n{updated}",
+                path.display()
+            ));
         }
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n\n"));
@@ -37,7 +41,9 @@ fn label_that_the_file_no_longer_has_is_removed() {
     let mut cluster = TestCluster::new();
     cluster.apply("healthy managers.m1 managers.m2 managers.m3");
     cluster.apply("node managers.m2 labelled");
-    let Action::SetLabels { labels, .. } = &cluster.plan().steps[0].action else { panic!("expected new labels") };
+    let Action::SetLabels { labels, .. } = &cluster.plan().steps[0].action else {
+        panic!("expected new labels")
+    };
     assert_eq!(Vec::from_iter(labels.keys()), ["by-hand", "kit.member"]);
 }
 

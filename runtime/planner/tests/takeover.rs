@@ -6,29 +6,48 @@ use std::sync::Arc;
 
 use cluster::{TestCluster, UID};
 use kit_model::{
-    Action, Address, Authority, BootId, Call, CallId, ClusterState, ControllerIdentity, Effect, Epoch, Event,
-    Inventory, Leadership, LeaseHolder, LeaseState, MachineId, MachineState, Now, Observation, Outcome, Policy,
-    StateVersion, SwarmView, Versioned, VolumeState,
+    Action, Address, Authority, BootId, Call, CallId, ClusterState, ControllerIdentity, Effect,
+    Epoch, Event, Inventory, Leadership, LeaseHolder, LeaseState, MachineId, MachineState, Now,
+    Observation, Outcome, Policy, StateVersion, SwarmView, Versioned, VolumeState,
 };
 use kit_planner::{ControllerRole, Reconciler, RetryTracker, bootstrap};
 
-/// Returns true if a follower that becomes the leader acts on its first observation, which starts at `observed_ms`. It read the last
-/// cluster state of the previous leader at `read_ms`.
+/// Returns true if a follower that becomes the leader acts on its first observation, which starts
+/// at `observed_ms`. It read the last cluster state of the previous leader at `read_ms`.
 fn acts(lease: LeaseState, observed_ms: u64, read_ms: u64) -> bool {
     let spec = Arc::clone(&TestCluster::new().specs["A"]);
     let policy = Policy::default();
     let start_ms = 2 * policy.takeover_ms;
     let (member, previous) = (Address::from("managers.m2"), Address::from("managers.m1"));
-    let identity = ControllerIdentity { member, boot_id: BootId::from("boot"), uid: Some(UID.into()) };
+    let identity = ControllerIdentity {
+        member,
+        boot_id: BootId::from("boot"),
+        uid: Some(UID.into()),
+    };
     let mut controller = Reconciler::new(identity, policy);
-    let at = |boot_ms| Now { boot_ms, wall_ms: boot_ms };
+    let at = |boot_ms| Now {
+        boot_ms,
+        wall_ms: boot_ms,
+    };
     let mut state = ClusterState::first(UID.into(), spec.revision.clone());
-    state.holder = Some(LeaseHolder { member: previous.clone(), boot_id: BootId::from("boot") });
-    let before = Versioned { version: StateVersion(1), value: state.clone() };
+    state.holder = Some(LeaseHolder {
+        member: previous.clone(),
+        boot_id: BootId::from("boot"),
+    });
+    let before = Versioned {
+        version: StateVersion(1),
+        value: state.clone(),
+    };
     (state.epoch, state.lease) = (Epoch(1), lease);
-    let last = Versioned { version: StateVersion(2), value: state };
+    let last = Versioned {
+        version: StateVersion(2),
+        value: state,
+    };
     controller.restore(before.clone(), spec, at(0));
-    let mut observe = |leadership: &Leadership, state: &Versioned<ClusterState>, begun_ms: u64, answered_ms: u64| {
+    let mut observe = |leadership: &Leadership,
+                       state: &Versioned<ClusterState>,
+                       begun_ms: u64,
+                       answered_ms: u64| {
         let effects = controller.handle(Event::Tick, at(begun_ms));
         let id = effects.iter().find_map(|effect| match effect {
             Effect::Observe { id, .. } => Some(*id),
@@ -39,7 +58,11 @@ fn acts(lease: LeaseState, observed_ms: u64, read_ms: u64) -> bool {
             leadership: leadership.clone(),
             cluster_state: Ok(Some(state.clone().map(Arc::new))),
             state_unreadable: None,
-            inventory: Some(Ok(Arc::new(Inventory { complete: true, strong: true, ..Inventory::default() }))),
+            inventory: Some(Ok(Arc::new(Inventory {
+                complete: true,
+                strong: true,
+                ..Inventory::default()
+            }))),
             swarm: Some(Ok(Arc::new(SwarmView::default()))),
             boot_reports: Vec::new(),
             cluster_claim: None,
@@ -56,7 +79,12 @@ fn acts(lease: LeaseState, observed_ms: u64, read_ms: u64) -> bool {
     if read_ms < observed_ms {
         observe(&follower, &last, read_ms, read_ms);
     }
-    observe(&Leadership::Leader, &last, observed_ms, observed_ms.max(read_ms))
+    observe(
+        &Leadership::Leader,
+        &last,
+        observed_ms,
+        observed_ms.max(read_ms),
+    )
 }
 
 #[test]
@@ -74,7 +102,13 @@ fn new_leader_ignores_an_earlier_observation() {
 fn operator_leaves_a_formed_cluster_to_its_leader() {
     let mut cluster = TestCluster::new();
     let bootstrap = |cluster: &TestCluster| {
-        bootstrap(&cluster.specs["A"], &UID.into(), &cluster.inventory, &mut RetryTracker::default(), Now::default())
+        bootstrap(
+            &cluster.specs["A"],
+            &UID.into(),
+            &cluster.inventory,
+            &mut RetryTracker::default(),
+            Now::default(),
+        )
     };
     assert!(!bootstrap(&cluster).steps.is_empty());
     cluster.apply("healthy managers.m1");
@@ -88,15 +122,30 @@ fn first_manager_of_an_earlier_file_is_replaced_before_the_swarm_exists() {
     let mut cluster = TestCluster::new();
     cluster.apply("healthy managers.m1 managers.m2 managers.m3");
     cluster.inventory.machines.truncate(1);
-    cluster.inventory.volumes.iter_mut().for_each(|volume| volume.formed = false);
+    cluster
+        .inventory
+        .volumes
+        .iter_mut()
+        .for_each(|volume| volume.formed = false);
     let actions = |cluster: &TestCluster| {
         let (spec, mut retries) = (&cluster.specs["A"], RetryTracker::default());
-        let plan = bootstrap(spec, &UID.into(), &cluster.inventory, &mut retries, Now::default());
+        let plan = bootstrap(
+            spec,
+            &UID.into(),
+            &cluster.inventory,
+            &mut retries,
+            Now::default(),
+        );
         Vec::from_iter(plan.steps.into_iter().map(|step| step.action))
     };
     assert_eq!(actions(&cluster), []);
     cluster.inventory.machines[0].ownership.content = "earlier".into();
-    assert_eq!(actions(&cluster), [Action::TerminateMachine { machine: cluster.inventory.machines[0].id.clone() }]);
+    assert_eq!(
+        actions(&cluster),
+        [Action::TerminateMachine {
+            machine: cluster.inventory.machines[0].id.clone()
+        }]
+    );
     cluster.inventory.volumes[0].formed = true;
     assert_eq!(actions(&cluster), [], "the leader updates a running Swarm");
 }
@@ -113,12 +162,26 @@ fn failing_first_manager_is_recreated_with_backoff() {
     cluster.inventory.machines.truncate(1);
     let mut machine = cluster.inventory.machines.remove(0);
     machine.state = MachineState::Terminated;
-    let (policy, mut retries, mut created_s) = (Policy::default(), RetryTracker::default(), Vec::new());
+    let (policy, mut retries, mut created_s) =
+        (Policy::default(), RetryTracker::default(), Vec::new());
     for second in 0..300 {
-        let now = Now { boot_ms: second * 1_000, wall_ms: 0 };
-        let plan = bootstrap(&cluster.specs["A"], &UID.into(), &cluster.inventory, &mut retries, now);
-        let Some(step) = plan.steps.first() else { continue };
-        let Action::CreateMachine(request) = &step.action else { panic!("{step:?}") };
+        let now = Now {
+            boot_ms: second * 1_000,
+            wall_ms: 0,
+        };
+        let plan = bootstrap(
+            &cluster.specs["A"],
+            &UID.into(),
+            &cluster.inventory,
+            &mut retries,
+            now,
+        );
+        let Some(step) = plan.steps.first() else {
+            continue;
+        };
+        let Action::CreateMachine(request) = &step.action else {
+            panic!("{step:?}")
+        };
         created_s.push(second);
         machine.id = MachineId::new(format!("i-{second}"));
         machine.ownership.token = request.token.clone();

@@ -26,14 +26,17 @@ pub struct ProviderDefinition {
     pub name: &'static str,
     /// Opens it on a manager of a cluster.
     pub for_manager: fn(&Cluster) -> OpenResult<Arc<dyn Provider>>,
-    /// Opens it on an operator's computer, from the cluster's name and its settings. The settings are the graph's provider as JSON, or the
-    /// result of `hosts`. Operators store them, so later versions must read them.
+    /// Opens it on an operator's computer, from the cluster's name and its settings. The settings
+    /// are the graph's provider as JSON, or the result of `hosts`. Operators store them, so later
+    /// versions must read them.
     pub for_operator: fn(&str, &Value) -> OpenResult<OperatorProvider>,
-    /// Returns the hosts of a revision, if the machines exist without Kit. No API lists them, so they are the provider's settings.
+    /// Returns the hosts of a revision, if the machines exist without Kit. No API lists them, so
+    /// they are the provider's settings.
     pub hosts: Option<fn(&Spec) -> OpenResult<HostTable>>,
     /// Returns its data source, `meta.NAME`.
     pub data_source: Option<fn() -> Arc<dyn MetadataSource>>,
-    /// Waits on a spot machine until the provider recommends its replacement. The argument is the interval of checks.
+    /// Waits on a spot machine until the provider recommends its replacement. The argument is the
+    /// interval of checks.
     pub rebalance_recommendation: Option<fn(Duration) -> Wait>,
 }
 

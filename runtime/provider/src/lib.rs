@@ -1,8 +1,8 @@
 //! The interface between Kit and a provider's crate.
 //!
-//! A crate exports one [`ProviderDefinition`]. `kitc` lists them in a [`Registry`], and everything else asks that registry. Controllers need
-//! only the [`kit_model::Provider`] that a definition opens. An operator's computer also needs [`Bootstrap`], and perhaps
-//! [`MachineAccess`].
+//! A crate exports one [`ProviderDefinition`]. `kitc` lists them in a [`Registry`], and everything
+//! else asks that registry. Controllers need only the [`kit_model::Provider`] that a definition
+//! opens. An operator's computer also needs [`Bootstrap`], and perhaps [`MachineAccess`].
 //!
 //! ```
 //! use kit_provider::Registry;

@@ -18,11 +18,13 @@ pub struct OperatorProvider {
     pub provider: Arc<dyn Provider>,
     /// Creation of a new cluster.
     pub bootstrap: Arc<dyn Bootstrap>,
-    /// None for a cloud: the operator then logs in over SSH, with the host keys from [`Provider::console`].
+    /// None for a cloud: the operator then logs in over SSH, with the host keys from
+    /// [`Provider::console`].
     pub machines: Option<Arc<dyn MachineAccess>>,
 }
 
-/// Input of the first manager, which has no Swarm to read it from. The operator calls the methods in this order, and may repeat them.
+/// Input of the first manager, which has no Swarm to read it from. The operator calls the methods
+/// in this order, and may repeat them.
 #[async_trait]
 pub trait Bootstrap: Send + Sync {
     /// Sets all secrets of the cluster, by fingerprint.
@@ -36,17 +38,19 @@ pub trait Bootstrap: Send + Sync {
         Ok(())
     }
 
-    /// Sets the revision that the first manager stores, before the cluster's name is claimed. `step` gets a line for slow work, such as a
-    /// download.
+    /// Sets the revision that the first manager stores, before the cluster's name is claimed.
+    /// `step` gets a line for slow work, such as a download.
     async fn prepare(&self, revision: &Revision, step: StepLog<'_>) -> Result<(), OperatorError>;
 
-    /// Creates what the first manager needs from the claim, such as its permissions. It is not called once the Swarm is initialized.
+    /// Creates what the first manager needs from the claim, such as its permissions. It is not
+    /// called once the Swarm is initialized.
     async fn finish_claim(&self, _revision: &Revision) -> Result<(), OperatorError> {
         Ok(())
     }
 }
 
-/// Access to each machine of one cluster without a manager in between. Errors are messages that end a sentence about the member.
+/// Access to each machine of one cluster without a manager in between. Errors are messages that end
+/// a sentence about the member.
 #[async_trait]
 pub trait MachineAccess: Send + Sync {
     /// Returns whether the machine of `member` runs.
@@ -56,13 +60,24 @@ pub trait MachineAccess: Send + Sync {
     async fn engine_socket(&self, member: &Address) -> Result<PathBuf, String>;
 
     /// Reads the file `name` of the member's controller. None if it does not exist.
-    async fn controller_file(&self, member: &Address, name: &str) -> Result<Option<Vec<u8>>, String>;
+    async fn controller_file(
+        &self,
+        member: &Address,
+        name: &str,
+    ) -> Result<Option<Vec<u8>>, String>;
 
-    /// Runs `kitc` as root, and returns its standard output. The arguments need no quotes in a shell.
+    /// Runs `kitc` as root, and returns its standard output. The arguments need no quotes in a
+    /// shell.
     async fn run_kitc(&self, member: &Address, arguments: &[&str]) -> Result<Vec<u8>, String>;
 
-    /// Installs the `kitc` at `program`, with this SHA-256, and waits until the member's controller runs it.
-    async fn install_kitc(&self, member: &Address, program: &Path, sha256: &str) -> Result<(), String>;
+    /// Installs the `kitc` at `program`, with this SHA-256, and waits until the member's controller
+    /// runs it.
+    async fn install_kitc(
+        &self,
+        member: &Address,
+        program: &Path,
+        sha256: &str,
+    ) -> Result<(), String>;
 
     /// Returns the operator's login to the machine, if it has an SSH server.
     fn login(&self, _member: &Address) -> Option<SshLogin> {

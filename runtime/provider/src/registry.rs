@@ -8,7 +8,8 @@ use kit_system::{OperatorError, codes};
 
 use crate::ProviderDefinition;
 
-/// The real providers that a `kitc` supports. The simulated cloud is none of them: it runs in the operator's process.
+/// The real providers that a `kitc` supports. The simulated cloud is none of them: it runs in the
+/// operator's process.
 #[derive(Debug)]
 pub struct Registry {
     /// In the order in which messages list them.
@@ -23,14 +24,25 @@ impl Registry {
     /// # Errors
     /// If this build does not have it.
     pub fn definition(&self, kind: &str) -> Result<&'static ProviderDefinition, OperatorError> {
-        if let Some(definition) = self.providers.iter().find(|definition| definition.kind() == kind) {
+        if let Some(definition) = self
+            .providers
+            .iter()
+            .find(|definition| definition.kind() == kind)
+        {
             return Ok(definition);
         }
-        if let Some((_, message)) = self.left_out.iter().find(|(name, _)| kind.strip_suffix(".Provider") == Some(name))
+        if let Some((_, message)) = self
+            .left_out
+            .iter()
+            .find(|(name, _)| kind.strip_suffix(".Provider") == Some(name))
         {
             return Err(OperatorError::new(codes::PROVIDER_NOT_SERVED, *message));
         }
-        let others: String = self.providers.iter().map(|definition| format!(" or {}", definition.kind())).collect();
+        let others: String = self
+            .providers
+            .iter()
+            .map(|definition| format!(" or {}", definition.kind()))
+            .collect();
         let message = format!("provider {kind} is not supported; expected sim.Provider{others}");
         Err(OperatorError::new(codes::PROVIDER_NOT_SERVED, message)
             .with_help("`kitc check` and `kitc compile` still work with this file"))
@@ -39,7 +51,8 @@ impl Registry {
     /// True if the machines of the provider with this type are hosts that Kit did not create.
     #[must_use]
     pub fn has_hosts(&self, kind: &str) -> bool {
-        self.definition(kind).is_ok_and(|definition| definition.hosts.is_some())
+        self.definition(kind)
+            .is_ok_and(|definition| definition.hosts.is_some())
     }
 
     /// Opens the provider of a cluster on one of its managers.

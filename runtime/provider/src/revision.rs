@@ -22,13 +22,24 @@ impl Revision {
     /// If the graph cannot be applied.
     pub fn of(graph: &Graph) -> Result<Self, OperatorError> {
         let spec = Spec::from_graph(graph).map_err(|error| {
-            OperatorError::new(codes::CANNOT_APPLY, format!("cannot apply this configuration: {error}"))
+            OperatorError::new(
+                codes::CANNOT_APPLY,
+                format!("cannot apply this configuration: {error}"),
+            )
         })?;
         if spec.seed().is_none() {
-            return Err(OperatorError::new(codes::CANNOT_APPLY, "the cluster has no group of managers")
-                .with_help("set `leader = GROUP` in the `cluster` block, with a group of `swarm.Manager`"));
+            return Err(OperatorError::new(
+                codes::CANNOT_APPLY,
+                "the cluster has no group of managers",
+            )
+            .with_help(
+                "set `leader = GROUP` in the `cluster` block, with a group of `swarm.Manager`",
+            ));
         }
-        Ok(Self { spec: Arc::new(spec), bytes: graph.to_canonical_bytes().into() })
+        Ok(Self {
+            spec: Arc::new(spec),
+            bytes: graph.to_canonical_bytes().into(),
+        })
     }
 
     /// Parses the graph.
@@ -36,16 +47,20 @@ impl Revision {
     /// # Errors
     /// If the bytes are damaged.
     pub fn graph(&self) -> Result<Graph, OperatorError> {
-        Graph::from_bytes(&self.bytes).map_err(|error| damaged(&self.spec.revision, &error.to_string()))
+        Graph::from_bytes(&self.bytes)
+            .map_err(|error| damaged(&self.spec.revision, &error.to_string()))
     }
 
-    /// Returns the part of the revision with which a cluster can be created: the managers and all resources. A commit adds the other groups.
+    /// Returns the part of the revision with which a cluster can be created: the managers and all
+    /// resources. A commit adds the other groups.
     ///
     /// # Errors
     /// If that part cannot be applied.
     pub fn managers_only(&self) -> Result<Self, OperatorError> {
         let mut graph = self.graph()?;
-        graph.groups.retain(|group| self.spec.leader.as_ref() == Some(&group.name));
+        graph
+            .groups
+            .retain(|group| self.spec.leader.as_ref() == Some(&group.name));
         // Outputs may refer to the other groups.
         graph.outputs.clear();
         Self::of(&graph.sealed())

@@ -1,4 +1,5 @@
-//! Runs random schedules on all cores and prints broken invariants: `explore [RUNS] [FIRST_SEED] [STEP]`. One run also prints its timeline.
+//! Runs random schedules on all cores and prints broken invariants:
+//! `explore [RUNS] [FIRST_SEED] [STEP]`. One run also prints its timeline.
 //!
 //! With the number of shapes as the step between seeds, all runs have the same shape.
 
@@ -14,20 +15,27 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use kit_model::Policy;
-use kit_simulator::{FAULTS, FaultKind, InvariantViolation, Run, SimulatedCluster, Simulator, shape_of};
+use kit_simulator::{
+    FAULTS, FaultKind, InvariantViolation, Run, SimulatedCluster, Simulator, shape_of,
+};
 
 /// Number of runs with a similar violation that are reduced to the shortest schedule.
 const MAX_SHOWN: u64 = 2;
 
 fn main() {
-    let numbers: Vec<u64> = std::env::args().skip(1).filter_map(|text| text.parse().ok()).collect();
+    let numbers: Vec<u64> = std::env::args()
+        .skip(1)
+        .filter_map(|text| text.parse().ok())
+        .collect();
     let runs = numbers.first().copied().unwrap_or(1_000);
     let first = numbers.get(1).copied().unwrap_or(1);
     let step = numbers.get(2).copied().unwrap_or(1);
     let kinds: BTreeSet<FaultKind> = FAULTS.iter().map(|info| info.kind).collect();
     let create_simulators = || {
         let clusters = SimulatedCluster::shapes().expect("clusters").into_iter();
-        clusters.map(|cluster| Simulator::new(cluster, Policy::default())).collect::<Vec<_>>()
+        clusters
+            .map(|cluster| Simulator::new(cluster, Policy::default()))
+            .collect::<Vec<_>>()
     };
     let started = std::time::Instant::now();
     let next = AtomicU64::new(first);
@@ -63,20 +71,40 @@ fn main() {
         if *count <= MAX_SHOWN {
             let shortest = simulator_of(*seed).shortest(run, 0);
             let flags: Vec<String> = shortest.iter().map(ToString::to_string).collect();
-            println!("seed {seed} at {} ms: {violation}\n    {}", violation.at_ms, flags.join(" "));
+            println!(
+                "seed {seed} at {} ms: {violation}\n    {}",
+                violation.at_ms,
+                flags.join(" ")
+            );
             if runs == 1 {
                 for line in simulator_of(*seed).run(*seed, &shortest, 0, true).lines {
-                    let address = line.address.map(|address| format!("{address}: ")).unwrap_or_default();
-                    println!("{:>8} {} {}: {address}{}", line.at_ms, line.who, line.kind, line.what);
+                    let address = line
+                        .address
+                        .map(|address| format!("{address}: "))
+                        .unwrap_or_default();
+                    println!(
+                        "{:>8} {} {}: {address}{}",
+                        line.at_ms, line.who, line.kind, line.what
+                    );
                 }
             }
         }
     }
-    println!("{runs} runs in {seconds} s, {} with a broken invariant {counts:#?}", broken.len());
+    println!(
+        "{runs} runs in {seconds} s, {} with a broken invariant {counts:#?}",
+        broken.len()
+    );
 }
 
 /// Returns the invariant and the start of its message, without numbers, IDs and members.
 fn kind_of(violation: &InvariantViolation) -> String {
-    let words = violation.what.split(' ').filter(|word| !word.contains(|it: char| it.is_ascii_digit()));
-    format!("{} {}", violation.invariant, words.take(16).collect::<Vec<_>>().join(" "))
+    let words = violation
+        .what
+        .split(' ')
+        .filter(|word| !word.contains(|it: char| it.is_ascii_digit()));
+    format!(
+        "{} {}",
+        violation.invariant,
+        words.take(16).collect::<Vec<_>>().join(" ")
+    )
 }

@@ -6,7 +6,8 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
 use kit_graph::{
-    Cluster, FORMAT_VERSION, Graph, Group, Instance, Member, Population, Properties, Resource, Script, Value,
+    Cluster, FORMAT_VERSION, Graph, Group, Instance, Member, Population, Properties, Resource,
+    Script, Value,
 };
 use kit_model::{Address, Inventory, Role, Spec, Wording};
 
@@ -20,9 +21,17 @@ pub const MAX_MACHINES: usize = 20_000;
 const MAX_WATCHED: usize = 100;
 
 /// Managers, workers, and members of a stateful service in [`SimulatedCluster::shapes`].
-const SHAPES: [(u32, u32, u32); 6] = [(3, 1, 0), (5, 0, 0), (3, 4, 0), (5, 6, 0), (3, 0, 0), (3, 1, 5)];
+const SHAPES: [(u32, u32, u32); 6] = [
+    (3, 1, 0),
+    (5, 0, 0),
+    (3, 4, 0),
+    (5, 6, 0),
+    (3, 0, 0),
+    (3, 1, 5),
+];
 
-/// `max_unavailable` and `max_surge` of the shapes with this number of workers. The defaults would give each wave one slot.
+/// `max_unavailable` and `max_surge` of the shapes with this number of workers. The defaults would
+/// give each wave one slot.
 const WAVES: [(u32, i64, i64); 2] = [(4, 2, 0), (6, 2, 3)];
 
 /// Managers and workers of the shapes with hosts.
@@ -65,10 +74,16 @@ impl fmt::Display for SimulatedClusterError {
         match self {
             Self::Spec(why) => write!(f, "the runtime cannot apply this cluster: {why}"),
             Self::NoLeader => {
-                write!(f, "the cluster has no managers (`leader = managers`), so nothing would repair it")
+                write!(
+                    f,
+                    "the cluster has no managers (`leader = managers`), so nothing would repair it"
+                )
             }
             Self::TooLarge(machines) => {
-                write!(f, "the cluster has {machines} machines; the maximum is {MAX_MACHINES}")
+                write!(
+                    f,
+                    "the cluster has {machines} machines; the maximum is {MAX_MACHINES}"
+                )
             }
         }
     }
@@ -93,7 +108,13 @@ pub(crate) struct ClusterChanges {
 
 impl ClusterChanges {
     /// The original cluster.
-    pub(crate) const FIRST: Self = Self { image: 0, scale: 0, resize: 0, pinned: None, is_renamed: false };
+    pub(crate) const FIRST: Self = Self {
+        image: 0,
+        scale: 0,
+        resize: 0,
+        pinned: None,
+        is_renamed: false,
+    };
 }
 
 impl SimulatedCluster {
@@ -109,9 +130,17 @@ impl SimulatedCluster {
         }
         let substituted = !graph.cluster.provider.kind.starts_with("sim.");
         let has_hosts = graph.cluster.provider.kind == HOSTS_PROVIDER;
-        let graph = if substituted { with_simulated_provider(graph) } else { graph };
-        let spec = Spec::from_graph(&graph).map_err(|error| SimulatedClusterError::Spec(error.to_string()))?;
-        if spec.manager_group().is_none_or(|group| group.members.is_empty()) {
+        let graph = if substituted {
+            with_simulated_provider(graph)
+        } else {
+            graph
+        };
+        let spec = Spec::from_graph(&graph)
+            .map_err(|error| SimulatedClusterError::Spec(error.to_string()))?;
+        if spec
+            .manager_group()
+            .is_none_or(|group| group.members.is_empty())
+        {
             return Err(SimulatedClusterError::NoLeader);
         }
         let mut cluster = Self {
@@ -126,10 +155,20 @@ impl SimulatedCluster {
         if machines <= MAX_WATCHED {
             watched.extend(cluster.others());
             // Members and slots that an operator adds later.
-            let larger = [false, true]
-                .map(|is_renamed| cluster.edition(ClusterChanges { scale: 1, is_renamed, ..ClusterChanges::FIRST }));
-            let slots = larger.iter().flat_map(|spec| spec.groups.values()).filter(|group| group.members.is_empty());
-            let added = slots.flat_map(|group| (1..=group.count).map(|slot| Address::of_slot(&group.name, slot)));
+            let larger = [false, true].map(|is_renamed| {
+                cluster.edition(ClusterChanges {
+                    scale: 1,
+                    is_renamed,
+                    ..ClusterChanges::FIRST
+                })
+            });
+            let slots = larger
+                .iter()
+                .flat_map(|spec| spec.groups.values())
+                .filter(|group| group.members.is_empty());
+            let added = slots.flat_map(|group| {
+                (1..=group.count).map(|slot| Address::of_slot(&group.name, slot))
+            });
             let added: Vec<Address> = added.filter(|address| !watched.contains(address)).collect();
             watched.extend(added);
             watched.push(Address::from(ADDED_MEMBER));
@@ -138,21 +177,35 @@ impl SimulatedCluster {
         Ok(cluster)
     }
 
-    /// Creates one cluster of each shape, for random schedules without a file. [`shape_of`] selects one.
+    /// Creates one cluster of each shape, for random schedules without a file. [`shape_of`] selects
+    /// one.
     ///
     /// # Errors
     /// When the runtime cannot apply one of them.
     pub fn shapes() -> Result<Vec<Self>, SimulatedClusterError> {
         let cluster = |&(managers, workers, members): &(u32, u32, u32)| {
             let cluster = match WAVES.iter().find(|(count, ..)| *count == workers) {
-                Some(&(_, unavailable, surge)) => Self::of_size(managers, workers)?.with_waves(unavailable, surge)?,
+                Some(&(_, unavailable, surge)) => {
+                    Self::of_size(managers, workers)?.with_waves(unavailable, surge)?
+                }
                 None => Self::of_size(managers, workers)?,
             };
-            if members > 0 { cluster.with_service(members) } else { Ok(cluster) }
+            if members > 0 {
+                cluster.with_service(members)
+            } else {
+                Ok(cluster)
+            }
         };
-        let hosts = HOSTS.iter().map(|&(managers, workers)| Self::of_hosts(managers, workers));
+        let hosts = HOSTS
+            .iter()
+            .map(|&(managers, workers)| Self::of_hosts(managers, workers));
         let with_volumes = Self::of_size(3, 2).and_then(|cluster| cluster.with_databases(2));
-        SHAPES.iter().map(cluster).chain(hosts).chain([with_volumes]).collect()
+        SHAPES
+            .iter()
+            .map(cluster)
+            .chain(hosts)
+            .chain([with_volumes])
+            .collect()
     }
 
     /// Creates a cluster with this number of managers and workers.
@@ -162,18 +215,28 @@ impl SimulatedCluster {
     pub fn of_size(managers: u32, workers: u32) -> Result<Self, SimulatedClusterError> {
         let instance = |kind: &str, fields: &[(&str, Value)]| Instance {
             kind: kind.to_owned(),
-            properties: fields.iter().map(|(name, value)| ((*name).to_owned(), value.clone())).collect(),
+            properties: fields
+                .iter()
+                .map(|(name, value)| ((*name).to_owned(), value.clone()))
+                .collect(),
         };
         let text = |text: &str| Value::String(text.to_owned());
         let machine = instance(
             "sim.Machine",
-            &[("image", text("debian-13")), ("type", text("small")), ("network", Value::Ref("net".to_owned()))],
+            &[
+                ("image", text("debian-13")),
+                ("type", text("small")),
+                ("network", Value::Ref("net".to_owned())),
+            ],
         );
         let members = (1..=managers)
             .map(|n| Member {
                 id: format!("m{n}"),
                 ip: Some(Ipv4Addr::from_bits(Ipv4Addr::new(10, 0, 16, 100).to_bits() + n).into()),
-                volume: Some(Arc::new(Properties::from_iter([("size".to_owned(), text("20GiB"))]))),
+                volume: Some(Arc::new(Properties::from_iter([(
+                    "size".to_owned(),
+                    text("20GiB"),
+                )]))),
                 machine: Properties::new(),
             })
             .collect();
@@ -201,14 +264,22 @@ impl SimulatedCluster {
                 ]),
                 depends_on: Vec::new(),
             }],
-            groups: vec![group("managers", instance("swarm.Manager", &[]), Population::Members(members))],
+            groups: vec![group(
+                "managers",
+                instance("swarm.Manager", &[]),
+                Population::Members(members),
+            )],
             outputs: Properties::new(),
             lookups: BTreeMap::new(),
             fingerprints: BTreeMap::new(),
             provenance: BTreeMap::new(),
         };
         if workers > 0 {
-            graph.groups.push(group("workers", instance("swarm.Worker", &[]), Population::Count(workers)));
+            graph.groups.push(group(
+                "workers",
+                instance("swarm.Worker", &[]),
+                Population::Count(workers),
+            ));
         }
         graph.hash = graph.content_hash();
         Self::new(graph)
@@ -218,20 +289,43 @@ impl SimulatedCluster {
     ///
     /// # Errors
     /// When a limit is negative.
-    pub fn with_waves(&self, max_unavailable: i64, max_surge: i64) -> Result<Self, SimulatedClusterError> {
+    pub fn with_waves(
+        &self,
+        max_unavailable: i64,
+        max_surge: i64,
+    ) -> Result<Self, SimulatedClusterError> {
         let mut graph = Graph::clone(&self.graph);
-        let limits = [("max_unavailable", max_unavailable), ("max_surge", max_surge)];
-        let update = Value::Map(limits.into_iter().map(|(name, limit)| (name.to_owned(), Value::Int(limit))).collect());
-        for group in graph.groups.iter_mut().filter(|group| group.role.kind == "swarm.Worker") {
-            group.role.properties.insert("update".to_owned(), update.clone());
+        let limits = [
+            ("max_unavailable", max_unavailable),
+            ("max_surge", max_surge),
+        ];
+        let update = Value::Map(
+            limits
+                .into_iter()
+                .map(|(name, limit)| (name.to_owned(), Value::Int(limit)))
+                .collect(),
+        );
+        for group in graph
+            .groups
+            .iter_mut()
+            .filter(|group| group.role.kind == "swarm.Worker")
+        {
+            group
+                .role
+                .properties
+                .insert("update".to_owned(), update.clone());
         }
         Self::new(graph.sealed())
     }
 
-    /// Returns the same cluster with these services in its Swarm. They are deployed once all nodes are ready.
+    /// Returns the same cluster with these services in its Swarm. They are deployed once all nodes
+    /// are ready.
     #[must_use]
     pub fn with_stack(self, stack: &[StackService]) -> Self {
-        Self { stack: stack.into(), ..self }
+        Self {
+            stack: stack.into(),
+            ..self
+        }
     }
 
     /// Returns the services of its Swarm.
@@ -245,34 +339,71 @@ impl SimulatedCluster {
     /// # Errors
     /// When it has more than [`MAX_MACHINES`].
     pub fn with_service(&self, members: u32) -> Result<Self, SimulatedClusterError> {
-        let script = || Value::Script(Box::new(Script { text: "true".to_owned(), variables: Properties::new() }));
-        let scripts = ["run", "health", "promote", "remove"].map(|name| (name.to_owned(), script()));
+        let script = || {
+            Value::Script(Box::new(Script {
+                text: "true".to_owned(),
+                variables: Properties::new(),
+            }))
+        };
+        let scripts =
+            ["run", "health", "promote", "remove"].map(|name| (name.to_owned(), script()));
         let mut properties = Properties::from_iter(scripts);
-        properties.insert("data".to_owned(), Value::String("/var/lib/store".to_owned()));
-        self.with_members("store", Instance { kind: "stateful.Member".to_owned(), properties }, 200, members)
+        properties.insert(
+            "data".to_owned(),
+            Value::String("/var/lib/store".to_owned()),
+        );
+        self.with_members(
+            "store",
+            Instance {
+                kind: "stateful.Member".to_owned(),
+                properties,
+            },
+            200,
+            members,
+        )
     }
 
-    /// Returns the same cluster with this number of workers that have a name, an IP address and a volume.
+    /// Returns the same cluster with this number of workers that have a name, an IP address and a
+    /// volume.
     ///
     /// # Errors
     /// When it has more than [`MAX_MACHINES`].
     pub fn with_databases(&self, members: u32) -> Result<Self, SimulatedClusterError> {
-        let role = Instance { kind: "swarm.Worker".to_owned(), properties: Properties::new() };
+        let role = Instance {
+            kind: "swarm.Worker".to_owned(),
+            properties: Properties::new(),
+        };
         self.with_members("db", role, 150, members)
     }
 
     /// Adds a group whose members have volumes, and the IP addresses after 10.0.16.`host`.
-    fn with_members(&self, name: &str, role: Instance, host: u8, count: u32) -> Result<Self, SimulatedClusterError> {
+    fn with_members(
+        &self,
+        name: &str,
+        role: Instance,
+        host: u8,
+        count: u32,
+    ) -> Result<Self, SimulatedClusterError> {
         let mut graph = Graph::clone(&self.graph);
-        let Some(managers) = graph.groups.first().cloned() else { return Err(SimulatedClusterError::NoLeader) };
+        let Some(managers) = graph.groups.first().cloned() else {
+            return Err(SimulatedClusterError::NoLeader);
+        };
         let members = (1..=count).map(|n| Member {
             id: format!("s{n}"),
             ip: Some(Ipv4Addr::from_bits(Ipv4Addr::new(10, 0, 16, host).to_bits() + n).into()),
-            volume: Some(Arc::new(Properties::from_iter([("size".to_owned(), Value::String("20GiB".to_owned()))]))),
+            volume: Some(Arc::new(Properties::from_iter([(
+                "size".to_owned(),
+                Value::String("20GiB".to_owned()),
+            )]))),
             machine: Properties::new(),
         });
         let population = Population::Members(members.collect());
-        graph.groups.push(Group { name: name.to_owned(), role, population, ..managers });
+        graph.groups.push(Group {
+            name: name.to_owned(),
+            role,
+            population,
+            ..managers
+        });
         graph.hash = graph.content_hash();
         Self::new(graph)
     }
@@ -285,13 +416,25 @@ impl SimulatedCluster {
         let mut graph = Graph::clone(&Self::of_size(managers, workers)?.graph);
         HOSTS_PROVIDER.clone_into(&mut graph.cluster.provider.kind);
         graph.resources.clear();
-        let power = Value::Script(Box::new(Script { text: "true".to_owned(), variables: Properties::new() }));
-        for (group, (prefix, subnet, count)) in graph.groups.iter_mut().zip([("m", 16, managers), ("w", 64, workers)]) {
+        let power = Value::Script(Box::new(Script {
+            text: "true".to_owned(),
+            variables: Properties::new(),
+        }));
+        for (group, (prefix, subnet, count)) in graph
+            .groups
+            .iter_mut()
+            .zip([("m", 16, managers), ("w", 64, workers)])
+        {
             let host = |n: u32| Member {
                 id: format!("{prefix}{n}"),
-                ip: Some(Ipv4Addr::from_bits(Ipv4Addr::new(10, 0, subnet, 100).to_bits() + n).into()),
+                ip: Some(
+                    Ipv4Addr::from_bits(Ipv4Addr::new(10, 0, subnet, 100).to_bits() + n).into(),
+                ),
                 volume: Some(Arc::default()),
-                machine: (n % 2 == 1).then(|| ("power".to_owned(), power.clone())).into_iter().collect(),
+                machine: (n % 2 == 1)
+                    .then(|| ("power".to_owned(), power.clone()))
+                    .into_iter()
+                    .collect(),
             };
             group.population = Population::Members((1..=count).map(host).collect());
             group.machine.properties.remove("network");
@@ -308,16 +451,31 @@ impl SimulatedCluster {
 
     /// Words for its machines in a timeline.
     pub(crate) const fn wording(&self) -> Wording {
-        if self.has_hosts { Wording::Hosts } else { Wording::Machines }
+        if self.has_hosts {
+            Wording::Hosts
+        } else {
+            Wording::Machines
+        }
     }
 
     /// False for faults of a cloud's API and of its resources, if the cluster has hosts.
     pub(crate) const fn can_have(&self, kind: FaultKind) -> bool {
-        use FaultKind::{Capacity, Lag, LoseVolume, PartialListing, Pin, Restore, Scale, Throttle, UnmanagedResource};
+        use FaultKind::{
+            Capacity, Lag, LoseVolume, PartialListing, Pin, Restore, Scale, Throttle,
+            UnmanagedResource,
+        };
         !self.has_hosts
             || !matches!(
                 kind,
-                Throttle | Capacity | Lag | PartialListing | LoseVolume | UnmanagedResource | Restore | Scale | Pin
+                Throttle
+                    | Capacity
+                    | Lag
+                    | PartialListing
+                    | LoseVolume
+                    | UnmanagedResource
+                    | Restore
+                    | Scale
+                    | Pin
             )
     }
 
@@ -341,13 +499,22 @@ impl SimulatedCluster {
 
     /// Managers, in the order of the file.
     pub(crate) fn managers(&self) -> &[Address] {
-        self.spec.manager_group().map_or(&[], |group| &group.members)
+        self.spec
+            .manager_group()
+            .map_or(&[], |group| &group.members)
     }
 
     /// True if a listing shows no live machine of some manager.
     pub(crate) fn lacks_manager_in(&self, inventory: &Inventory) -> bool {
-        let live = || inventory.machines.iter().filter(|machine| !machine.state.is_terminal());
-        self.managers().iter().any(|manager| !live().any(|machine| machine.ownership.address == *manager))
+        let live = || {
+            inventory
+                .machines
+                .iter()
+                .filter(|machine| !machine.state.is_terminal())
+        };
+        self.managers()
+            .iter()
+            .any(|manager| !live().any(|machine| machine.ownership.address == *manager))
     }
 
     /// Members and slots that are checked in each listing.
@@ -363,15 +530,27 @@ impl SimulatedCluster {
             .values()
             .filter(|group| Some(group.name.as_str()) != leader)
             .flat_map(|group| {
-                let slots = 1..=if group.members.is_empty() { group.count } else { 0 };
-                group.members.iter().cloned().chain(slots.map(|slot| Address::of_slot(&group.name, slot)))
+                let slots = 1..=if group.members.is_empty() {
+                    group.count
+                } else {
+                    0
+                };
+                group
+                    .members
+                    .iter()
+                    .cloned()
+                    .chain(slots.map(|slot| Address::of_slot(&group.name, slot)))
             })
             .collect()
     }
 
     /// Members and slots that are workers of the Swarm.
     pub(crate) fn workers(&self) -> Vec<Address> {
-        let groups = self.spec.groups.values().filter(|group| group.role == Role::Worker);
+        let groups = self
+            .spec
+            .groups
+            .values()
+            .filter(|group| group.role == Role::Worker);
         groups.flat_map(|group| group.addresses()).collect()
     }
 
@@ -384,7 +563,10 @@ impl SimulatedCluster {
         for group in &mut graph.groups {
             if edition.image > 0 {
                 let image = format!("{}-edition-{}", image_of(&group.machine), edition.image + 1);
-                group.machine.properties.insert("image".to_owned(), Value::String(image));
+                group
+                    .machine
+                    .properties
+                    .insert("image".to_owned(), Value::String(image));
             }
             match &mut group.population {
                 Population::Count(count) | Population::Range { min: count, .. } => {
@@ -394,11 +576,17 @@ impl SimulatedCluster {
                     }
                 }
                 Population::Members(members) => {
-                    let is_stateful = self.spec.groups.get(&group.name).is_some_and(|group| group.service.is_some());
+                    let is_stateful = self
+                        .spec
+                        .groups
+                        .get(&group.name)
+                        .is_some_and(|group| group.service.is_some());
                     if is_stateful || self.spec.leader.as_ref() == Some(&group.name) {
                         let count = members.len();
                         members.truncate(resized(count, edition.resize));
-                        for (index, member) in members.iter_mut().enumerate().filter(|_| is_stateful) {
+                        for (index, member) in
+                            members.iter_mut().enumerate().filter(|_| is_stateful)
+                        {
                             let is_new = |times: &u32| index >= resized(count, times - 1);
                             if let Some(times) = (1..=edition.resize).rev().find(is_new) {
                                 *member = successor(member, times);
@@ -409,14 +597,32 @@ impl SimulatedCluster {
             }
         }
         // No file with two members at one IP address compiles.
-        let is_free = |ip: &IpAddr| graph.groups.iter().flat_map(Group::members).all(|member| member.ip != Some(*ip));
+        let is_free = |ip: &IpAddr| {
+            graph
+                .groups
+                .iter()
+                .flat_map(Group::members)
+                .all(|member| member.ip != Some(*ip))
+        };
         if let Some(ip) = edition.pinned.filter(is_free)
-            && let Some(counted) = graph.groups.iter().find(|group| matches!(group.population, Population::Count(_)))
+            && let Some(counted) = graph
+                .groups
+                .iter()
+                .find(|group| matches!(group.population, Population::Count(_)))
             && let Some((name, id)) = ADDED_MEMBER.split_once('.')
         {
-            let member = Member { id: id.to_owned(), ip: Some(ip), volume: None, machine: Properties::new() };
+            let member = Member {
+                id: id.to_owned(),
+                ip: Some(ip),
+                volume: None,
+                machine: Properties::new(),
+            };
             let population = Population::Members(vec![member]);
-            graph.groups.push(Group { name: name.to_owned(), population, ..counted.clone() });
+            graph.groups.push(Group {
+                name: name.to_owned(),
+                population,
+                ..counted.clone()
+            });
         }
         graph.hash = graph.content_hash();
         Spec::from_graph(&graph).map_or_else(|_| Arc::clone(&self.spec), Arc::new)
@@ -424,7 +630,10 @@ impl SimulatedCluster {
 
     /// True if the cluster has a group with a count.
     pub(crate) fn can_scale(&self) -> bool {
-        self.spec.groups.values().any(|group| group.members.is_empty() && group.role != Role::Manager)
+        self.spec
+            .groups
+            .values()
+            .any(|group| group.members.is_empty() && group.role != Role::Manager)
     }
 }
 
@@ -434,7 +643,8 @@ pub fn shape_of<T>(seed: u64, shapes: &[T]) -> Option<&T> {
     shapes.get(usize::try_from(seed.checked_rem(shapes.len() as u64)?).ok()?)
 }
 
-/// Number of workers after `times` changes: two more, one less, none, and the original number again.
+/// Number of workers after `times` changes: two more, one less, none, and the original number
+/// again.
 fn scaled(count: u32, times: u32) -> u32 {
     match times % 4 {
         0 => count,
@@ -444,7 +654,8 @@ fn scaled(count: u32, times: u32) -> u32 {
     }
 }
 
-/// Number of managers after `times` changes: two less, the original number, one, and the original number again.
+/// Number of managers after `times` changes: two less, the original number, one, and the original
+/// number again.
 fn resized(count: usize, times: u32) -> usize {
     match times % 4 {
         1 => count.saturating_sub(2).max(1),
@@ -459,11 +670,19 @@ fn successor(removed: &Member, times: u32) -> Member {
         IpAddr::V4(ip) => IpAddr::V4(Ipv4Addr::from_bits(ip.to_bits() + 5 * times)),
         IpAddr::V6(_) => ip,
     };
-    Member { id: format!("{}-{times}", removed.id), ip: removed.ip.map(next), ..removed.clone() }
+    Member {
+        id: format!("{}-{times}", removed.id),
+        ip: removed.ip.map(next),
+        ..removed.clone()
+    }
 }
 
 fn image_of(machine: &Instance) -> &str {
-    machine.properties.get("image").and_then(Value::as_str).unwrap_or("image")
+    machine
+        .properties
+        .get("image")
+        .and_then(Value::as_str)
+        .unwrap_or("image")
 }
 
 /// Gives each group with a range its minimum, because a simulation never runs a hook.
@@ -482,13 +701,18 @@ fn with_fixed_counts(mut graph: Graph) -> Graph {
 fn with_simulated_provider(mut graph: Graph) -> Graph {
     graph.cluster.provider = Instance {
         kind: "sim.Provider".to_owned(),
-        properties: Properties::from_iter([("region".to_owned(), Value::String("sim-1".to_owned()))]),
+        properties: Properties::from_iter([(
+            "region".to_owned(),
+            Value::String("sim-1".to_owned()),
+        )]),
     };
     // Simulated machines have one disk.
     for group in &mut graph.groups {
         group.machine.properties.remove("data_volume");
         if let Population::Members(members) = &mut group.population {
-            members.iter_mut().for_each(|member| drop(member.machine.remove("data_volume")));
+            members
+                .iter_mut()
+                .for_each(|member| drop(member.machine.remove("data_volume")));
         }
     }
     graph.hash = graph.content_hash();
@@ -503,15 +727,43 @@ mod tests {
     fn editions_change_image_and_size() {
         let cluster = SimulatedCluster::of_size(3, 2).expect("a cluster");
         let first = cluster.edition(ClusterChanges::FIRST);
-        let rolled = cluster.edition(ClusterChanges { image: 1, ..ClusterChanges::FIRST });
-        let scaled = cluster.edition(ClusterChanges { scale: 1, ..ClusterChanges::FIRST });
-        assert_ne!(first.groups["workers"].content, rolled.groups["workers"].content);
-        assert_eq!(first.groups["workers"].content, scaled.groups["workers"].content);
+        let rolled = cluster.edition(ClusterChanges {
+            image: 1,
+            ..ClusterChanges::FIRST
+        });
+        let scaled = cluster.edition(ClusterChanges {
+            scale: 1,
+            ..ClusterChanges::FIRST
+        });
+        assert_ne!(
+            first.groups["workers"].content,
+            rolled.groups["workers"].content
+        );
+        assert_eq!(
+            first.groups["workers"].content,
+            scaled.groups["workers"].content
+        );
         assert_eq!(scaled.groups["workers"].count, 4);
-        assert_eq!(cluster.edition(ClusterChanges { scale: 3, ..ClusterChanges::FIRST }).groups["workers"].count, 0);
+        assert_eq!(
+            cluster
+                .edition(ClusterChanges {
+                    scale: 3,
+                    ..ClusterChanges::FIRST
+                })
+                .groups["workers"]
+                .count,
+            0
+        );
         assert!(first.revision != rolled.revision && first.revision != scaled.revision);
-        let managers =
-            |resize| cluster.edition(ClusterChanges { resize, ..ClusterChanges::FIRST }).groups["managers"].count;
+        let managers = |resize| {
+            cluster
+                .edition(ClusterChanges {
+                    resize,
+                    ..ClusterChanges::FIRST
+                })
+                .groups["managers"]
+                .count
+        };
         assert_eq!([0, 1, 2, 3, 4].map(managers), [3, 1, 3, 1, 3]);
         assert_eq!(cluster.managers().len(), 3);
         assert_eq!(cluster.others().len(), 2);
@@ -519,7 +771,13 @@ mod tests {
 
     #[test]
     fn unsupported_clusters_are_refused() {
-        assert_eq!(SimulatedCluster::of_size(0, 3).map(|_| ()), Err(SimulatedClusterError::NoLeader));
-        assert_eq!(SimulatedCluster::of_size(3, 20_000).map(|_| ()), Err(SimulatedClusterError::TooLarge(20_003)));
+        assert_eq!(
+            SimulatedCluster::of_size(0, 3).map(|_| ()),
+            Err(SimulatedClusterError::NoLeader)
+        );
+        assert_eq!(
+            SimulatedCluster::of_size(3, 20_000).map(|_| ()),
+            Err(SimulatedClusterError::TooLarge(20_003))
+        );
     }
 }

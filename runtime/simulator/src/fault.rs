@@ -206,24 +206,35 @@ impl FaultKind {
     #[must_use]
     pub fn info(self) -> &'static FaultInfo {
         // A test checks that the table has every kind.
-        FAULTS.iter().find(|info| info.kind == self).unwrap_or(&FAULTS[0])
+        FAULTS
+            .iter()
+            .find(|info| info.kind == self)
+            .unwrap_or(&FAULTS[0])
     }
 
     /// True if a manager with this fault loses its Swarm state or its vote.
     pub(crate) const fn loses_state(self) -> bool {
-        matches!(self, Self::LoseVolume | Self::Wipe | Self::Expire | Self::StaleVoter | Self::Restore)
-            || matches!(self, Self::Demote | Self::Leave | Self::RemoveNode)
+        matches!(
+            self,
+            Self::LoseVolume | Self::Wipe | Self::Expire | Self::StaleVoter | Self::Restore
+        ) || matches!(self, Self::Demote | Self::Leave | Self::RemoveNode)
     }
 
     /// True if controllers may be unable to observe or to act while this fault lasts.
     pub(crate) const fn blinds_controllers(self) -> bool {
-        matches!(self, Self::Throttle | Self::Lag | Self::PartialListing | Self::UnknownState | Self::Isolate)
+        matches!(
+            self,
+            Self::Throttle | Self::Lag | Self::PartialListing | Self::UnknownState | Self::Isolate
+        )
     }
 
     /// Returns the kind with this name.
     #[must_use]
     pub fn named(name: &str) -> Option<Self> {
-        FAULTS.iter().find(|info| info.name == name).map(|info| info.kind)
+        FAULTS
+            .iter()
+            .find(|info| info.name == name)
+            .map(|info| info.kind)
     }
 }
 
@@ -236,7 +247,11 @@ impl FromStr for FaultKind {
             why: "unknown kind of fault".to_owned(),
             help: format!(
                 "expected all, none, or {}",
-                FAULTS.iter().map(|info| info.name).collect::<Vec<_>>().join(", ")
+                FAULTS
+                    .iter()
+                    .map(|info| info.name)
+                    .collect::<Vec<_>>()
+                    .join(", ")
             ),
         })
     }
@@ -255,16 +270,22 @@ impl Fault {
             help: format!("for example --{} {}", info.name, info.example()),
         };
         let (target, when) = match (info.shape, text.rsplit_once('@')) {
-            (Shape::At | Shape::For, Some((target, when))) => (Some(Target::parse(target).map_err(&error)?), when),
+            (Shape::At | Shape::For, Some((target, when))) => {
+                (Some(Target::parse(target).map_err(&error)?), when)
+            }
             (Shape::At | Shape::For, None) => {
                 return Err(error("a member and a time are required".to_owned()));
             }
             (Shape::Everywhere | Shape::Operator, None) => (None, text),
             (Shape::Everywhere | Shape::Operator, Some(_)) => {
-                return Err(error("it affects the whole cluster and has no member".to_owned()));
+                return Err(error(
+                    "it affects the whole cluster and has no member".to_owned(),
+                ));
             }
         };
-        let (from, when) = when.strip_prefix("boot+").map_or((Origin::Ready, when), |when| (Origin::Boot, when));
+        let (from, when) = when
+            .strip_prefix("boot+")
+            .map_or((Origin::Ready, when), |when| (Origin::Boot, when));
         let (at, duration) = match when.split_once('+') {
             Some(_) if matches!(info.shape, Shape::At | Shape::Operator) => {
                 return Err(error("it has no duration".to_owned()));
@@ -277,19 +298,29 @@ impl Fault {
             target,
             from,
             at_ms: parse_time(at).map_err(&error)?,
-            for_ms: duration.map_or(Ok(info.usual_ms), parse_time).map_err(&error)?,
+            for_ms: duration
+                .map_or(Ok(info.usual_ms), parse_time)
+                .map_err(&error)?,
         })
     }
 
     /// Returns the value of the option.
     #[must_use]
     pub fn argument(&self) -> String {
-        let target = self.target.as_ref().map(|target| format!("{target}@")).unwrap_or_default();
+        let target = self
+            .target
+            .as_ref()
+            .map(|target| format!("{target}@"))
+            .unwrap_or_default();
         let duration = match self.kind.info().shape {
             Shape::For | Shape::Everywhere => format!("+{}", format_duration(self.for_ms)),
             Shape::At | Shape::Operator => String::new(),
         };
-        let from = if self.from == Origin::Boot { "boot+" } else { "" };
+        let from = if self.from == Origin::Boot {
+            "boot+"
+        } else {
+            ""
+        };
         format!("{target}{from}{}{duration}", format_duration(self.at_ms))
     }
 }
@@ -321,9 +352,9 @@ impl Target {
             "leader" => Ok(Self::Leader),
             "follower" => Ok(Self::Follower),
             address if address.contains('.') => Ok(Self::Address(Address::from(address))),
-            other => {
-                Err(format!("\"{other}\" is not a member; expected leader, follower or an address such as managers.m1"))
-            }
+            other => Err(format!(
+                "\"{other}\" is not a member; expected leader, follower or an address such as managers.m1"
+            )),
         }
     }
 }
@@ -343,8 +374,8 @@ impl fmt::Display for Target {
 /// # Errors
 /// When it is not a duration, or longer than [`MAX_FAULT_MS`].
 pub fn parse_time(text: &str) -> Result<u64, String> {
-    let milliseconds =
-        parse_duration_ms(text).map_err(|_| format!("\"{text}\" is not a time, such as 500ms, 60s or 2min"))?;
+    let milliseconds = parse_duration_ms(text)
+        .map_err(|_| format!("\"{text}\" is not a time, such as 500ms, 60s or 2min"))?;
     if milliseconds > MAX_FAULT_MS {
         return Err(format!("\"{text}\" is longer than a day"));
     }
@@ -388,7 +419,10 @@ mod tests {
         assert_eq!((fault.at_ms, fault.for_ms), (90_000, 120_000));
         assert_eq!(fault.to_string(), "--cut managers.m1@90s+2min");
         let fault = Fault::parse(FaultKind::Cut, "leader@boot+20s+30s").expect("a fault");
-        assert_eq!((fault.from, fault.at_ms, fault.for_ms), (Origin::Boot, 20_000, 30_000));
+        assert_eq!(
+            (fault.from, fault.at_ms, fault.for_ms),
+            (Origin::Boot, 20_000, 30_000)
+        );
         assert_eq!(fault.to_string(), "--cut leader@boot+20s+30s");
     }
 }

@@ -1,14 +1,16 @@
-//! Events and observations of a run, for the invariants. Nothing comes from the state of the planner, which may be wrong.
+//! Events and observations of a run, for the invariants. Nothing comes from the state of the
+//! planner, which may be wrong.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use kit_model::{
-    Address, Approval, BlockedCondition, Call, ClusterState, Epoch, Generation, Inventory, MachineId, NodeId, Outcome,
-    Policy, RevisionId, Spec, SwarmView, Token, VolumeId,
+    Address, Approval, BlockedCondition, Call, ClusterState, Epoch, Generation, Inventory,
+    MachineId, NodeId, Outcome, Policy, RevisionId, Spec, SwarmView, Token, VolumeId,
 };
 
-/// Maximum number of cluster states and writes that are kept. Requests arrive at most 5 minutes late.
+/// Maximum number of cluster states and writes that are kept. Requests arrive at most 5 minutes
+/// late.
 const MAX_STATES: usize = 512;
 
 /// History of one run. Times are milliseconds of virtual time.
@@ -61,7 +63,8 @@ pub(crate) struct History {
     pub(crate) voters_changed_ms: Option<u64>,
     /// Members that an operator allowed to join as a new node.
     pub(crate) may_rejoin: BTreeSet<Address>,
-    /// Members and generations for which a request to reboot was sent. A recovery keeps the generation.
+    /// Members and generations for which a request to reboot was sent. A recovery keeps the
+    /// generation.
     pub(crate) rebooted: BTreeSet<(Address, Generation)>,
     /// Number of tasks on each node that has any. `None` in a Swarm without services.
     pub(crate) tasks: Option<BTreeMap<NodeId, u32>>,
@@ -159,7 +162,10 @@ pub(crate) struct SentCall {
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Event<'a> {
     /// A cluster state was committed.
-    Committed { old: Option<&'a ClusterState>, new: &'a ClusterState },
+    Committed {
+        old: Option<&'a ClusterState>,
+        new: &'a ClusterState,
+    },
     /// A request passed the lease check and is being sent.
     Sending(&'a SentCall),
     /// A request was executed.
@@ -170,13 +176,15 @@ pub(crate) enum Event<'a> {
         /// True if the node of the named machine was ready before.
         was_ready: bool,
     },
-    /// A controller is about to stop the local Docker Engine, so that another manager becomes leader.
+    /// A controller is about to stop the local Docker Engine, so that another manager becomes
+    /// leader.
     TransferringLeadership { member: &'a Address, view: &'a View },
     /// The status has turned out to be false, in this way.
     FalseStatus(&'a str),
     /// A drain took more tasks of a service than its budget.
     BudgetExceeded(&'a str),
-    /// The plan of a controller has a condition that concerns the space in the cluster state, or another member.
+    /// The plan of a controller has a condition that concerns the space in the cluster state, or
+    /// another member.
     Waits(&'a BlockedCondition),
     /// Anything else.
     Changed,
@@ -223,7 +231,9 @@ impl History {
 
     /// True if the committed cluster state has this approval.
     pub(crate) fn is_approved(&self, approval: &Approval) -> bool {
-        self.state.as_ref().is_some_and(|state| state.approvals.contains(approval))
+        self.state
+            .as_ref()
+            .is_some_and(|state| state.approvals.contains(approval))
     }
 
     /// Returns the write of a controller in an epoch.
@@ -239,7 +249,10 @@ impl History {
             self.writes.insert(key, write);
         }
         // The requests of its earlier leases are sent, so their observations only take memory.
-        let earlier = self.writes.range_mut((member.clone(), Epoch(0))..(member.clone(), epoch)).rev();
+        let earlier = self
+            .writes
+            .range_mut((member.clone(), Epoch(0))..(member.clone(), epoch))
+            .rev();
         for (_, write) in earlier.filter(|(_, write)| write.committed).take(2) {
             write.view = View::default();
         }
@@ -251,22 +264,35 @@ impl History {
     /// Records a committed cluster state.
     pub(crate) fn note_committed(&mut self, state: Arc<ClusterState>, at_ms: u64) {
         for committed in self.epochs.values_mut() {
-            let is_replaced = state.holder != committed.state.holder && state.epoch > committed.state.epoch;
+            let is_replaced =
+                state.holder != committed.state.holder && state.epoch > committed.state.epoch;
             if committed.replaced.is_none() && is_replaced {
                 committed.replaced = Some((state.epoch, at_ms));
             }
         }
-        self.epochs.entry(state.epoch).or_insert_with(|| Committed { state: Arc::clone(&state), replaced: None });
+        self.epochs.entry(state.epoch).or_insert_with(|| Committed {
+            state: Arc::clone(&state),
+            replaced: None,
+        });
         while self.epochs.len() > MAX_STATES {
             self.epochs.pop_first();
         }
         // Failures count for one revision.
-        if self.state.as_ref().is_some_and(|old| old.revision != state.revision) {
+        if self
+            .state
+            .as_ref()
+            .is_some_and(|old| old.revision != state.revision)
+        {
             self.creations.clear();
             self.repeats.clear();
         }
         // An approval resets the failures, also if the operator got no answer to its commit.
-        for approval in state.approvals.iter().filter(|approval| !self.is_approved(approval)).collect::<Vec<_>>() {
+        for approval in state
+            .approvals
+            .iter()
+            .filter(|approval| !self.is_approved(approval))
+            .collect::<Vec<_>>()
+        {
             self.creations.remove(approval.address());
         }
         self.state = Some(state);

@@ -1,4 +1,5 @@
-//! Runs the production reconciler in virtual time on the simulated cloud, with faults, and checks the invariants.
+//! Runs the production reconciler in virtual time on the simulated cloud, with faults, and checks
+//! the invariants.
 
 mod cluster;
 mod fault;
@@ -11,7 +12,10 @@ mod simulation;
 mod stack;
 
 pub use cluster::{MAX_MACHINES, SimulatedCluster, SimulatedClusterError, shape_of};
-pub use fault::{FAULTS, Fault, FaultError, FaultInfo, FaultKind, MAX_FAULT_MS, Origin, Shape, Target, parse_time};
+pub use fault::{
+    FAULTS, Fault, FaultError, FaultInfo, FaultKind, MAX_FAULT_MS, Origin, Shape, Target,
+    parse_time,
+};
 pub use invariants::{INVARIANTS, Invariant, InvariantViolation};
 pub use run::{CONVERGENCE_BOUND_MS, Line, Recovery, Run, Simulator, TimelineActor, Totals};
 pub use stack::{ServiceOutage, StackService};

@@ -1,4 +1,5 @@
-//! Random numbers of a run. Each purpose has its own stream, so that removing a fault from a schedule changes nothing else.
+//! Random numbers of a run. Each purpose has its own stream, so that removing a fault from a
+//! schedule changes nothing else.
 
 /// Purpose of random numbers.
 #[derive(Debug, Clone, Copy)]
@@ -16,7 +17,8 @@ pub(crate) struct Random(kit_sim::Random);
 
 impl Random {
     pub(crate) const fn new(seed: u64, stream: Stream) -> Self {
-        let seed = seed.wrapping_mul(0xD6E8_FEB8_6659_FD93) ^ (stream as u64).wrapping_mul(0xA076_1D64_78BD_642F);
+        let seed = seed.wrapping_mul(0xD6E8_FEB8_6659_FD93)
+            ^ (stream as u64).wrapping_mul(0xA076_1D64_78BD_642F);
         Self(kit_sim::Random::new(seed))
     }
 
@@ -42,12 +44,21 @@ impl Random {
     /// Returns a network latency: mostly near `usual`, rarely up to ten times longer.
     pub(crate) const fn latency(&mut self, usual: u64) -> u64 {
         let base = self.within(usual / 2, usual + usual / 2);
-        if self.percent(3) { base + self.within(usual, usual * 10) } else { base }
+        if self.percent(3) {
+            base + self.within(usual, usual * 10)
+        } else {
+            base
+        }
     }
 
-    /// Returns a latency that is rarely as long as `longest`, for example because of expired credentials or a busy disk.
+    /// Returns a latency that is rarely as long as `longest`, for example because of expired
+    /// credentials or a busy disk.
     pub(crate) const fn slow_latency(&mut self, usual: u64, longest: u64) -> u64 {
-        if self.percent(3) { self.within(usual, longest) } else { self.latency(usual) }
+        if self.percent(3) {
+            self.within(usual, longest)
+        } else {
+            self.latency(usual)
+        }
     }
 
     /// Returns one of `items`.

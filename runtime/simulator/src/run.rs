@@ -15,8 +15,9 @@ use crate::stack::ServiceOutage;
 /// Seed for the creation of the cluster. All runs that start with a ready cluster share it.
 const BOOTSTRAP_SEED: u64 = 0;
 
-/// Maximum time from the last fault until the cluster is healthy, in milliseconds. An update of seven managers takes a quarter of an
-/// hour, three failed creations take as long, and an operator needs a few minutes.
+/// Maximum time from the last fault until the cluster is healthy, in milliseconds. An update of
+/// seven managers takes a quarter of an hour, three failed creations take as long, and an operator
+/// needs a few minutes.
 pub const CONVERGENCE_BOUND_MS: u64 = 60 * 60 * 1000;
 
 /// Maximum number of lines in a timeline.
@@ -141,7 +142,12 @@ impl Simulator {
     #[must_use]
     pub fn new(cluster: SimulatedCluster, policy: Policy) -> Self {
         let cluster = Arc::new(cluster);
-        let mut ready = Simulation::new(Arc::clone(&cluster), policy.clone(), BOOTSTRAP_SEED, Timeline::new(true));
+        let mut ready = Simulation::new(
+            Arc::clone(&cluster),
+            policy.clone(),
+            BOOTSTRAP_SEED,
+            Timeline::new(true),
+        );
         ready.run_until_converged();
         ready.deploy_stack();
         let violation = ready.violation.take();
@@ -149,7 +155,13 @@ impl Simulator {
             ready.note_ready();
         }
         let lines = std::mem::take(&mut ready.timeline).into_lines();
-        Self { cluster, policy, ready: Box::new(ready), lines, violation }
+        Self {
+            cluster,
+            policy,
+            ready: Box::new(ready),
+            lines,
+            violation,
+        }
     }
 
     /// Returns the cluster.
@@ -177,7 +189,12 @@ impl Simulator {
         let mut simulation;
         if faults.iter().any(|fault| fault.from == Origin::Boot) {
             let timeline = Timeline::new(timeline);
-            simulation = Simulation::new(Arc::clone(&self.cluster), self.policy.clone(), seed, timeline);
+            simulation = Simulation::new(
+                Arc::clone(&self.cluster),
+                self.policy.clone(),
+                seed,
+                timeline,
+            );
             simulation.randomize_cloud(seed);
             simulation.schedule_faults(Origin::Boot, faults);
             simulation.run_until_converged();
@@ -206,10 +223,13 @@ impl Simulator {
         run
     }
 
-    /// Returns the shortest schedule that breaks the same invariant as `run`, which lasted `at_least_ms`.
+    /// Returns the shortest schedule that breaks the same invariant as `run`, which lasted
+    /// `at_least_ms`.
     #[must_use]
     pub fn shortest(&self, run: &Run, at_least_ms: u64) -> Vec<Fault> {
-        let Some(violation) = &run.violation else { return run.faults.clone() };
+        let Some(violation) = &run.violation else {
+            return run.faults.clone();
+        };
         shrink(&run.faults, |faults| {
             let again = self.run(run.seed, faults, at_least_ms, false).violation;
             again.is_some_and(|again| again.invariant == violation.invariant)
@@ -232,7 +252,14 @@ impl Timeline {
         what: impl FnOnce() -> String,
     ) {
         if let Some(lines) = self.0.as_mut().filter(|lines| lines.len() < MAX_LINES) {
-            lines.push(Line { at_ms, who, kind: kind.to_owned(), level, address: address.cloned(), what: what() });
+            lines.push(Line {
+                at_ms,
+                who,
+                kind: kind.to_owned(),
+                level,
+                address: address.cloned(),
+                what: what(),
+            });
         }
     }
 

@@ -1,7 +1,7 @@
 //! Random schedules of faults, and their reduction to the faults that matter.
 //!
-//! Independent faults rarely coincide. Half of the schedules therefore follow a pattern, such as the loss of two managers, or a
-//! failure during an update.
+//! Independent faults rarely coincide. Half of the schedules therefore follow a pattern, such as
+//! the loss of two managers, or a failure during an update.
 
 use std::collections::BTreeSet;
 
@@ -20,7 +20,8 @@ const SERVICES_PERCENT: u64 = 30;
 /// Number of attempts to add a fault to an empty schedule.
 const MAX_REDRAWS: u32 = 32;
 
-/// Time of the faults in a schedule that starts with the creation of the cluster. Three managers need two minutes.
+/// Time of the faults in a schedule that starts with the creation of the cluster. Three managers
+/// need two minutes.
 const BOOTSTRAP_WINDOW_MS: u64 = 3 * 60 * 1000;
 
 /// Time of the faults in other schedules: as long as an update of three managers.
@@ -28,16 +29,30 @@ const WINDOW_MS: u64 = 8 * 60 * 1000;
 
 /// Returns the schedule of `seed` with faults of these kinds.
 #[must_use]
-pub(crate) fn random_schedule(seed: u64, cluster: &SimulatedCluster, kinds: &BTreeSet<FaultKind>) -> Vec<Fault> {
+pub(crate) fn random_schedule(
+    seed: u64,
+    cluster: &SimulatedCluster,
+    kinds: &BTreeSet<FaultKind>,
+) -> Vec<Fault> {
     if kinds.is_empty() {
         return Vec::new();
     }
     let mut random = Random::new(seed, Stream::Schedule);
     // One schedule in eight starts with the creation of the cluster.
-    let (from, window_ms) =
-        if random.percent(12) { (Origin::Boot, BOOTSTRAP_WINDOW_MS) } else { (Origin::Ready, WINDOW_MS) };
-    let mut draw =
-        ScheduleGenerator { random, cluster, kinds, from, window_ms, faults: Vec::new(), lost: BTreeSet::new() };
+    let (from, window_ms) = if random.percent(12) {
+        (Origin::Boot, BOOTSTRAP_WINDOW_MS)
+    } else {
+        (Origin::Ready, WINDOW_MS)
+    };
+    let mut draw = ScheduleGenerator {
+        random,
+        cluster,
+        kinds,
+        from,
+        window_ms,
+        faults: Vec::new(),
+        lost: BTreeSet::new(),
+    };
     if draw.from == Origin::Boot && draw.random.percent(50) {
         draw.fault_during_creation();
     }
@@ -52,7 +67,9 @@ pub(crate) fn random_schedule(seed: u64, cluster: &SimulatedCluster, kinds: &BTr
         14 => draw.change_by_hand_before_replacement(),
         _ => {}
     }
-    let many = draw.random.within(u64::from(draw.faults.is_empty()), MAX_FAULTS - 1);
+    let many = draw
+        .random
+        .within(u64::from(draw.faults.is_empty()), MAX_FAULTS - 1);
     for _ in 0..draw.random.within(u64::from(draw.faults.is_empty()), many) {
         draw.any();
     }
@@ -84,7 +101,13 @@ struct ScheduleGenerator<'a> {
 impl ScheduleGenerator<'_> {
     fn add(&mut self, kind: FaultKind, target: Option<Target>, at_ms: u64, for_ms: u64) {
         if self.kinds.contains(&kind) && self.cluster.can_have(kind) {
-            self.faults.push(Fault { kind, target, from: self.from, at_ms, for_ms });
+            self.faults.push(Fault {
+                kind,
+                target,
+                from: self.from,
+                at_ms,
+                for_ms,
+            });
         }
     }
 
@@ -103,7 +126,10 @@ impl ScheduleGenerator<'_> {
     }
 
     fn named_manager(&mut self) -> Target {
-        self.random.pick(self.cluster.managers()).cloned().map_or(Target::Leader, Target::Address)
+        self.random
+            .pick(self.cluster.managers())
+            .cloned()
+            .map_or(Target::Leader, Target::Address)
     }
 
     fn any_member(&mut self) -> Target {
@@ -118,7 +144,12 @@ impl ScheduleGenerator<'_> {
 
     /// Returns a member of a stateful service, or any member if there is none.
     fn reporting_member(&mut self) -> Target {
-        let services = self.cluster.spec().groups.values().filter(|group| group.service.is_some());
+        let services = self
+            .cluster
+            .spec()
+            .groups
+            .values()
+            .filter(|group| group.service.is_some());
         let members: Vec<&Address> = services.flat_map(|group| &group.members).collect();
         match self.random.pick(&members) {
             Some(&address) => Target::Address(address.clone()),
@@ -127,7 +158,10 @@ impl ScheduleGenerator<'_> {
     }
 
     fn worker(&mut self) -> Option<Target> {
-        self.random.pick(&self.cluster.workers()).cloned().map(Target::Address)
+        self.random
+            .pick(&self.cluster.workers())
+            .cloned()
+            .map(Target::Address)
     }
 
     /// Decides if a worker instead of a manager loses its state.
@@ -156,7 +190,9 @@ impl ScheduleGenerator<'_> {
             FaultKind::DelayCall => (5_000, 299_000),
             FaultKind::UnmanagedResource => (60_000, 300_000),
             FaultKind::SlowStart => (60_000, 480_000),
-            FaultKind::FailDocker | FaultKind::FailWorkers if self.random.percent(15) => (1_200_000, 2_400_000),
+            FaultKind::FailDocker | FaultKind::FailWorkers if self.random.percent(15) => {
+                (1_200_000, 2_400_000)
+            }
             FaultKind::FailDocker | FaultKind::FailWorkers => (30_000, 400_000),
             _ => (10_000, 200_000),
         };
@@ -164,8 +200,15 @@ impl ScheduleGenerator<'_> {
     }
 
     fn any(&mut self) {
-        let kinds: Vec<FaultKind> = self.kinds.iter().copied().filter(|kind| *kind != FaultKind::Deploy).collect();
-        let Some(kind) = self.random.pick(&kinds).copied() else { return };
+        let kinds: Vec<FaultKind> = self
+            .kinds
+            .iter()
+            .copied()
+            .filter(|kind| *kind != FaultKind::Deploy)
+            .collect();
+        let Some(kind) = self.random.pick(&kinds).copied() else {
+            return;
+        };
         let at_ms = self.time();
         self.one(kind, at_ms);
     }
@@ -209,12 +252,20 @@ impl ScheduleGenerator<'_> {
     /// A majority of the managers, or all, fail within seconds.
     fn lose_many(&mut self, all: bool) {
         let managers = self.cluster.managers().to_vec();
-        let many = if all { managers.len() } else { managers.len() / 2 + 1 };
+        let many = if all {
+            managers.len()
+        } else {
+            managers.len() / 2 + 1
+        };
         let skip = usize::try_from(self.random.below(managers.len() as u64)).unwrap_or(0);
         let at_ms = self.time();
         for address in managers.iter().cycle().skip(skip).take(many) {
             let at_ms = at_ms + self.random.below(25_000);
-            let kind = if self.random.percent(75) { FaultKind::Kill } else { FaultKind::Stop };
+            let kind = if self.random.percent(75) {
+                FaultKind::Kill
+            } else {
+                FaultKind::Stop
+            };
             self.add(kind, Some(Target::Address(address.clone())), at_ms, 0);
         }
     }
@@ -226,7 +277,13 @@ impl ScheduleGenerator<'_> {
         for _ in 0..self.random.within(0, 2) {
             let at_ms = at_ms + self.random.below(180_000);
             self.any_of(
-                &[FaultKind::Kill, FaultKind::Cut, FaultKind::CrashOnSend, FaultKind::Freeze, FaultKind::Rollback],
+                &[
+                    FaultKind::Kill,
+                    FaultKind::Cut,
+                    FaultKind::CrashOnSend,
+                    FaultKind::Freeze,
+                    FaultKind::Rollback,
+                ],
                 at_ms,
             );
         }
@@ -238,19 +295,40 @@ impl ScheduleGenerator<'_> {
         self.add(FaultKind::Resize, None, at_ms, 0);
         for _ in 0..self.random.within(0, 2) {
             let at_ms = at_ms + self.random.below(180_000);
-            self.any_of(&[FaultKind::Kill, FaultKind::Stop, FaultKind::Crash, FaultKind::LoseReply], at_ms);
+            self.any_of(
+                &[
+                    FaultKind::Kill,
+                    FaultKind::Stop,
+                    FaultKind::Crash,
+                    FaultKind::LoseReply,
+                ],
+                at_ms,
+            );
         }
         at_ms += self.random.below(300_000);
-        let back = if self.random.percent(50) { FaultKind::Resize } else { FaultKind::Rollback };
+        let back = if self.random.percent(50) {
+            FaultKind::Resize
+        } else {
+            FaultKind::Rollback
+        };
         self.add(back, None, at_ms, 0);
     }
 
     /// A person changes a node, and then Kit has to replace machines.
     fn change_by_hand_before_replacement(&mut self) {
         let at_ms = self.random.below(self.window_ms / 4);
-        let kinds = [FaultKind::Promote, FaultKind::RewriteDaemonJson, FaultKind::Leave, FaultKind::RemoveNode];
+        let kinds = [
+            FaultKind::Promote,
+            FaultKind::RewriteDaemonJson,
+            FaultKind::Leave,
+            FaultKind::RemoveNode,
+        ];
         self.any_of(&kinds, at_ms);
-        let target = self.faults.last().and_then(|fault| fault.target.clone()).unwrap_or(Target::Leader);
+        let target = self
+            .faults
+            .last()
+            .and_then(|fault| fault.target.clone())
+            .unwrap_or(Target::Leader);
         let at_ms = at_ms + self.random.below(60_000);
         match self.random.below(3) {
             0 => self.add(FaultKind::Update, None, at_ms, 0),
@@ -270,7 +348,10 @@ impl ScheduleGenerator<'_> {
         }
         if self.random.percent(50) {
             let at_ms = self.random.below(self.window_ms);
-            self.any_of(&[FaultKind::Update, FaultKind::Scale, FaultKind::Resize], at_ms);
+            self.any_of(
+                &[FaultKind::Update, FaultKind::Scale, FaultKind::Resize],
+                at_ms,
+            );
         }
     }
 
@@ -292,7 +373,11 @@ impl ScheduleGenerator<'_> {
     fn lost_answers_during_repair(&mut self) {
         let at_ms = self.time();
         let target = self.any_member();
-        let kind = if self.random.percent(70) { FaultKind::Kill } else { FaultKind::Stop };
+        let kind = if self.random.percent(70) {
+            FaultKind::Kill
+        } else {
+            FaultKind::Stop
+        };
         self.add(kind, Some(target), at_ms, 0);
         for _ in 0..self.random.within(1, 3) {
             let at_ms = at_ms + self.random.below(60_000);
@@ -319,7 +404,12 @@ impl ScheduleGenerator<'_> {
         let target = self.any_member();
         self.add(FaultKind::Kill, Some(target), at_ms, 0);
         let at_ms = at_ms + self.random.below(40_000);
-        let kinds = [FaultKind::Cut, FaultKind::Freeze, FaultKind::FreezeMachine, FaultKind::FreezeOnSend];
+        let kinds = [
+            FaultKind::Cut,
+            FaultKind::Freeze,
+            FaultKind::FreezeMachine,
+            FaultKind::FreezeOnSend,
+        ];
         if let Some(kind) = self.random.pick(&kinds).copied() {
             let for_ms = self.duration(kind);
             self.add(kind, Some(Target::Leader), at_ms, for_ms);
@@ -340,10 +430,12 @@ impl ScheduleGenerator<'_> {
 /// Maximum number of runs to reduce a schedule.
 const MAX_TRIALS: usize = 400;
 
-/// Times are rounded to the first of these that still breaks the invariant: `--kill leader@1min`, not `--kill leader@61237ms`.
+/// Times are rounded to the first of these that still breaks the invariant: `--kill leader@1min`,
+/// not `--kill leader@61237ms`.
 const ROUNDINGS_MS: [u64; 3] = [60_000, 10_000, 1_000];
 
-/// Removes faults from `schedule`, then shortens and rounds their times, as long as `breaks` returns true.
+/// Removes faults from `schedule`, then shortens and rounds their times, as long as `breaks`
+/// returns true.
 pub(crate) fn shrink(schedule: &[Fault], mut breaks: impl FnMut(&[Fault]) -> bool) -> Vec<Fault> {
     let mut trials = 0_usize;
     let mut holds = |candidate: &[Fault]| {
@@ -444,7 +536,10 @@ mod tests {
                 .filter(|fault| {
                     matches!(
                         fault.kind,
-                        FaultKind::LoseVolume | FaultKind::Wipe | FaultKind::Expire | FaultKind::StaleVoter
+                        FaultKind::LoseVolume
+                            | FaultKind::Wipe
+                            | FaultKind::Expire
+                            | FaultKind::StaleVoter
                     )
                 })
                 .filter_map(|fault| fault.target.as_ref())
@@ -461,25 +556,54 @@ mod tests {
         let cluster = SimulatedCluster::of_size(5, 0).expect("a cluster");
         let kinds = BTreeSet::from([FaultKind::Kill]);
         for seed in 0..200 {
-            assert!(random_schedule(seed, &cluster, &kinds).iter().all(|fault| fault.kind == FaultKind::Kill));
+            assert!(
+                random_schedule(seed, &cluster, &kinds)
+                    .iter()
+                    .all(|fault| fault.kind == FaultKind::Kill)
+            );
         }
         assert!(random_schedule(1, &cluster, &BTreeSet::new()).is_empty());
     }
 
     fn fault(kind: FaultKind, at_ms: u64, for_ms: u64) -> Fault {
-        Fault { kind, target: None, from: Origin::Ready, at_ms, for_ms }
+        Fault {
+            kind,
+            target: None,
+            from: Origin::Ready,
+            at_ms,
+            for_ms,
+        }
     }
 
     #[test]
     fn shrinking_keeps_what_breaks_and_rounds_times() {
         let schedule: Vec<Fault> = (0..20)
-            .map(|n| fault(if n % 7 == 3 { FaultKind::Throttle } else { FaultKind::Lag }, 10_123 + n * 7_001, 90_777))
+            .map(|n| {
+                fault(
+                    if n % 7 == 3 {
+                        FaultKind::Throttle
+                    } else {
+                        FaultKind::Lag
+                    },
+                    10_123 + n * 7_001,
+                    90_777,
+                )
+            })
             .collect();
         let short = shrink(&schedule, |candidate| {
-            candidate.iter().filter(|fault| fault.kind == FaultKind::Throttle && fault.for_ms > 20_000).count() >= 2
+            candidate
+                .iter()
+                .filter(|fault| fault.kind == FaultKind::Throttle && fault.for_ms > 20_000)
+                .count()
+                >= 2
         });
         assert_eq!(short.len(), 2);
-        assert!(short.iter().all(|fault| fault.at_ms % 10_000 == 0 && fault.for_ms < 46_000), "{short:?}");
+        assert!(
+            short
+                .iter()
+                .all(|fault| fault.at_ms % 10_000 == 0 && fault.for_ms < 46_000),
+            "{short:?}"
+        );
     }
 
     #[test]

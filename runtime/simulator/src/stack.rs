@@ -9,7 +9,8 @@ pub struct StackService {
     pub name: String,
     /// Its mode. Jobs are not simulated.
     pub mode: ServiceMode,
-    /// Its placement constraints. Simulated nodes have a role, the labels of their group, and their member's ID as hostname.
+    /// Its placement constraints. Simulated nodes have a role, the labels of their group, and their
+    /// member's ID as hostname.
     pub constraints: Vec<String>,
     /// Maximum number of its tasks on one node.
     pub max_per_node: Option<u32>,
@@ -46,21 +47,38 @@ impl StackService {
     }
 }
 
-/// Returns the services of `--deploy`: one of each kind that the planner treats differently. The database is pinned to the last manager.
+/// Returns the services of `--deploy`: one of each kind that the planner treats differently. The
+/// database is pinned to the last manager.
 pub(crate) fn sample_stack(managers: &[Address]) -> Vec<StackService> {
     let replicated = |name, replicas| StackService::new(name, ServiceMode::Replicated(replicas));
-    let pinned = managers.last().and_then(Address::within_group).map(|id| format!("node.hostname=={id}"));
+    let pinned = managers
+        .last()
+        .and_then(Address::within_group)
+        .map(|id| format!("node.hostname=={id}"));
     vec![
         StackService::new("agent", ServiceMode::Global),
-        StackService { start_ms: 10_000, ..replicated("api", 8) },
-        StackService { constraints: pinned.into_iter().collect(), ..replicated("db", 1) },
-        StackService { start_ms: 20_000, order_label: Some(START_FIRST.to_owned()), ..replicated("proxy", 1) },
+        StackService {
+            start_ms: 10_000,
+            ..replicated("api", 8)
+        },
+        StackService {
+            constraints: pinned.into_iter().collect(),
+            ..replicated("db", 1)
+        },
+        StackService {
+            start_ms: 20_000,
+            order_label: Some(START_FIRST.to_owned()),
+            ..replicated("proxy", 1)
+        },
         StackService {
             max_per_node: Some(1),
             constraints: vec!["node.role==worker".to_owned()],
             ..replicated("queue", 2)
         },
-        StackService { start_ms: 40_000, ..replicated("web", 2) },
+        StackService {
+            start_ms: 40_000,
+            ..replicated("web", 2)
+        },
     ]
 }
 
@@ -77,6 +95,7 @@ pub struct ServiceOutage {
     pub first_tasks: u32,
     /// Number of tasks that no node fitted at the start.
     pub unplaced_tasks: u32,
-    /// True if it has no healthy task at the end of the run, so that its longest outage is not over.
+    /// True if it has no healthy task at the end of the run, so that its longest outage is not
+    /// over.
     pub is_down: bool,
 }

@@ -52,11 +52,20 @@ fn mutations() -> Vec<Mutation> {
     let mut is_diff = false;
     let mut file = "";
     for line in TABLE.lines() {
-        if let Some((name, invariants)) = line.strip_prefix("## ").and_then(|title| title.split_once(": ")) {
+        if let Some((name, invariants)) = line
+            .strip_prefix("## ")
+            .and_then(|title| title.split_once(": "))
+        {
             let invariants = invariants.split_whitespace().collect();
-            mutations.push(Mutation { name, invariants, ..Mutation::default() });
+            mutations.push(Mutation {
+                name,
+                invariants,
+                ..Mutation::default()
+            });
         }
-        let Some(mutation) = mutations.last_mut() else { continue };
+        let Some(mutation) = mutations.last_mut() else {
+            continue;
+        };
         if line.starts_with("```") {
             is_diff = line == "```diff";
         } else if let Some(schedule) = line.strip_prefix("Schedule: ") {
@@ -67,11 +76,23 @@ fn mutations() -> Vec<Mutation> {
             file = path;
         } else if is_diff {
             let (sign, text) = line.split_at(1);
-            if sign == "-" && mutation.edits.last().is_none_or(|edit| edit.file != file || !edit.to.is_empty()) {
-                mutation.edits.push(Edit { file, ..Edit::default() });
+            if sign == "-"
+                && mutation
+                    .edits
+                    .last()
+                    .is_none_or(|edit| edit.file != file || !edit.to.is_empty())
+            {
+                mutation.edits.push(Edit {
+                    file,
+                    ..Edit::default()
+                });
             }
             let edit = mutation.edits.last_mut().expect("a line to replace");
-            let side = if sign == "-" { &mut edit.from } else { &mut edit.to };
+            let side = if sign == "-" {
+                &mut edit.from
+            } else {
+                &mut edit.to
+            };
             side.push_str(text);
             side.push('\n');
         }
@@ -89,10 +110,20 @@ fn mutations_match_the_source_once() {
     assert!(names.len() >= 45, "{names:?}");
     for mutation in mutations() {
         let name = mutation.name;
-        assert_eq!(names.iter().filter(|other| **other == name).count(), 1, "{name} occurs twice");
-        assert!(!mutation.invariants.is_empty() && !mutation.edits.is_empty(), "{name}");
+        assert_eq!(
+            names.iter().filter(|other| **other == name).count(),
+            1,
+            "{name} occurs twice"
+        );
+        assert!(
+            !mutation.invariants.is_empty() && !mutation.edits.is_empty(),
+            "{name}"
+        );
         for invariant in &mutation.invariants {
-            assert!(INVARIANTS.iter().any(|known| known.name == *invariant), "{name}: {invariant}");
+            assert!(
+                INVARIANTS.iter().any(|known| known.name == *invariant),
+                "{name}: {invariant}"
+            );
         }
         if let Some(schedule) = mutation.schedule {
             scheduled(schedule);
@@ -100,7 +131,11 @@ fn mutations_match_the_source_once() {
         for edit in mutation.edits {
             let source = fs::read_to_string(repository().join(edit.file)).expect(edit.file);
             let count = source.matches(&format!("\n{}", edit.from)).count();
-            assert_eq!(count, 1, "{name}: occurrences in {} of\n{}", edit.file, edit.from);
+            assert_eq!(
+                count, 1,
+                "{name}: occurrences in {} of\n{}",
+                edit.file, edit.from
+            );
         }
     }
 }
@@ -109,18 +144,30 @@ fn mutations_match_the_source_once() {
 #[ignore = "builds the simulator once for each mutation"]
 fn mutations_break_their_invariants() {
     if let Ok(name) = std::env::var(MUTATED) {
-        let mutation = mutations().into_iter().find(|mutation| mutation.name == name).expect("a known mutation");
+        let mutation = mutations()
+            .into_iter()
+            .find(|mutation| mutation.name == name)
+            .expect("a known mutation");
         return find_breach(&mutation);
     }
     let names = std::env::var(NAMES).unwrap_or_default();
     let chosen: Vec<&str> = names.split_whitespace().collect();
-    let mutations: Vec<Mutation> =
-        mutations().into_iter().filter(|it| chosen.is_empty() || chosen.contains(&it.name)).collect();
+    let mutations: Vec<Mutation> = mutations()
+        .into_iter()
+        .filter(|it| chosen.is_empty() || chosen.contains(&it.name))
+        .collect();
     assert!(mutations.len() >= chosen.len(), "no such mutation: {names}");
     let copy = Path::new(env!("CARGO_TARGET_TMPDIR")).join("mutations");
     copy_sources(&copy);
-    let missed: Vec<&str> = mutations.iter().filter(|it| !is_caught(it, &copy)).map(|it| it.name).collect();
-    assert!(missed.is_empty(), "no invariant was reported for {missed:?}");
+    let missed: Vec<&str> = mutations
+        .iter()
+        .filter(|it| !is_caught(it, &copy))
+        .map(|it| it.name)
+        .collect();
+    assert!(
+        missed.is_empty(),
+        "no invariant was reported for {missed:?}"
+    );
 }
 
 /// Copies the sources with their modification times, so that later builds are incremental.
@@ -130,11 +177,20 @@ fn copy_sources(copy: &Path) {
     let script = "git ls-files -z --cached --others --exclude-standard \
                   | tar -c --null -T - --ignore-failed-read 2>/dev/null | tar -x -C \"$1\"";
     let source = copy.join("source");
-    let status = Command::new("sh").args(["-c", script, "sh"]).arg(&source).current_dir(repository()).status();
-    assert!(status.expect("sh").success(), "cannot copy the sources to {}", source.display());
+    let status = Command::new("sh")
+        .args(["-c", script, "sh"])
+        .arg(&source)
+        .current_dir(repository())
+        .status();
+    assert!(
+        status.expect("sh").success(),
+        "cannot copy the sources to {}",
+        source.display()
+    );
 }
 
-/// Builds and runs a mutated copy. Returns true if it reports one of the invariants, for a seed that breaks nothing here.
+/// Builds and runs a mutated copy. Returns true if it reports one of the invariants, for a seed
+/// that breaks nothing here.
 fn is_caught(mutation: &Mutation, copy: &Path) -> bool {
     let originals: Vec<(PathBuf, String)> = mutation
         .edits
@@ -142,7 +198,8 @@ fn is_caught(mutation: &Mutation, copy: &Path) -> bool {
         .map(|edit| {
             let path = copy.join("source").join(edit.file);
             let source = fs::read_to_string(&path).expect(edit.file);
-            let mutated = source.replacen(&format!("\n{}", edit.from), &format!("\n{}", edit.to), 1);
+            let mutated =
+                source.replacen(&format!("\n{}", edit.from), &format!("\n{}", edit.to), 1);
             fs::write(&path, mutated).expect(edit.file);
             (path, source)
         })
@@ -152,8 +209,18 @@ fn is_caught(mutation: &Mutation, copy: &Path) -> bool {
         None => ("kit-simulator", "mutations_break_their_invariants"),
     };
     let output = Command::new(env!("CARGO"))
-        .args(["test", "--release", "--offline", "--no-default-features", "-p", package])
-        .args(["kit-planner", "kit-simulator"].map(|it| format!("--config=profile.release.package.{it}.opt-level=1")))
+        .args([
+            "test",
+            "--release",
+            "--offline",
+            "--no-default-features",
+            "-p",
+            package,
+        ])
+        .args(
+            ["kit-planner", "kit-simulator"]
+                .map(|it| format!("--config=profile.release.package.{it}.opt-level=1")),
+        )
         .args(["--", "--include-ignored", "--nocapture", test])
         .env("CARGO_INCREMENTAL", "1")
         .env(MUTATED, mutation.name)
@@ -169,13 +236,24 @@ fn is_caught(mutation: &Mutation, copy: &Path) -> bool {
         println!("{:36} {test} failed", mutation.name);
         return true;
     }
-    let Some((seed, violation)) = found.lines().find_map(|line| line.strip_prefix("breach ")?.split_once(' ')) else {
-        println!("{:36} missed\n{found}{}", mutation.name, String::from_utf8_lossy(&output.stderr));
+    let Some((seed, violation)) = found
+        .lines()
+        .find_map(|line| line.strip_prefix("breach ")?.split_once(' '))
+    else {
+        println!(
+            "{:36} missed\n{found}{}",
+            mutation.name,
+            String::from_utf8_lossy(&output.stderr)
+        );
         return false;
     };
     println!("{:36} seed {seed:4} {violation}", mutation.name);
     let unmutated = run(mutation, &clusters(mutation), seed.parse().expect("a seed"));
-    assert_eq!(unmutated.violation, None, "{} seed {seed} without the mutation", mutation.name);
+    assert_eq!(
+        unmutated.violation, None,
+        "{} seed {seed} without the mutation",
+        mutation.name
+    );
     true
 }
 
@@ -185,7 +263,9 @@ fn find_breach(mutation: &Mutation) {
     for seed in 1..=MAX_SEEDS {
         let run = run(mutation, &clusters, seed);
         let mut breaches = run.violation.iter().chain(&run.also_broken);
-        if let Some(violation) = breaches.find(|violation| mutation.invariants.contains(&violation.invariant)) {
+        if let Some(violation) =
+            breaches.find(|violation| mutation.invariants.contains(&violation.invariant))
+        {
             println!("breach {seed} {}: {}", violation.invariant, violation.what);
             return;
         }
@@ -196,9 +276,14 @@ fn find_breach(mutation: &Mutation) {
 fn clusters(mutation: &Mutation) -> Vec<Simulator> {
     let clusters = match mutation.schedule {
         Some(schedule) => vec![scheduled(schedule).0],
-        None => SHAPES.map(|(managers, workers)| of_size(managers, workers)).to_vec(),
+        None => SHAPES
+            .map(|(managers, workers)| of_size(managers, workers))
+            .to_vec(),
     };
-    clusters.into_iter().map(|cluster| Simulator::new(cluster, Policy::default())).collect()
+    clusters
+        .into_iter()
+        .map(|cluster| Simulator::new(cluster, Policy::default()))
+        .collect()
 }
 
 fn run(mutation: &Mutation, clusters: &[Simulator], seed: u64) -> Run {
@@ -214,28 +299,58 @@ fn of_size(managers: u32, workers: u32) -> SimulatedCluster {
     SimulatedCluster::of_size(managers, workers).expect("a cluster")
 }
 
-/// Parses `3 managers, 4 workers, --kill managers.m1@30s`. Instead of workers, it may have `5 members of a service`, or
-/// `2 workers on hosts`.
+/// Parses `3 managers, 4 workers, --kill managers.m1@30s`. Instead of workers, it may have `5
+/// members of a service`, or `2 workers on hosts`.
 fn scheduled(text: &str) -> (SimulatedCluster, Vec<Fault>) {
     let mut parts = text.splitn(3, ", ");
     let mut part = || parts.next().expect(text);
-    let number = |part: &str| part.split(' ').next().and_then(|number| number.parse().ok()).expect(text);
+    let number = |part: &str| {
+        part.split(' ')
+            .next()
+            .and_then(|number| number.parse().ok())
+            .expect(text)
+    };
     let (managers, workers, flags) = (number(part()), part(), part());
     let cluster = match workers.ends_with("members of a service") {
-        true => of_size(managers, 0).with_service(number(workers)).expect(text),
-        false if workers.ends_with("on hosts") => SimulatedCluster::of_hosts(managers, number(workers)).expect(text),
+        true => of_size(managers, 0)
+            .with_service(number(workers))
+            .expect(text),
+        false if workers.ends_with("on hosts") => {
+            SimulatedCluster::of_hosts(managers, number(workers)).expect(text)
+        }
         false if workers.ends_with("with a stack") => {
             let web = StackService::new("web", ServiceMode::Replicated(number(workers)));
-            let web = StackService { start_ms: 40_000, budget_label: Some("1".to_owned()), ..web };
+            let web = StackService {
+                start_ms: 40_000,
+                budget_label: Some("1".to_owned()),
+                ..web
+            };
             of_size(managers, number(workers)).with_stack(&[web])
         }
-        false if workers.ends_with("with volumes") => of_size(managers, 0).with_databases(number(workers)).expect(text),
+        false if workers.ends_with("with volumes") => of_size(managers, 0)
+            .with_databases(number(workers))
+            .expect(text),
         false => of_size(managers, number(workers)),
     };
-    let cluster = if workers.ends_with("with IP addresses") { with_ip_addresses(&cluster) } else { cluster };
+    let cluster = if workers.ends_with("with IP addresses") {
+        with_ip_addresses(&cluster)
+    } else {
+        cluster
+    };
     let words: Vec<&str> = flags.split_whitespace().collect();
-    let fault = |pair: &[&str]| Fault::parse(pair[0].trim_start_matches("--").parse().expect(text), pair[1]);
-    (cluster, words.chunks(2).map(|pair| fault(pair).expect(text)).collect())
+    let fault = |pair: &[&str]| {
+        Fault::parse(
+            pair[0].trim_start_matches("--").parse().expect(text),
+            pair[1],
+        )
+    };
+    (
+        cluster,
+        words
+            .chunks(2)
+            .map(|pair| fault(pair).expect(text))
+            .collect(),
+    )
 }
 
 /// Gives each worker a fixed IP address.

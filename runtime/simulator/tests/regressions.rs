@@ -3,13 +3,17 @@
 use kit_model::Policy;
 use kit_simulator::{Fault, FaultKind, SimulatedCluster, Simulator, shape_of};
 
-/// Lines with managers, workers, members of a stateful service, seed, and faults. Without the first three, the seed selects the cluster.
+/// Lines with managers, workers, members of a stateful service, seed, and faults. Without the first
+/// three, the seed selects the cluster.
 const SCHEDULES: &str = include_str!("regressions/schedules.txt");
 
 #[test]
 fn fixed_schedules_break_nothing() {
     let shapes = SimulatedCluster::shapes().expect("the clusters");
-    for line in SCHEDULES.lines().filter(|line| !line.trim().is_empty() && !line.starts_with('#')) {
+    for line in SCHEDULES
+        .lines()
+        .filter(|line| !line.trim().is_empty() && !line.starts_with('#'))
+    {
         let words: Vec<&str> = line.split_whitespace().collect();
         let numbers: Vec<u32> = words.iter().map_while(|word| word.parse().ok()).collect();
         let faults: Vec<Fault> = words[numbers.len()..]
@@ -21,7 +25,10 @@ fn fixed_schedules_break_nothing() {
             .collect();
         let (cluster, seed) = match numbers[..] {
             [seed] => (shape_of(seed.into(), &shapes).expect(line).clone(), seed),
-            [managers, workers, 0, seed] => (SimulatedCluster::of_size(managers, workers).expect(line), seed),
+            [managers, workers, 0, seed] => (
+                SimulatedCluster::of_size(managers, workers).expect(line),
+                seed,
+            ),
             [managers, workers, members, seed] => {
                 let cluster = SimulatedCluster::of_size(managers, workers).expect(line);
                 (cluster.with_service(members).expect(line), seed)
@@ -36,11 +43,21 @@ fn fixed_schedules_break_nothing() {
 /// Regression: with delayed listings, a commit created a second machine for a slot.
 #[test]
 fn unlisted_creation_is_not_repeated() {
-    let mut graph = SimulatedCluster::of_size(3, 6).expect("a cluster").graph().clone();
+    let mut graph = SimulatedCluster::of_size(3, 6)
+        .expect("a cluster")
+        .graph()
+        .clone();
     let lag = kit_graph::Value::String("20s".to_owned());
-    graph.cluster.provider.properties.insert("listing_lag".to_owned(), lag);
+    graph
+        .cluster
+        .provider
+        .properties
+        .insert("listing_lag".to_owned(), lag);
     graph.hash = graph.content_hash();
-    let simulator = Simulator::new(SimulatedCluster::new(graph).expect("a cluster"), Policy::default());
+    let simulator = Simulator::new(
+        SimulatedCluster::new(graph).expect("a cluster"),
+        Policy::default(),
+    );
     assert_eq!(simulator.violation(), None);
     let fault = |kind, text: &str| Fault::parse(kind, text).expect("a fault");
     for seed in [3, 7] {
@@ -59,21 +76,30 @@ fn unlisted_creation_is_not_repeated() {
 
 #[test]
 fn same_seed_gives_the_same_run() {
-    let simulator = Simulator::new(SimulatedCluster::of_size(3, 2).expect("a cluster"), Policy::default());
+    let simulator = Simulator::new(
+        SimulatedCluster::of_size(3, 2).expect("a cluster"),
+        Policy::default(),
+    );
     let kinds = kit_simulator::FAULTS.iter().map(|info| info.kind).collect();
     for seed in 1..20 {
         let faults = simulator.schedule(seed, &kinds);
-        assert_eq!(simulator.run(seed, &faults, 0, true), simulator.run(seed, &faults, 0, true), "seed {seed}");
+        assert_eq!(
+            simulator.run(seed, &faults, 0, true),
+            simulator.run(seed, &faults, 0, true),
+            "seed {seed}"
+        );
     }
 }
 
 #[test]
 fn first_hundred_seeds_break_nothing() {
     let kinds = kit_simulator::FAULTS.iter().map(|info| info.kind).collect();
-    let cluster = |managers, workers| SimulatedCluster::of_size(managers, workers).expect("a cluster");
+    let cluster =
+        |managers, workers| SimulatedCluster::of_size(managers, workers).expect("a cluster");
     let with_service = cluster(3, 0).with_service(5).expect("a cluster");
     let hosts = SimulatedCluster::of_hosts(3, 2).expect("a cluster");
-    let shapes = [cluster(3, 1), cluster(5, 2), with_service, hosts].map(|it| Simulator::new(it, Policy::default()));
+    let shapes = [cluster(3, 1), cluster(5, 2), with_service, hosts]
+        .map(|it| Simulator::new(it, Policy::default()));
     for seed in 1..=100_usize {
         let (simulator, seed) = (&shapes[seed % shapes.len()], seed as u64);
         let run = simulator.run(seed, &simulator.schedule(seed, &kinds), 0, false);
@@ -84,14 +110,24 @@ fn first_hundred_seeds_break_nothing() {
 
 /// Runs three managers and two workers on hosts with one schedule, and returns the timeline.
 fn on_hosts(faults: &[(FaultKind, &str)]) -> Vec<String> {
-    let simulator = Simulator::new(SimulatedCluster::of_hosts(3, 2).expect("a cluster"), Policy::default());
-    let faults: Vec<Fault> = faults.iter().map(|(kind, text)| Fault::parse(*kind, text).expect("a fault")).collect();
+    let simulator = Simulator::new(
+        SimulatedCluster::of_hosts(3, 2).expect("a cluster"),
+        Policy::default(),
+    );
+    let faults: Vec<Fault> = faults
+        .iter()
+        .map(|(kind, text)| Fault::parse(*kind, text).expect("a fault"))
+        .collect();
     let run = simulator.run(0, &faults, 0, true);
     assert_eq!(run.violation, None);
-    run.lines.into_iter().map(|line| format!("{} {}: {}", line.who, line.kind, line.what)).collect()
+    run.lines
+        .into_iter()
+        .map(|line| format!("{} {}: {}", line.who, line.kind, line.what))
+        .collect()
 }
 
-/// The leader dies after it has stopped Docker on the first manager of an update, and before it sets that host up again.
+/// The leader dies after it has stopped Docker on the first manager of an update, and before it
+/// sets that host up again.
 #[test]
 fn controller_starts_the_manager_that_an_update_had_stopped() {
     let lines = on_hosts(&[
@@ -99,33 +135,69 @@ fn controller_starts_the_manager_that_an_update_had_stopped() {
         (FaultKind::Update, "60s"),
         (FaultKind::Stop, "leader@61s"),
     ]);
-    assert!(lines.iter().any(|line| line.starts_with("managers.m3 step: set up host")), "{lines:#?}");
-    assert!(!lines.iter().any(|line| line.starts_with("operator recover")), "{lines:#?}");
+    assert!(
+        lines
+            .iter()
+            .any(|line| line.starts_with("managers.m3 step: set up host")),
+        "{lines:#?}"
+    );
+    assert!(
+        !lines
+            .iter()
+            .any(|line| line.starts_with("operator recover")),
+        "{lines:#?}"
+    );
 }
 
 #[test]
 fn person_recovers_hosts_when_the_status_asks() {
-    let lines = on_hosts(&[(FaultKind::Kill, "managers.m1@60s"), (FaultKind::Kill, "managers.m2@60s")]);
-    assert!(lines.iter().any(|line| line.contains("reaches the hosts of 1 of 3 managers")), "{lines:#?}");
+    let lines = on_hosts(&[
+        (FaultKind::Kill, "managers.m1@60s"),
+        (FaultKind::Kill, "managers.m2@60s"),
+    ]);
+    assert!(
+        lines
+            .iter()
+            .any(|line| line.contains("reaches the hosts of 1 of 3 managers")),
+        "{lines:#?}"
+    );
 }
 
 #[test]
 fn controllers_on_hosts_do_not_speak_of_machines_and_volumes() {
-    let faults =
-        [(FaultKind::Update, "10s"), (FaultKind::FailDocker, "workers.w2@5min+15min"), (FaultKind::Resize, "20min")];
-    for line in on_hosts(&faults).iter().filter(|line| line.starts_with("managers.")) {
-        assert!(!["machine", "volume", "terminat"].iter().any(|word| line.contains(word)), "{line}");
+    let faults = [
+        (FaultKind::Update, "10s"),
+        (FaultKind::FailDocker, "workers.w2@5min+15min"),
+        (FaultKind::Resize, "20min"),
+    ];
+    for line in on_hosts(&faults)
+        .iter()
+        .filter(|line| line.starts_with("managers."))
+    {
+        assert!(
+            !["machine", "volume", "terminat"]
+                .iter()
+                .any(|word| line.contains(word)),
+            "{line}"
+        );
     }
 }
 
 /// Returns a cluster of three managers with this number of groups of workers.
 fn with_groups(groups: u32, workers: u32) -> Simulator {
-    let mut graph = SimulatedCluster::of_size(3, workers).expect("a cluster").graph().clone();
+    let mut graph = SimulatedCluster::of_size(3, workers)
+        .expect("a cluster")
+        .graph()
+        .clone();
     let group = graph.groups.pop().expect("the workers");
-    graph
-        .groups
-        .extend((1..=groups).map(|n| kit_graph::Group { name: format!("tenant.t{n}.workers"), ..group.clone() }));
-    Simulator::new(SimulatedCluster::new(graph.sealed()).expect("a cluster"), Policy::default())
+    graph.groups.extend((1..=groups).map(|n| kit_graph::Group {
+        name: format!("tenant.t{n}.workers"),
+        ..group.clone()
+    }));
+    Simulator::new(
+        SimulatedCluster::new(graph.sealed()).expect("a cluster"),
+        Policy::default(),
+    )
 }
 
 #[test]
@@ -136,18 +208,39 @@ fn cluster_with_many_groups_converges() {
 #[test]
 fn manager_is_replaced_while_all_workers_fail() {
     let fault = |kind, text: &str| Fault::parse(kind, text).expect("a fault");
-    let faults = [fault(FaultKind::FailWorkers, "30s+10min"), fault(FaultKind::Kill, "managers.m2@7min")];
+    let faults = [
+        fault(FaultKind::FailWorkers, "30s+10min"),
+        fault(FaultKind::Kill, "managers.m2@7min"),
+    ];
     let run = with_groups(4, 24).run(0, &faults, 0, false);
     assert_eq!(run.violation, None);
-    let manager = run.recoveries.iter().find(|it| it.address.as_str() == "managers.m2").expect("its recovery");
-    assert!(manager.healthy_ms.is_some_and(|healthy_ms| healthy_ms < manager.faulted_ms + 60_000), "{manager:?}");
+    let manager = run
+        .recoveries
+        .iter()
+        .find(|it| it.address.as_str() == "managers.m2")
+        .expect("its recovery");
+    assert!(
+        manager
+            .healthy_ms
+            .is_some_and(|healthy_ms| healthy_ms < manager.faulted_ms + 60_000),
+        "{manager:?}"
+    );
 }
 
 #[test]
 fn managers_without_tasks_converge() {
-    let mut graph = SimulatedCluster::of_size(3, 2).expect("a cluster").graph().clone();
-    graph.groups[0].role.properties.insert("tasks".to_owned(), kit_graph::Value::Bool(false));
-    let simulator = Simulator::new(SimulatedCluster::new(graph.sealed()).expect("a cluster"), Policy::default());
+    let mut graph = SimulatedCluster::of_size(3, 2)
+        .expect("a cluster")
+        .graph()
+        .clone();
+    graph.groups[0]
+        .role
+        .properties
+        .insert("tasks".to_owned(), kit_graph::Value::Bool(false));
+    let simulator = Simulator::new(
+        SimulatedCluster::new(graph.sealed()).expect("a cluster"),
+        Policy::default(),
+    );
     let update = Fault::parse(FaultKind::Update, "10s").expect("a fault");
     assert_eq!(simulator.run(1, &[update], 0, false).violation, None);
 }

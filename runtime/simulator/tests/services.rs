@@ -3,20 +3,31 @@
 use std::collections::BTreeSet;
 
 use kit_model::{Policy, ServiceMode};
-use kit_simulator::{FAULTS, Fault, FaultKind, Run, SimulatedCluster, Simulator, StackService, shape_of};
+use kit_simulator::{
+    FAULTS, Fault, FaultKind, Run, SimulatedCluster, Simulator, StackService, shape_of,
+};
 
-/// Two replicas that need 40 s to start, a global service, and a database that is pinned to a manager.
+/// Two replicas that need 40 s to start, a global service, and a database that is pinned to a
+/// manager.
 fn stack() -> [StackService; 3] {
     let pinned = vec!["node.hostname == m2".to_owned()];
     [
-        StackService { start_ms: 40_000, ..StackService::new("web", ServiceMode::Replicated(2)) },
+        StackService {
+            start_ms: 40_000,
+            ..StackService::new("web", ServiceMode::Replicated(2))
+        },
         StackService::new("agent", ServiceMode::Global),
-        StackService { constraints: pinned, ..StackService::new("db", ServiceMode::Replicated(1)) },
+        StackService {
+            constraints: pinned,
+            ..StackService::new("db", ServiceMode::Replicated(1))
+        },
     ]
 }
 
 fn update(stack: &[StackService]) -> Run {
-    let cluster = SimulatedCluster::of_size(3, 8).expect("a cluster").with_stack(stack);
+    let cluster = SimulatedCluster::of_size(3, 8)
+        .expect("a cluster")
+        .with_stack(stack);
     let faults = [Fault::parse(FaultKind::Update, "10s").expect("a fault")];
     let run = Simulator::new(cluster, Policy::default()).run(0, &faults, 0, true);
     assert_eq!(run.violation, None);
@@ -27,7 +38,10 @@ fn update(stack: &[StackService]) -> Run {
 fn update_stops_only_the_pinned_service() {
     let run = update(&stack());
     let stopped = run.outages.iter().filter(|outage| outage.longest_ms > 0);
-    assert_eq!(Vec::from_iter(stopped.map(|outage| outage.service.as_str())), ["db"]);
+    assert_eq!(
+        Vec::from_iter(stopped.map(|outage| outage.service.as_str())),
+        ["db"]
+    );
 }
 
 #[test]
@@ -35,8 +49,16 @@ fn image_on_which_tasks_fail_stops_the_update_after_one_node() {
     let [web, mut agent, _] = stack();
     agent.fails_on_new_machines = true;
     let run = update(&[web, agent]);
-    let stop = run.lines.iter().position(|line| line.what.contains("updates and removals stopped")).expect("a stop");
-    assert!(run.lines[stop].what.contains("service agent"), "{}", run.lines[stop].what);
+    let stop = run
+        .lines
+        .iter()
+        .position(|line| line.what.contains("updates and removals stopped"))
+        .expect("a stop");
+    assert!(
+        run.lines[stop].what.contains("service agent"),
+        "{}",
+        run.lines[stop].what
+    );
     assert_eq!(
         run.lines[..stop]
             .iter()
@@ -45,17 +67,31 @@ fn image_on_which_tasks_fail_stops_the_update_after_one_node() {
             .count(),
         1
     );
-    assert!(run.outages.iter().all(|outage| outage.longest_ms == 0), "{:?}", run.outages);
+    assert!(
+        run.outages.iter().all(|outage| outage.longest_ms == 0),
+        "{:?}",
+        run.outages
+    );
 }
 
 #[test]
 fn random_schedules_keep_the_budgets() {
-    let simulator = |cluster: SimulatedCluster| Simulator::new(cluster.with_stack(&stack()), Policy::default());
-    let simulators: Vec<Simulator> =
-        SimulatedCluster::shapes().expect("the clusters").into_iter().map(simulator).collect();
+    let simulator =
+        |cluster: SimulatedCluster| Simulator::new(cluster.with_stack(&stack()), Policy::default());
+    let simulators: Vec<Simulator> = SimulatedCluster::shapes()
+        .expect("the clusters")
+        .into_iter()
+        .map(simulator)
+        .collect();
     let kinds: BTreeSet<FaultKind> = FAULTS.iter().map(|info| info.kind).collect();
     for seed in 1..=45 {
         let simulator = shape_of(seed, &simulators).expect("a cluster");
-        assert_eq!(simulator.run(seed, &simulator.schedule(seed, &kinds), 0, false).violation, None, "seed {seed}");
+        assert_eq!(
+            simulator
+                .run(seed, &simulator.schedule(seed, &kinds), 0, false)
+                .violation,
+            None,
+            "seed {seed}"
+        );
     }
 }

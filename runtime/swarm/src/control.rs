@@ -1,39 +1,70 @@
-//! Requests that change the Swarm: a node's role, availability and labels, the removal of a node, and temporary settings of services.
+//! Requests that change the Swarm: a node's role, availability and labels, the removal of a node,
+//! and temporary settings of services.
 
 use std::collections::HashMap;
 
 use bollard::models::{NodeSpec, NodeSpecAvailabilityEnum, NodeSpecRoleEnum};
 use bollard::query_parameters::{DeleteNodeOptions, UpdateNodeOptions};
-use kit_model::{Action, Admission, Availability, Call, CallError, ErrorClass, Node, NodeId, NodeRole, Outcome};
+use kit_model::{
+    Action, Admission, Availability, Call, CallError, ErrorClass, Node, NodeId, NodeRole, Outcome,
+};
 
 use crate::engine::{CALL_TIMEOUT, Engine, EngineError, Refusal, words_of};
 use crate::service_change;
 
-/// Sends one request. It changes only the version of the node that the call has. All other settings of the node stay.
+/// Sends one request. It changes only the version of the node that the call has. All other settings
+/// of the node stay.
 pub(crate) async fn send(engine: &Engine, call: &Call, admission: Admission<'_>) -> Outcome {
     match &call.action {
-        Action::SetAvailability { node, version, availability } => {
-            change(engine, node, *version, admission, |spec| set_availability(spec, *availability)).await
+        Action::SetAvailability {
+            node,
+            version,
+            availability,
+        } => {
+            change(engine, node, *version, admission, |spec| {
+                set_availability(spec, *availability)
+            })
+            .await
         }
-        Action::SetRole { node, version, role } => {
+        Action::SetRole {
+            node,
+            version,
+            role,
+        } => {
             let wanted = match role {
                 NodeRole::Manager => NodeSpecRoleEnum::MANAGER,
                 NodeRole::Worker => NodeSpecRoleEnum::WORKER,
             };
-            change(engine, node, *version, admission, |spec| spec.role = Some(wanted)).await
+            change(engine, node, *version, admission, |spec| {
+                spec.role = Some(wanted)
+            })
+            .await
         }
-        Action::SetLabels { node, version, labels } => {
-            let wanted: HashMap<String, String> =
-                labels.iter().map(|(name, value)| (name.clone(), value.clone())).collect();
-            change(engine, node, *version, admission, |spec| spec.labels = Some(wanted)).await
+        Action::SetLabels {
+            node,
+            version,
+            labels,
+        } => {
+            let wanted: HashMap<String, String> = labels
+                .iter()
+                .map(|(name, value)| (name.clone(), value.clone()))
+                .collect();
+            change(engine, node, *version, admission, |spec| {
+                spec.labels = Some(wanted)
+            })
+            .await
         }
         Action::RemoveNode { node } => remove(engine, node, admission).await,
-        Action::ChangeService { service, version, change } => {
-            service_change::send(engine, service, *version, change, admission).await
-        }
-        other => {
-            refused(ErrorClass::Fatal, "Unimplemented", &format!("\"{}\" is not a request for the Swarm", other.verb()))
-        }
+        Action::ChangeService {
+            service,
+            version,
+            change,
+        } => service_change::send(engine, service, *version, change, admission).await,
+        other => refused(
+            ErrorClass::Fatal,
+            "Unimplemented",
+            &format!("\"{}\" is not a request for the Swarm", other.verb()),
+        ),
     }
 }
 
@@ -46,10 +77,16 @@ pub(crate) fn set_availability(spec: &mut NodeSpec, availability: Availability) 
 }
 
 /// Changes a node for an operator, who needs no lease.
-pub(crate) async fn edit_node(engine: &Engine, node: &Node, edit: impl FnOnce(&mut NodeSpec)) -> Result<(), String> {
+pub(crate) async fn edit_node(
+    engine: &Engine,
+    node: &Node,
+    edit: impl FnOnce(&mut NodeSpec),
+) -> Result<(), String> {
     match change(engine, &node.id, node.version, &|| Ok(()), edit).await {
         Outcome::Done => Ok(()),
-        Outcome::NotSent(why) | Outcome::Unknown(why) | Outcome::Refused(CallError { message: why, .. }) => Err(why),
+        Outcome::NotSent(why)
+        | Outcome::Unknown(why)
+        | Outcome::Refused(CallError { message: why, .. }) => Err(why),
     }
 }
 
@@ -60,14 +97,21 @@ async fn change(
     admission: Admission<'_>,
     change: impl FnOnce(&mut NodeSpec),
 ) -> Outcome {
-    let found = match engine.send_request(CALL_TIMEOUT, async |docker| docker.inspect_node(node.as_str()).await).await {
+    let found = match engine
+        .send_request(CALL_TIMEOUT, async |docker| {
+            docker.inspect_node(node.as_str()).await
+        })
+        .await
+    {
         Ok(found) => found,
         Err(error) if error.is_missing(node.as_str()) => return no_such_node(node),
         Err(error) => return Outcome::NotSent(format!("cannot read node {node}: {error}")),
     };
     let current = found.version.and_then(|version| version.index);
     let Some(mut spec) = found.spec else {
-        return Outcome::NotSent(format!("the Swarm returned node {node} without its settings"));
+        return Outcome::NotSent(format!(
+            "the Swarm returned node {node} without its settings"
+        ));
     };
     // The Swarm would refuse the update, too.
     if current != Some(version) {
@@ -85,8 +129,11 @@ async fn change(
         return Outcome::NotSent(why);
     }
     let options = UpdateNodeOptions { version: named };
-    let sent =
-        engine.send_request(CALL_TIMEOUT, async |docker| docker.update_node(node.as_str(), spec, options).await).await;
+    let sent = engine
+        .send_request(CALL_TIMEOUT, async |docker| {
+            docker.update_node(node.as_str(), spec, options).await
+        })
+        .await;
     outcome(node, sent)
 }
 
@@ -96,7 +143,11 @@ async fn remove(engine: &Engine, node: &NodeId, admission: Admission<'_>) -> Out
     }
     // Without force, the Swarm refuses to remove a node that is up or votes.
     let options = Some(DeleteNodeOptions { force: false });
-    let sent = engine.send_request(CALL_TIMEOUT, async |docker| docker.delete_node(node.as_str(), options).await).await;
+    let sent = engine
+        .send_request(CALL_TIMEOUT, async |docker| {
+            docker.delete_node(node.as_str(), options).await
+        })
+        .await;
     match sent {
         // The node is gone already.
         Err(error) if error.is_missing(node.as_str()) => Outcome::Done,
@@ -120,9 +171,14 @@ pub(crate) fn outcome_of(sent: Result<(), EngineError>) -> Outcome {
     match sent {
         Ok(()) => Outcome::Done,
         Err(error) if error.is_out_of_sequence() => out_of_sequence(),
-        // With these statuses, the request was refused before it was proposed to the other managers. With any other one, it may have had an effect.
+        // With these statuses, the request was refused before it was proposed to the other
+        // managers. With any other one, it may have had an effect.
         Err(EngineError::Refused(Refusal { status, message })) if (400..500).contains(&status) => {
-            let class = if message.contains("last manager") { ErrorClass::Fatal } else { ErrorClass::NotYet };
+            let class = if message.contains("last manager") {
+                ErrorClass::Fatal
+            } else {
+                ErrorClass::NotYet
+            };
             refused(class, &code_of(status, &message), words_of(&message))
         }
         Err(error) => Outcome::Unknown(error.to_string()),
@@ -131,16 +187,26 @@ pub(crate) fn outcome_of(sent: Result<(), EngineError>) -> Outcome {
 
 /// Returns the Swarm's error code, which is only in the message.
 fn code_of(status: u16, message: &str) -> String {
-    let code = message.strip_prefix("rpc error: code = ").and_then(|rest| rest.split_once(" desc = "));
+    let code = message
+        .strip_prefix("rpc error: code = ")
+        .and_then(|rest| rest.split_once(" desc = "));
     code.map_or_else(|| status.to_string(), |(code, _)| code.to_owned())
 }
 
 fn no_such_node(node: &NodeId) -> Outcome {
-    refused(ErrorClass::Fatal, "NotFound", &format!("the Swarm has no node {node}"))
+    refused(
+        ErrorClass::Fatal,
+        "NotFound",
+        &format!("the Swarm has no node {node}"),
+    )
 }
 
 fn refused(class: ErrorClass, code: &str, message: &str) -> Outcome {
-    Outcome::Refused(CallError { class, code: code.to_owned(), message: message.to_owned() })
+    Outcome::Refused(CallError {
+        class,
+        code: code.to_owned(),
+        message: message.to_owned(),
+    })
 }
 
 #[cfg(test)]
@@ -161,7 +227,11 @@ mod tests {
     }
 
     fn drain() -> Call {
-        call(Action::SetAvailability { node: "n".into(), version: 7, availability: Availability::Drain })
+        call(Action::SetAvailability {
+            node: "n".into(),
+            version: 7,
+            availability: Availability::Drain,
+        })
     }
 
     fn node(version: u64) -> Reply {
@@ -191,16 +261,22 @@ mod tests {
         let body = asked[1].split_once(' ').unwrap().1.split_once(' ').unwrap();
         assert_eq!(body.0, "/nodes/n/update?version=7");
         let spec: serde_json::Value = serde_json::from_str(body.1).unwrap();
-        let expected =
-            serde_json::json!({ "Name": "x", "Labels": { "a": "b" }, "Role": "worker", "Availability": "drain" });
+        let expected = serde_json::json!({ "Name": "x", "Labels": { "a": "b" }, "Role": "worker", "Availability": "drain" });
         assert_eq!(spec, expected);
     }
 
     #[tokio::test]
     async fn unchanged_or_stale_node_sends_no_update() {
-        let active = call(Action::SetAvailability { node: "n".into(), version: 7, availability: Availability::Active });
+        let active = call(Action::SetAvailability {
+            node: "n".into(),
+            version: 7,
+            availability: Availability::Active,
+        });
         assert_eq!(sent(&active, vec![node(7)]).await.0, Outcome::Done);
-        assert_eq!(class(&sent(&active, vec![node(8)]).await.0), Some(ErrorClass::NotYet));
+        assert_eq!(
+            class(&sent(&active, vec![node(8)]).await.0),
+            Some(ErrorClass::NotYet)
+        );
     }
 
     #[tokio::test]
@@ -222,14 +298,30 @@ mod tests {
                      cluster. It must be demoted to worker before removal";
         let remove = call(Action::RemoveNode { node: "n".into() });
         let (outcome, _) = sent(&remove, vec![error_reply(400, voter)]).await;
-        let Outcome::Refused(error) = &outcome else { panic!("{outcome:?}") };
-        assert_eq!((error.class, error.code.as_str()), (ErrorClass::NotYet, "FailedPrecondition"));
+        let Outcome::Refused(error) = &outcome else {
+            panic!("{outcome:?}")
+        };
+        assert_eq!(
+            (error.class, error.code.as_str()),
+            (ErrorClass::NotYet, "FailedPrecondition")
+        );
         assert!(error.message.starts_with("node n is"), "{}", error.message);
-        let last =
-            error_reply(400, "rpc error: code = FailedPrecondition desc = attempting to demote the last manager");
-        assert_eq!(class(&sent(&drain(), vec![node(7), last]).await.0), Some(ErrorClass::Fatal));
-        let moved = error_reply(500, "rpc error: code = Unknown desc = update out of sequence");
-        assert_eq!(class(&sent(&drain(), vec![node(7), moved]).await.0), Some(ErrorClass::NotYet));
+        let last = error_reply(
+            400,
+            "rpc error: code = FailedPrecondition desc = attempting to demote the last manager",
+        );
+        assert_eq!(
+            class(&sent(&drain(), vec![node(7), last]).await.0),
+            Some(ErrorClass::Fatal)
+        );
+        let moved = error_reply(
+            500,
+            "rpc error: code = Unknown desc = update out of sequence",
+        );
+        assert_eq!(
+            class(&sent(&drain(), vec![node(7), moved]).await.0),
+            Some(ErrorClass::NotYet)
+        );
         for lost in [
             error_reply(500, "context deadline exceeded"),
             error_reply(503, "does not have a leader"),
@@ -243,9 +335,16 @@ mod tests {
     #[tokio::test]
     async fn removing_a_missing_node_succeeds() {
         let remove = call(Action::RemoveNode { node: "n".into() });
-        assert_eq!(sent(&remove, vec![error_reply(404, "node n not found")]).await.0, Outcome::Done);
+        assert_eq!(
+            sent(&remove, vec![error_reply(404, "node n not found")])
+                .await
+                .0,
+            Outcome::Done
+        );
         assert!(sent(&remove, vec![reply("")]).await.1[0].contains("force=false"));
-        let gone = sent(&drain(), vec![error_reply(404, "node n not found")]).await.0;
+        let gone = sent(&drain(), vec![error_reply(404, "node n not found")])
+            .await
+            .0;
         assert_eq!(class(&gone), Some(ErrorClass::Fatal));
     }
 }

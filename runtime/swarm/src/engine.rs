@@ -22,8 +22,8 @@ use tokio::time::timeout;
 /// Docker's default socket.
 pub const DEFAULT_SOCKET: &str = "/var/run/docker.sock";
 
-/// Timeout of a short request. Docker usually answers within 20 ms. If the Swarm leader is gone, it would wait for 20 s, even if it becomes the leader
-/// itself.
+/// Timeout of a short request. Docker usually answers within 20 ms. If the Swarm leader is gone, it
+/// would wait for 20 s, even if it becomes the leader itself.
 pub(crate) const QUERY_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Timeout of all other requests: as long as a lease lasts.
@@ -63,7 +63,8 @@ pub enum EngineError {
 }
 
 impl EngineError {
-    /// True if Docker answered that the Swarm has no leader. It does so with different HTTP statuses.
+    /// True if Docker answered that the Swarm has no leader. It does so with different HTTP
+    /// statuses.
     #[must_use]
     pub fn has_no_leader(&self) -> bool {
         matches!(self, Self::Refused(refusal) if is_no_leader_error(&refusal.message))
@@ -91,7 +92,10 @@ pub(crate) fn is_no_leader_error(message: &str) -> bool {
 /// Returns a message of Docker without the prefix of the RPC protocol.
 pub(crate) fn words_of(message: &str) -> &str {
     let message = message.trim();
-    match message.strip_prefix("rpc error: code = ").and_then(|rest| rest.split_once(" desc = ")) {
+    match message
+        .strip_prefix("rpc error: code = ")
+        .and_then(|rest| rest.split_once(" desc = "))
+    {
         Some((_, words)) => words_of(words),
         None => message,
     }
@@ -99,7 +103,9 @@ pub(crate) fn words_of(message: &str) -> &str {
 
 /// Address of a Docker Engine that is not a unix socket of this machine.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
-#[error("{setting} is {address}, and Kit reaches a Docker Engine only through a unix socket of this machine")]
+#[error(
+    "{setting} is {address}, and Kit reaches a Docker Engine only through a unix socket of this machine"
+)]
 pub struct SocketError {
     /// The setting that names it: `DOCKER_HOST`, or a Docker context.
     pub setting: String,
@@ -107,10 +113,12 @@ pub struct SocketError {
     pub address: String,
 }
 
-/// Returns the socket that the `docker` command of this user would use: that of `DOCKER_HOST`, or of the context in
-/// `DOCKER_CONTEXT` or `~/.docker/config.json`. The default is `/var/run/docker.sock`.
+/// Returns the socket that the `docker` command of this user would use: that of `DOCKER_HOST`, or
+/// of the context in `DOCKER_CONTEXT` or `~/.docker/config.json`. The default is
+/// `/var/run/docker.sock`.
 ///
-/// Source: docs.docker.com/engine/manage-resources/contexts, with the files as Docker 28 writes them.
+/// Source: docs.docker.com/engine/manage-resources/contexts, with the files as Docker 28 writes
+/// them.
 ///
 /// # Errors
 /// If the address is no unix socket.
@@ -131,17 +139,36 @@ fn socket_from(variable: impl Fn(&str) -> Option<OsString>) -> Result<PathBuf, S
     let Some(directory) = variable("DOCKER_CONFIG").map(PathBuf::from).or_else(home) else {
         return Ok(DEFAULT_SOCKET.into());
     };
-    let json = |path: &Path| serde_json::from_slice::<serde_json::Value>(&std::fs::read(path).ok()?).ok();
-    let current = || Some(json(&directory.join("config.json"))?.get("currentContext")?.as_str()?.to_owned());
-    let Some(context) = text("DOCKER_CONTEXT").or_else(current).filter(|name| !name.is_empty() && name != "default")
+    let json =
+        |path: &Path| serde_json::from_slice::<serde_json::Value>(&std::fs::read(path).ok()?).ok();
+    let current = || {
+        Some(
+            json(&directory.join("config.json"))?
+                .get("currentContext")?
+                .as_str()?
+                .to_owned(),
+        )
+    };
+    let Some(context) = text("DOCKER_CONTEXT")
+        .or_else(current)
+        .filter(|name| !name.is_empty() && name != "default")
     else {
         return Ok(DEFAULT_SOCKET.into());
     };
-    let contexts = std::fs::read_dir(directory.join("contexts/meta")).into_iter().flatten().flatten();
-    let found =
-        contexts.filter_map(|entry| json(&entry.path().join("meta.json"))).find(|meta| meta["Name"] == *context);
-    let address = found.as_ref().and_then(|meta| meta["Endpoints"]["docker"]["Host"].as_str());
-    socket(format!("the Docker context {context}"), address.unwrap_or("not defined").to_owned())
+    let contexts = std::fs::read_dir(directory.join("contexts/meta"))
+        .into_iter()
+        .flatten()
+        .flatten();
+    let found = contexts
+        .filter_map(|entry| json(&entry.path().join("meta.json")))
+        .find(|meta| meta["Name"] == *context);
+    let address = found
+        .as_ref()
+        .and_then(|meta| meta["Endpoints"]["docker"]["Host"].as_str());
+    socket(
+        format!("the Docker context {context}"),
+        address.unwrap_or("not defined").to_owned(),
+    )
 }
 
 impl Engine {
@@ -149,13 +176,20 @@ impl Engine {
     #[must_use]
     pub fn at(socket: impl Into<PathBuf>) -> Self {
         let socket = socket.into();
-        Self { display_name: socket.display().to_string(), socket, api_version: Arc::default() }
+        Self {
+            display_name: socket.display().to_string(),
+            socket,
+            api_version: Arc::default(),
+        }
     }
 
     /// Sets the name in error messages, for a socket that only forwards to Docker.
     #[must_use]
     pub fn with_display_name(self, name: impl Into<String>) -> Self {
-        Self { display_name: name.into(), ..self }
+        Self {
+            display_name: name.into(),
+            ..self
+        }
     }
 
     /// Returns the socket.
@@ -174,7 +208,9 @@ impl Engine {
         Answer: Future<Output = Result<T, Error>>,
     {
         let version = self.negotiate_version(time_limit).await?;
-        let answer = self.send_with_version(Some(version), time_limit, question).await;
+        let answer = self
+            .send_with_version(Some(version), time_limit, question)
+            .await;
         if let Err(EngineError::Refused(refusal)) = &answer
             && DockerApiVersion::is_refusal(refusal.status, &refusal.message)
         {
@@ -183,8 +219,13 @@ impl Engine {
         answer
     }
 
-    /// Sends one request without bollard's types, which drop the fields that they do not know. With a `body`, it is a POST.
-    pub(crate) async fn send_json(&self, path: &str, body: Option<&Value>) -> Result<Value, EngineError> {
+    /// Sends one request without bollard's types, which drop the fields that they do not know. With
+    /// a `body`, it is a POST.
+    pub(crate) async fn send_json(
+        &self,
+        path: &str,
+        body: Option<&Value>,
+    ) -> Result<Value, EngineError> {
         let version = self.negotiate_version(CALL_TIMEOUT).await?;
         let exchange = async {
             let url = DockerApiVersion::set_in_url(Some(version), &format!("http://docker{path}"));
@@ -193,7 +234,9 @@ impl Engine {
                 .uri(url.trim_start_matches("http://docker"))
                 .header("Host", "docker")
                 .header("Content-Type", "application/json")
-                .body(Full::new(Bytes::from(body.map(Value::to_string).unwrap_or_default())))?;
+                .body(Full::new(Bytes::from(
+                    body.map(Value::to_string).unwrap_or_default(),
+                )))?;
             let (mut sender, connection) =
                 http1::handshake(TokioIo::new(UnixStream::connect(&self.socket).await?)).await?;
             // The connection ends with the sender.
@@ -201,15 +244,25 @@ impl Engine {
             let answer = sender.send_request(request).await?;
             let status = answer.status();
             let bytes = answer.into_body().collect().await?.to_bytes();
-            Ok::<_, Box<dyn std::error::Error + Send + Sync>>((status, serde_json::from_slice::<Value>(&bytes)?))
+            Ok::<_, Box<dyn std::error::Error + Send + Sync>>((
+                status,
+                serde_json::from_slice::<Value>(&bytes)?,
+            ))
         };
-        let silent =
-            |why: String| EngineError::Silent(format!("Docker at {} does not answer: {why}", self.display_name));
+        let silent = |why: String| {
+            EngineError::Silent(format!(
+                "Docker at {} does not answer: {why}",
+                self.display_name
+            ))
+        };
         match timeout(CALL_TIMEOUT, exchange).await {
             Ok(Ok((status, answer))) if status.is_success() => Ok(answer),
             Ok(Ok((status, answer))) => {
                 let message = answer["message"].as_str().unwrap_or_default().to_owned();
-                Err(EngineError::Refused(Refusal { status: status.as_u16(), message }))
+                Err(EngineError::Refused(Refusal {
+                    status: status.as_u16(),
+                    message,
+                }))
             }
             Ok(Err(error)) => Err(silent(error.to_string())),
             Err(elapsed) => Err(silent(elapsed.to_string())),
@@ -217,21 +270,37 @@ impl Engine {
     }
 
     fn known_version(&self) -> MutexGuard<'_, Option<DockerApiVersion>> {
-        self.api_version.lock().unwrap_or_else(PoisonError::into_inner)
+        self.api_version
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
     }
 
-    async fn negotiate_version(&self, time_limit: Duration) -> Result<DockerApiVersion, EngineError> {
+    async fn negotiate_version(
+        &self,
+        time_limit: Duration,
+    ) -> Result<DockerApiVersion, EngineError> {
         let known = *self.known_version();
         if let Some(version) = known {
             return Ok(version);
         }
-        let served = self.send_with_version(None, time_limit, async |docker| docker.version().await).await?;
-        let version = DockerApiVersion::negotiate(served.api_version.as_deref(), served.min_api_version.as_deref());
+        let served = self
+            .send_with_version(None, time_limit, async |docker| docker.version().await)
+            .await?;
+        let version = DockerApiVersion::negotiate(
+            served.api_version.as_deref(),
+            served.min_api_version.as_deref(),
+        );
         *self.known_version() = version;
-        version.ok_or_else(|| EngineError::Silent(format!("Docker at {} names no API version", self.display_name)))
+        version.ok_or_else(|| {
+            EngineError::Silent(format!(
+                "Docker at {} names no API version",
+                self.display_name
+            ))
+        })
     }
 
-    /// Sends one request with this version in its path. Each has its own HTTP client, so that a new socket is found.
+    /// Sends one request with this version in its path. Each has its own HTTP client, so that a new
+    /// socket is found.
     pub(crate) async fn send_with_version<T, Answer>(
         &self,
         version: Option<DockerApiVersion>,
@@ -246,7 +315,9 @@ impl Engine {
             .map_err(|error| self.no_answer(error))?;
         // Bollard 0.21 drops the version that it is given.
         let docker = docker.with_request_modifier(move |mut request| {
-            if let Ok(uri) = DockerApiVersion::set_in_url(version, &request.uri().to_string()).parse() {
+            if let Ok(uri) =
+                DockerApiVersion::set_in_url(version, &request.uri().to_string()).parse()
+            {
                 *request.uri_mut() = uri;
             }
             request
@@ -263,16 +334,23 @@ impl Engine {
 
     fn no_answer(&self, error: Error) -> EngineError {
         match error {
-            Error::DockerResponseServerError { status_code, message } => {
-                EngineError::Refused(Refusal { status: status_code, message })
-            }
+            Error::DockerResponseServerError {
+                status_code,
+                message,
+            } => EngineError::Refused(Refusal {
+                status: status_code,
+                message,
+            }),
             other => {
                 // Only the innermost cause has details.
                 let mut cause: &dyn std::error::Error = &other;
                 while let Some(next) = cause.source() {
                     cause = next;
                 }
-                EngineError::Silent(format!("Docker at {} does not answer: {cause}", self.display_name))
+                EngineError::Silent(format!(
+                    "Docker at {} does not answer: {cause}",
+                    self.display_name
+                ))
             }
         }
     }
@@ -315,7 +393,8 @@ pub(crate) mod tests {
             Self::answering(move |_| answers.pop_front().expect("unexpected request"))
         }
 
-        /// Starts an engine that answers each request by `answer`, which gets the request line and the body.
+        /// Starts an engine that answers each request by `answer`, which gets the request line and
+        /// the body.
         pub(crate) fn answering(mut answer: impl FnMut(&str) -> Reply + Send + 'static) -> Self {
             let directory = tempfile::tempdir().unwrap();
             let socket = directory.path().join("docker.sock");
@@ -328,7 +407,8 @@ pub(crate) mod tests {
                 let mut kept = Vec::new();
                 while let Ok((mut stream, _)) = listener.accept().await {
                     let request = read_request(&mut stream).await;
-                    // As Docker 20.10, but it requires the version. Tests see the requests without it.
+                    // As Docker 20.10, but it requires the version. Tests see the requests without
+                    // it.
                     let answer = match request.split_once(" /v1.41/") {
                         Some((method, rest)) => {
                             let request = format!("{method} /{rest}");
@@ -340,23 +420,40 @@ pub(crate) mod tests {
                             negotiated.fetch_add(1, Ordering::SeqCst);
                             reply(r#"{"ApiVersion":"1.41","MinAPIVersion":"1.12"}"#)
                         }
-                        None => error_reply(400, &format!("wrong version in the request line: {request}")),
+                        None => error_reply(
+                            400,
+                            &format!("wrong version in the request line: {request}"),
+                        ),
                     };
                     match answer {
                         Reply::Complete(status, body) => {
-                            let head = format!("HTTP/1.1 {status} x\r\nContent-Type: application/json\r\n");
-                            let head = format!("{head}Connection: close\r\nContent-Length: {}\r\n\r\n", body.len());
-                            stream.write_all(&[head.as_bytes(), body.as_bytes()].concat()).await.unwrap();
+                            let head = format!(
+                                "HTTP/1.1 {status} x\r\nContent-Type: application/json\r\n"
+                            );
+                            let head = format!(
+                                "{head}Connection: close\r\nContent-Length: {}\r\n\r\n",
+                                body.len()
+                            );
+                            stream
+                                .write_all(&[head.as_bytes(), body.as_bytes()].concat())
+                                .await
+                                .unwrap();
                         }
-                        Reply::Incomplete => {
-                            stream.write_all(b"HTTP/1.1 200 x\r\nContent-Length: 99\r\n\r\n{").await.unwrap()
-                        }
+                        Reply::Incomplete => stream
+                            .write_all(b"HTTP/1.1 200 x\r\nContent-Length: 99\r\n\r\n{")
+                            .await
+                            .unwrap(),
                         Reply::Disconnect => drop(stream),
                         Reply::None => kept.push(stream),
                     }
                 }
             });
-            Self { engine: Engine::at(socket), asked, negotiations, _directory: directory }
+            Self {
+                engine: Engine::at(socket),
+                asked,
+                negotiations,
+                _directory: directory,
+            }
         }
 
         pub(crate) fn asked(&self) -> Vec<String> {
@@ -369,7 +466,10 @@ pub(crate) mod tests {
     }
 
     pub(crate) fn error_reply(status: u16, message: &str) -> Reply {
-        Reply::Complete(status, serde_json::json!({ "message": message }).to_string())
+        Reply::Complete(
+            status,
+            serde_json::json!({ "message": message }).to_string(),
+        )
     }
 
     /// Reads a request and returns its first line and body.
@@ -380,10 +480,19 @@ pub(crate) mod tests {
             if let Some((head, body)) = text.split_once("\r\n\r\n") {
                 let length = head
                     .lines()
-                    .find_map(|line| line.to_ascii_lowercase().strip_prefix("content-length: ")?.parse().ok())
+                    .find_map(|line| {
+                        line.to_ascii_lowercase()
+                            .strip_prefix("content-length: ")?
+                            .parse()
+                            .ok()
+                    })
                     .unwrap_or(0);
                 if body.len() >= length {
-                    let first = head.lines().next().unwrap_or_default().trim_end_matches(" HTTP/1.1");
+                    let first = head
+                        .lines()
+                        .next()
+                        .unwrap_or_default()
+                        .trim_end_matches(" HTTP/1.1");
                     return format!("{first} {body}").trim_end().to_owned();
                 }
             }
@@ -404,29 +513,61 @@ pub(crate) mod tests {
         };
         let socket = |variables: &[(&str, &str)]| {
             let config = ("DOCKER_CONFIG", directory.path().to_str().unwrap());
-            let find = |name: &str| variables.iter().chain([&config]).find(|(known, _)| *known == name);
-            socket_from(|name| find(name).map(|(_, value)| value.into())).map_err(|error| error.to_string())
+            let find = |name: &str| {
+                variables
+                    .iter()
+                    .chain([&config])
+                    .find(|(known, _)| *known == name)
+            };
+            socket_from(|name| find(name).map(|(_, value)| value.into()))
+                .map_err(|error| error.to_string())
         };
-        assert_eq!(socket(&[]), Ok(DEFAULT_SOCKET.into()), "without any setting");
+        assert_eq!(
+            socket(&[]),
+            Ok(DEFAULT_SOCKET.into()),
+            "without any setting"
+        );
         // Files as `docker context create` and `docker context use` write them.
         let context = |host: &str, name: &str| {
             format!(
                 r#"{{"Name":"{name}","Metadata":{{}},"Endpoints":{{"docker":{{"Host":"{host}","SkipTLSVerify":false}}}}}}"#
             )
         };
-        write("contexts/meta/1a/meta.json", &context("unix:///run/user/1000/docker.sock", "rootless"));
-        write("contexts/meta/2b/meta.json", &context("ssh://ops@build", "build"));
+        write(
+            "contexts/meta/1a/meta.json",
+            &context("unix:///run/user/1000/docker.sock", "rootless"),
+        );
+        write(
+            "contexts/meta/2b/meta.json",
+            &context("ssh://ops@build", "build"),
+        );
         write("config.json", r#"{"auths":{},"currentContext":"rootless"}"#);
         assert_eq!(socket(&[]), Ok("/run/user/1000/docker.sock".into()));
-        assert_eq!(socket(&[("DOCKER_CONTEXT", "default")]), Ok(DEFAULT_SOCKET.into()));
-        assert_eq!(socket(&[("DOCKER_HOST", "unix:///a.sock"), ("DOCKER_CONTEXT", "build")]), Ok("/a.sock".into()));
+        assert_eq!(
+            socket(&[("DOCKER_CONTEXT", "default")]),
+            Ok(DEFAULT_SOCKET.into())
+        );
+        assert_eq!(
+            socket(&[
+                ("DOCKER_HOST", "unix:///a.sock"),
+                ("DOCKER_CONTEXT", "build")
+            ]),
+            Ok("/a.sock".into())
+        );
         for (variable, value, address) in [
             ("DOCKER_CONTEXT", "build", "ssh://ops@build"),
             ("DOCKER_CONTEXT", "gone", "not defined"),
-            ("DOCKER_HOST", "tcp://127.0.0.1:2375", "tcp://127.0.0.1:2375"),
+            (
+                "DOCKER_HOST",
+                "tcp://127.0.0.1:2375",
+                "tcp://127.0.0.1:2375",
+            ),
         ] {
             let error = socket(&[(variable, value)]).unwrap_err();
-            assert!(error.contains(address) && error.contains("unix socket"), "{error}");
+            assert!(
+                error.contains(address) && error.contains("unix socket"),
+                "{error}"
+            );
         }
     }
 
@@ -440,12 +581,21 @@ pub(crate) mod tests {
     #[tokio::test]
     async fn unreachable_engine_gives_no_answer() {
         let gone = Engine::at("/nowhere/docker.sock");
-        let error = gone.send_request(QUERY_TIMEOUT, async |docker| docker.version().await).await.unwrap_err();
-        assert!(matches!(&error, EngineError::Silent(why) if why.contains("/nowhere/docker.sock")), "{error:?}");
+        let error = gone
+            .send_request(QUERY_TIMEOUT, async |docker| docker.version().await)
+            .await
+            .unwrap_err();
+        assert!(
+            matches!(&error, EngineError::Silent(why) if why.contains("/nowhere/docker.sock")),
+            "{error:?}"
+        );
         for answer in [Reply::Incomplete, Reply::Disconnect] {
             let fake = FakeEngine::with_replies(vec![answer]);
-            let error =
-                fake.engine.send_request(QUERY_TIMEOUT, async |docker| docker.version().await).await.unwrap_err();
+            let error = fake
+                .engine
+                .send_request(QUERY_TIMEOUT, async |docker| docker.version().await)
+                .await
+                .unwrap_err();
             assert!(matches!(error, EngineError::Silent(_)), "{error:?}");
         }
     }
@@ -453,8 +603,12 @@ pub(crate) mod tests {
     #[tokio::test]
     async fn version_is_negotiated_once_and_again_after_a_refusal() {
         let too_old = "client version 1.41 is too old. Minimum supported API version is 1.44";
-        let fake = FakeEngine::with_replies(vec![reply("{}"), error_reply(400, too_old), reply("{}")]);
-        let info = || fake.engine.send_request(QUERY_TIMEOUT, async |docker| docker.info().await);
+        let fake =
+            FakeEngine::with_replies(vec![reply("{}"), error_reply(400, too_old), reply("{}")]);
+        let info = || {
+            fake.engine
+                .send_request(QUERY_TIMEOUT, async |docker| docker.info().await)
+        };
         info().await.unwrap();
         assert_eq!(info().await.unwrap_err().to_string(), too_old);
         assert_eq!(fake.negotiations.load(Ordering::SeqCst), 1);
@@ -466,7 +620,14 @@ pub(crate) mod tests {
     async fn request_times_out() {
         let fake = FakeEngine::with_replies(vec![Reply::None]);
         let time_limit = Duration::from_millis(50);
-        let error = fake.engine.send_request(time_limit, async |docker| docker.version().await).await.unwrap_err();
-        assert!(matches!(&error, EngineError::Silent(why) if why.contains("did not answer within")), "{error:?}");
+        let error = fake
+            .engine
+            .send_request(time_limit, async |docker| docker.version().await)
+            .await
+            .unwrap_err();
+        assert!(
+            matches!(&error, EngineError::Silent(why) if why.contains("did not answer within")),
+            "{error:?}"
+        );
     }
 }

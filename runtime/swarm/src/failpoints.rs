@@ -1,13 +1,16 @@
-//! Failpoints: named places at which a test can kill this process, as `kill -9` does. Only in builds with debug assertions.
+//! Failpoints: named places at which a test can kill this process, as `kill -9` does. Only in
+//! builds with debug assertions.
 //!
-//! A test names a failpoint in the directory `/run/kit/failpoints`, or in that of the variable `KIT_FAILPOINTS`:
+//! A test names a failpoint in the directory `/run/kit/failpoints`, or in that of the variable
+//! `KIT_FAILPOINTS`:
 //!
-//! - `armed` has one line: `POINT`, `POINT N` for the Nth pass, or `POINT N DETAIL` for the Nth pass with this detail.
+//! - `armed` has one line: `POINT`, `POINT N` for the Nth pass, or `POINT N DETAIL` for the Nth
+//!   pass with this detail.
 //! - The process renames `armed` to `died` before it dies, so that only one process dies.
 //! - If the file `passed` exists, each pass adds a line to it.
 //!
-//! Only the user of the process may be able to write the directory and the file. The crate `fail` ends a thread by a panic, which a
-//! controller survives.
+//! Only the user of the process may be able to write the directory and the file. The crate `fail`
+//! ends a thread by a panic, which a controller survives.
 
 #[cfg(debug_assertions)]
 mod armed;
@@ -52,7 +55,8 @@ points! {
     CallToSend = "call-to-send",
     /// The join ticket of a new machine was created; its machine was not requested yet.
     TicketCreated = "ticket-created",
-    /// The lease guard admitted a request of a call (its verb), which was not sent yet. A call has one or more requests.
+    /// The lease guard admitted a request of a call (its verb), which was not sent yet. A call has
+    /// one or more requests.
     CallAdmitted = "call-admitted",
     /// A call (its verb) was answered; the controller has not processed the answer.
     CallAnswered = "call-answered",
@@ -60,7 +64,8 @@ points! {
     EngineToStop = "engine-to-stop",
     /// The leader's Docker Engine was stopped.
     EngineStopped = "engine-stopped",
-    /// Before the start of this machine's Docker Engine, because the Swarm has no leader although enough managers run.
+    /// Before the start of this machine's Docker Engine, because the Swarm has no leader although
+    /// enough managers run.
     EngineToStart = "engine-to-start",
     /// This machine's Docker Engine was started.
     EngineStarted = "engine-started",
@@ -68,20 +73,22 @@ points! {
     RedemptionToWrite = "redemption-to-write",
     /// The cluster state has a ticket as redeemed; the machine was not answered yet.
     RedemptionWritten = "redemption-written",
-    /// The Swarm's join tokens were rotated (`managers` or `workers`); the cluster state still has them as used.
+    /// The Swarm's join tokens were rotated (`managers` or `workers`); the cluster state still has
+    /// them as used.
     TokensChanged = "tokens-changed",
     /// A command has stored a revision in the Swarm; the cluster state does not name it yet.
     CommitRevisionPut = "commit-revision-put",
     /// A command has committed the cluster state; its local copy is not written yet.
     CommitWritten = "commit-written",
-    /// A request of a command (its verb), sent before the cluster is formed or by `kitc recover`, was admitted but not sent yet.
+    /// A request of a command (its verb), sent before the cluster is formed or by `kitc recover`,
+    /// was admitted but not sent yet.
     OperatorCallAdmitted = "operator-call-admitted",
     /// A call of a command (its verb) was answered; the command has not processed the answer.
     OperatorCallAnswered = "operator-call-answered",
 }
 
-/// Passes a failpoint. `detail` distinguishes the passes of one point, such as the verb of a call. The process dies here if a test
-/// armed the failpoint.
+/// Passes a failpoint. `detail` distinguishes the passes of one point, such as the verb of a call.
+/// The process dies here if a test armed the failpoint.
 #[cfg(debug_assertions)]
 pub fn fail_point(point: Point, detail: &str) {
     armed::fail_point(point, detail);

@@ -1,6 +1,8 @@
-//! Client of a Docker Swarm: its leader and nodes, and the cluster state with its revisions, which are stored in the Swarm's configs.
+//! Client of a Docker Swarm: its leader and nodes, and the cluster state with its revisions, which
+//! are stored in the Swarm's configs.
 //!
-//! All requests use a unix socket. Each has a timeout and is sent once. This crate makes no decisions.
+//! All requests use a unix socket. Each has a timeout and is sent once. This crate makes no
+//! decisions.
 
 mod control;
 mod engine;

@@ -1,4 +1,5 @@
-//! Docker as a service of this machine. The Swarm leader stops and starts it, for example before its own machine is replaced.
+//! Docker as a service of this machine. The Swarm leader stops and starts it, for example before
+//! its own machine is replaced.
 
 use std::fmt;
 use std::process::Stdio;
@@ -29,7 +30,8 @@ pub trait EngineService: fmt::Debug + Send + Sync {
     /// If it cannot be started.
     async fn start(&self) -> Result<(), String>;
 
-    /// Returns the reason of an engine that keeps failing, if its service manager no longer starts it: its last log lines.
+    /// Returns the reason of an engine that keeps failing, if its service manager no longer starts
+    /// it: its last log lines.
     async fn failure(&self) -> Option<String> {
         None
     }
@@ -49,24 +51,50 @@ pub struct ServiceCommands {
 }
 
 impl ServiceCommands {
-    /// The units of systemd. The socket's unit stops too: otherwise the next request would start Docker again.
+    /// The units of systemd. The socket's unit stops too: otherwise the next request would start
+    /// Docker again.
     #[must_use]
     pub fn of_systemd() -> Self {
         // Docker's unit allows three starts a minute. Failed starts by systemd itself count too.
-        let before_start = words(&["systemctl", "reset-failed", "docker.service", "docker.socket"]);
+        let before_start = words(&[
+            "systemctl",
+            "reset-failed",
+            "docker.service",
+            "docker.socket",
+        ]);
         let has_failed = words(&["systemctl", "is-failed", "--quiet", "docker.service"]);
         // Lines by Docker alone, without those of systemd about it.
-        let log = words(&["journalctl", "--no-pager", "-o", "cat", "-n", "200", "_SYSTEMD_UNIT=docker.service"]);
+        let log = words(&[
+            "journalctl",
+            "--no-pager",
+            "-o",
+            "cat",
+            "-n",
+            "200",
+            "_SYSTEMD_UNIT=docker.service",
+        ]);
         let stop = words(&["systemctl", "stop", "docker.socket", "docker.service"]);
         // A start must not cancel a stop: the boot stops Docker before it mounts the volume.
         let start = words(&["systemctl", "start", "--job-mode=fail", "docker.service"]);
-        Self { stop, start, before_start, has_failed, log }
+        Self {
+            stop,
+            start,
+            before_start,
+            has_failed,
+            log,
+        }
     }
 
     /// Commands for a machine without systemd.
     #[must_use]
     pub fn of_commands(stop: Vec<String>, start: Vec<String>) -> Self {
-        Self { stop, start, before_start: Vec::new(), has_failed: Vec::new(), log: Vec::new() }
+        Self {
+            stop,
+            start,
+            before_start: Vec::new(),
+            has_failed: Vec::new(),
+            log: Vec::new(),
+        }
     }
 }
 
@@ -84,15 +112,23 @@ impl EngineService for ServiceCommands {
         if !self.before_start.is_empty() {
             let _ = run_command(&self.before_start).await;
         }
-        let Err(why) = run_command(&self.start).await else { return Ok(()) };
-        Err(self.last_words().await.map_or(why.clone(), |words| format!("{why}; Docker's log ends with: {words}")))
+        let Err(why) = run_command(&self.start).await else {
+            return Ok(());
+        };
+        Err(self.last_words().await.map_or(why.clone(), |words| {
+            format!("{why}; Docker's log ends with: {words}")
+        }))
     }
 
     async fn failure(&self) -> Option<String> {
         if self.has_failed.is_empty() || run_command(&self.has_failed).await.is_err() {
             return None;
         }
-        Some(self.last_words().await.unwrap_or_else(|| "its log is empty".to_owned()))
+        Some(
+            self.last_words()
+                .await
+                .unwrap_or_else(|| "its log is empty".to_owned()),
+        )
     }
 }
 
@@ -105,37 +141,65 @@ impl ServiceCommands {
     }
 }
 
-/// Returns the lines of Docker's log that say why it ended: the last panic or fatal error, otherwise the last three lines.
+/// Returns the lines of Docker's log that say why it ended: the last panic or fatal error,
+/// otherwise the last three lines.
 fn reason_in(log: &str) -> Option<String> {
-    let lines: Vec<&str> = log.lines().map(str::trim).filter(|line| !line.is_empty()).collect();
-    let is_reason =
-        |line: &&&str| ["panic: ", "failed to start daemon", "level=fatal"].iter().any(|it| line.contains(it));
+    let lines: Vec<&str> = log
+        .lines()
+        .map(str::trim)
+        .filter(|line| !line.is_empty())
+        .collect();
+    let is_reason = |line: &&&str| {
+        ["panic: ", "failed to start daemon", "level=fatal"]
+            .iter()
+            .any(|it| line.contains(it))
+    };
     let reason = lines.iter().rfind(is_reason).map(|line| (*line).to_owned());
-    reason.or_else(|| Some(lines[lines.len().saturating_sub(LAST_LINES)..].join(" | ")).filter(|text| !text.is_empty()))
+    reason.or_else(|| {
+        Some(lines[lines.len().saturating_sub(LAST_LINES)..].join(" | "))
+            .filter(|text| !text.is_empty())
+    })
 }
 
 /// Runs a program with its arguments and returns its output.
 ///
 /// # Errors
-/// If it cannot be run, fails, or takes more than 90 s: the reason, with the end of its standard error.
+/// If it cannot be run, fails, or takes more than 90 s: the reason, with the end of its standard
+/// error.
 pub async fn run_command(command: &[impl AsRef<str>]) -> Result<String, String> {
     let words: Vec<&str> = command.iter().map(AsRef::as_ref).collect();
     let command_line = words.join(" ");
-    let Some((program, arguments)) = words.split_first() else { return Err("no command".to_owned()) };
+    let Some((program, arguments)) = words.split_first() else {
+        return Err("no command".to_owned());
+    };
     let mut child = Command::new(program);
-    child.args(arguments).stdin(Stdio::null()).kill_on_drop(true);
+    child
+        .args(arguments)
+        .stdin(Stdio::null())
+        .kill_on_drop(true);
     match timeout(TIME_LIMIT, child.output()).await {
-        Ok(Ok(output)) if output.status.success() => Ok(String::from_utf8_lossy(&output.stdout).into_owned()),
+        Ok(Ok(output)) if output.status.success() => {
+            Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+        }
         Ok(Ok(output)) => {
             let text = String::from_utf8_lossy(&output.stderr);
             // systemctl ends with a line that only names other commands.
-            let lines = text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with("See \""));
+            let lines = text
+                .lines()
+                .map(str::trim)
+                .filter(|line| !line.is_empty() && !line.starts_with("See \""));
             let last: Vec<&str> = lines.collect();
             let last = last[last.len().saturating_sub(LAST_LINES)..].join(" ");
-            Err(format!("`{command_line}` failed ({}): {last}", output.status))
+            Err(format!(
+                "`{command_line}` failed ({}): {last}",
+                output.status
+            ))
         }
         Ok(Err(error)) => Err(format!("cannot run `{command_line}`: {error}")),
-        Err(_) => Err(format!("`{command_line}` did not finish within {} s", TIME_LIMIT.as_secs())),
+        Err(_) => Err(format!(
+            "`{command_line}` did not finish within {} s",
+            TIME_LIMIT.as_secs()
+        )),
     }
 }
 
@@ -149,21 +213,38 @@ mod tests {
         let fails = "echo 'Job for docker.service failed because the control process exited with error code.' >&2
                      echo 'See \"systemctl status docker.service\" for details.' >&2; exit 1";
         let service = ServiceCommands {
-            log: words(&["printf", "level=info msg=x\nfailed to start daemon: no NAT\nlevel=info msg=y\n"]),
+            log: words(&[
+                "printf",
+                "level=info msg=x\nfailed to start daemon: no NAT\nlevel=info msg=y\n",
+            ]),
             has_failed: words(&["true"]),
             ..ServiceCommands::of_commands(Vec::new(), words(&["sh", "-c", fails]))
         };
         let why = service.start().await.unwrap_err();
         assert!(
-            why.ends_with("exited with error code.; Docker's log ends with: failed to start daemon: no NAT"),
+            why.ends_with(
+                "exited with error code.; Docker's log ends with: failed to start daemon: no NAT"
+            ),
             "{why}"
         );
-        assert_eq!(service.failure().await.unwrap(), "failed to start daemon: no NAT");
-        assert_eq!(ServiceCommands { has_failed: words(&["false"]), ..service }.failure().await, None);
+        assert_eq!(
+            service.failure().await.unwrap(),
+            "failed to start daemon: no NAT"
+        );
+        assert_eq!(
+            ServiceCommands {
+                has_failed: words(&["false"]),
+                ..service
+            }
+            .failure()
+            .await,
+            None
+        );
         // dockerd 28.5 with a Raft log that lost its end.
-        let panic =
-            "panic: tocommit(9) is out of range [lastIndex(4)]. Was the raft log corrupted, truncated, or lost?";
-        let log = format!("level=info msg=x\n{panic}\ngoroutine 1 [running]:\nmain.main()\n\t/go/main.go:1\n");
+        let panic = "panic: tocommit(9) is out of range [lastIndex(4)]. Was the raft log corrupted, truncated, or lost?";
+        let log = format!(
+            "level=info msg=x\n{panic}\ngoroutine 1 [running]:\nmain.main()\n\t/go/main.go:1\n"
+        );
         assert_eq!(reason_in(&log).unwrap(), panic);
         assert_eq!(reason_in("a\nb\n\nc\nd\n").unwrap(), "b | c | d");
         assert_eq!(reason_in("\n"), None);

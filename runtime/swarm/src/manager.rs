@@ -11,14 +11,17 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use bollard::models;
-use bollard::models::{LocalNodeState, NodeSpec, NodeSpecAvailabilityEnum, NodeSpecRoleEnum, SwarmInfo};
+use bollard::models::{
+    LocalNodeState, NodeSpec, NodeSpecAvailabilityEnum, NodeSpecRoleEnum, SwarmInfo,
+};
 use bollard::query_parameters::ListNodesOptions;
 use kit_graph::{ClusterKey, KEY_BYTES, SecretText, Secrets};
 use kit_model::{
-    Address, Admission, Availability, BootDocument, CaDigest, Call, Claim, ClusterState, ClusterUid, CommitResult,
-    Generation, IpNet, JoinCredentials, LeaderDetector, Leadership, MEMBER_LABEL, ManagerStatus, Node, NodeId,
-    NodeRole, NodeState, Outcome, Reachability, RevisionId, StateStore, StateVersion, StoreError, SwarmControl,
-    SwarmPin, SwarmView, Ticket, TicketKey, Versioned, Workload,
+    Address, Admission, Availability, BootDocument, CaDigest, Call, Claim, ClusterState,
+    ClusterUid, CommitResult, Generation, IpNet, JoinCredentials, LeaderDetector, Leadership,
+    MEMBER_LABEL, ManagerStatus, Node, NodeId, NodeRole, NodeState, Outcome, Reachability,
+    RevisionId, StateStore, StateVersion, StoreError, SwarmControl, SwarmPin, SwarmView, Ticket,
+    TicketKey, Versioned, Workload,
 };
 use tokio::sync::Mutex;
 use tokio::task::JoinSet;
@@ -26,13 +29,16 @@ use tokio::time::{sleep, timeout};
 use x509_parser::pem::Pem;
 
 use crate::control;
-use crate::engine::{CALL_TIMEOUT, Engine, EngineError, QUERY_TIMEOUT, is_no_leader_error, words_of};
+use crate::engine::{
+    CALL_TIMEOUT, Engine, EngineError, QUERY_TIMEOUT, is_no_leader_error, words_of,
+};
 use crate::local_engine::EngineService;
 use crate::names::{ADDRESS_LABEL, GENERATION_LABEL, InvalidUid, Names, UID_LABEL};
 use crate::store::{all_named, cluster_state, key, remove, revisions, secrets};
 use crate::workload::list_services;
 
-/// Maximum number of CA certificates of a Swarm that are used. There is one, and a second during a rotation. Each is part of every boot document.
+/// Maximum number of CA certificates of a Swarm that are used. There is one, and a second during a
+/// rotation. Each is part of every boot document.
 const MAX_CA_CERTIFICATES: usize = 4;
 
 /// The Docker Engine of a manager.
@@ -48,21 +54,38 @@ pub struct ManagerEngine {
 }
 
 impl ManagerEngine {
-    /// Returns the manager of the cluster `uid` at `engine`, which `service` stops and starts. Sends nothing.
+    /// Returns the manager of the cluster `uid` at `engine`, which `service` stops and starts.
+    /// Sends nothing.
     ///
     /// # Errors
     /// If the ID cannot be part of a name.
-    pub fn new(engine: Engine, uid: ClusterUid, service: Arc<dyn EngineService>) -> Result<Self, InvalidUid> {
+    pub fn new(
+        engine: Engine,
+        uid: ClusterUid,
+        service: Arc<dyn EngineService>,
+    ) -> Result<Self, InvalidUid> {
         let names = Names::of(&uid)?;
-        Ok(Self { engine, uid, names, service, own_node: Arc::default(), writing: Arc::default() })
+        Ok(Self {
+            engine,
+            uid,
+            names,
+            service,
+            own_node: Arc::default(),
+            writing: Arc::default(),
+        })
     }
 
-    /// Returns a manager that only reads and commits. Requests to stop or start its Docker Engine fail.
+    /// Returns a manager that only reads and commits. Requests to stop or start its Docker Engine
+    /// fail.
     ///
     /// # Errors
     /// As [`Self::new`].
     pub fn without_service(engine: Engine, uid: ClusterUid) -> Result<Self, InvalidUid> {
-        Self::new(engine, uid, Arc::new(crate::ServiceCommands::of_commands(Vec::new(), Vec::new())))
+        Self::new(
+            engine,
+            uid,
+            Arc::new(crate::ServiceCommands::of_commands(Vec::new(), Vec::new())),
+        )
     }
 
     /// Returns the client of the Docker Engine.
@@ -76,7 +99,9 @@ impl ManagerEngine {
     /// # Errors
     /// If the Swarm does not answer, or the key is invalid.
     pub async fn key(&self) -> Result<Option<ClusterKey>, StoreError> {
-        Ok(key::read(&self.engine, &self.names.key()).await?.map(ClusterKey::new))
+        Ok(key::read(&self.engine, &self.names.key())
+            .await?
+            .map(ClusterKey::new))
     }
 
     /// Stores the key of a cluster that has none yet. Returns false if it has another one.
@@ -87,16 +112,24 @@ impl ManagerEngine {
         key::store(&self.engine, &self.names.key(), key.expose()).await
     }
 
-    /// Stores secrets of the cluster, by fingerprint. Returns those of `needed` that the Swarm still lacks.
+    /// Stores secrets of the cluster, by fingerprint. Returns those of `needed` that the Swarm
+    /// still lacks.
     ///
     /// # Errors
     /// If the Swarm does not answer.
-    pub async fn store_secrets(&self, secrets: &Secrets, needed: &[String]) -> Result<Vec<String>, StoreError> {
+    pub async fn store_secrets(
+        &self,
+        secrets: &Secrets,
+        needed: &[String],
+    ) -> Result<Vec<String>, StoreError> {
         for (fingerprint, secret) in secrets.iter() {
             secrets::put(&self.engine, &self.names, fingerprint, secret).await?;
         }
         let mut missing = Vec::new();
-        for fingerprint in needed.iter().filter(|fingerprint| secrets.get(fingerprint).is_none()) {
+        for fingerprint in needed
+            .iter()
+            .filter(|fingerprint| secrets.get(fingerprint).is_none())
+        {
             if self.secret(fingerprint).await?.is_none() {
                 missing.push(fingerprint.clone());
             }
@@ -117,16 +150,23 @@ impl ManagerEngine {
     /// # Errors
     /// If the Swarm does not answer, or lacks the node.
     pub async fn record_member(&self, node: &NodeId, member: &Address) -> Result<(), String> {
-        let found = self.nodes().await?.nodes.into_iter().find(|found| found.id == *node);
+        let found = self
+            .nodes()
+            .await?
+            .nodes
+            .into_iter()
+            .find(|found| found.id == *node);
         let found = found.ok_or_else(|| format!("the Swarm has no node {node}"))?;
         control::edit_node(&self.engine, &found, |spec| {
-            spec.labels.get_or_insert_default().insert(MEMBER_LABEL.to_owned(), member.to_string());
+            spec.labels
+                .get_or_insert_default()
+                .insert(MEMBER_LABEL.to_owned(), member.to_string());
         })
         .await
     }
 
-    /// Deletes the cluster's configs, and Kit's labels of all nodes. A node that Kit has drained gets its availability back. Only for a Swarm that Kit no
-    /// longer manages. May be repeated.
+    /// Deletes the cluster's configs, and Kit's labels of all nodes. A node that Kit has drained
+    /// gets its availability back. Only for a Swarm that Kit no longer manages. May be repeated.
     ///
     /// # Errors
     /// If the Swarm does not answer.
@@ -139,19 +179,29 @@ impl ManagerEngine {
             .map(|cluster_state| cluster_state.value.operations)
             .unwrap_or_default();
         for node in self.nodes().await?.nodes {
-            let recorded = node.labels.get(MEMBER_LABEL).map(|member| Address::from(member.as_str()));
+            let recorded = node
+                .labels
+                .get(MEMBER_LABEL)
+                .map(|member| Address::from(member.as_str()));
             let member = recorded.or_else(|| Some(node.claim.as_ref()?.address.clone()));
             let operation = member.and_then(|member| operations.get(&member));
             let edit = |spec: &mut NodeSpec| {
-                spec.labels.iter_mut().for_each(|labels| labels.retain(|name, _| !name.starts_with("kit.")));
+                spec.labels
+                    .iter_mut()
+                    .for_each(|labels| labels.retain(|name, _| !name.starts_with("kit.")));
                 if let Some(former) = operation.and_then(|operation| operation.availability) {
                     control::set_availability(spec, former);
                 }
             };
             control::edit_node(&self.engine, &node, edit).await?;
         }
-        for config in all_named(&self.engine, self.names.prefix()).await.map_err(|error| error.to_string())? {
-            remove(&self.engine, &config.id).await.map_err(|error| error.to_string())?;
+        for config in all_named(&self.engine, self.names.prefix())
+            .await
+            .map_err(|error| error.to_string())?
+        {
+            remove(&self.engine, &config.id)
+                .await
+                .map_err(|error| error.to_string())?;
         }
         Ok(())
     }
@@ -165,16 +215,17 @@ impl ManagerEngine {
         if let Some(stored) = key::read(&self.engine, &name).await? {
             return Ok(TicketKey::new(stored));
         }
-        let new =
-            random_key().map_err(|error| StoreError::Unavailable(format!("cannot read /dev/urandom: {error}")))?;
+        let new = random_key().map_err(|error| {
+            StoreError::Unavailable(format!("cannot read /dev/urandom: {error}"))
+        })?;
         if key::store(&self.engine, &name, &new).await? {
             return Ok(TicketKey::new(new));
         }
         // Another process created it first.
         let stored = key::read(&self.engine, &name).await?;
-        stored
-            .map(TicketKey::new)
-            .ok_or_else(|| StoreError::Corrupt(format!("config {name} was deleted by another process")))
+        stored.map(TicketKey::new).ok_or_else(|| {
+            StoreError::Corrupt(format!("config {name} was deleted by another process"))
+        })
     }
 }
 
@@ -196,7 +247,10 @@ impl SwarmControl for ManagerEngine {
     }
 
     async fn overlay_pools(&self) -> Result<Vec<IpNet>, String> {
-        self.engine.overlay_pools().await.map_err(|error| error.to_string())
+        self.engine
+            .overlay_pools()
+            .await
+            .map_err(|error| error.to_string())
     }
 
     async fn send(&self, call: &Call, admission: Admission<'_>) -> Outcome {
@@ -211,14 +265,21 @@ impl SwarmControl for ManagerEngine {
         self.service.start().await
     }
 
-    async fn join_credentials(&self, boot: &BootDocument) -> Result<Option<JoinCredentials>, String> {
+    async fn join_credentials(
+        &self,
+        boot: &BootDocument,
+    ) -> Result<Option<JoinCredentials>, String> {
         // A machine without known managers joins no Swarm.
         if boot.seed || boot.manager_ips.is_empty() {
             return Ok(None);
         }
         let key = self.ticket_key().await.map_err(|error| error.to_string())?;
         let ticket = Ticket::of(&key, &boot.uid, &boot.address, boot.generation);
-        let pin = self.engine.swarm_pin().await.map_err(|error| error.to_string())?;
+        let pin = self
+            .engine
+            .swarm_pin()
+            .await
+            .map_err(|error| error.to_string())?;
         Ok(Some(JoinCredentials { ticket, pin }))
     }
 }
@@ -264,28 +325,53 @@ impl Engine {
     /// If Docker does not answer, or is not a manager.
     pub async fn swarm_pin(&self) -> Result<SwarmPin, EngineError> {
         let swarm = self.swarm().await?;
-        let root = swarm.tls_info.and_then(|tls| tls.trust_root).unwrap_or_default();
+        let root = swarm
+            .tls_info
+            .and_then(|tls| tls.trust_root)
+            .unwrap_or_default();
         let certificates = Pem::iter_from_buffer(root.as_bytes()).take(MAX_CA_CERTIFICATES);
-        let ca: Vec<CaDigest> =
-            certificates.filter_map(Result::ok).map(|pem| CaDigest::of_der(&pem.contents)).collect();
+        let ca: Vec<CaDigest> = certificates
+            .filter_map(Result::ok)
+            .map(|pem| CaDigest::of_der(&pem.contents))
+            .collect();
         let (managers, ips) = self.managers().await?;
         match swarm.id {
             Some(swarm) if !swarm.is_empty() && !ca.is_empty() && !managers.is_empty() => {
-                Ok(SwarmPin { swarm, ca, managers, ips })
+                Ok(SwarmPin {
+                    swarm,
+                    ca,
+                    managers,
+                    ips,
+                })
             }
-            _ => Err(EngineError::Silent("Docker did not return the Swarm's ID, CA and managers".to_owned())),
+            _ => Err(EngineError::Silent(
+                "Docker did not return the Swarm's ID, CA and managers".to_owned(),
+            )),
         }
     }
 
-    /// Returns the node IDs of the voting managers, and the IP addresses that they advertise. Both are sorted.
+    /// Returns the node IDs of the voting managers, and the IP addresses that they advertise. Both
+    /// are sorted.
     async fn managers(&self) -> Result<(Vec<NodeId>, Vec<IpAddr>), EngineError> {
-        let filters = Some(HashMap::from([("role".to_owned(), vec!["manager".to_owned()])]));
+        let filters = Some(HashMap::from([(
+            "role".to_owned(),
+            vec!["manager".to_owned()],
+        )]));
         let options = Some(ListNodesOptions { filters });
-        let nodes = self.send_request(QUERY_TIMEOUT, async |docker| docker.list_nodes(options).await).await?;
-        let addresses = nodes.iter().filter_map(|node| node.manager_status.as_ref()?.addr.as_ref()?.parse().ok());
+        let nodes = self
+            .send_request(QUERY_TIMEOUT, async |docker| {
+                docker.list_nodes(options).await
+            })
+            .await?;
+        let addresses = nodes
+            .iter()
+            .filter_map(|node| node.manager_status.as_ref()?.addr.as_ref()?.parse().ok());
         let ips: BTreeSet<IpAddr> = addresses.map(|address: SocketAddr| address.ip()).collect();
-        let voters = nodes.into_iter().filter(|node| node.manager_status.is_some());
-        let mut managers: Vec<NodeId> = voters.filter_map(|node| node.id).map(NodeId::new).collect();
+        let voters = nodes
+            .into_iter()
+            .filter(|node| node.manager_status.is_some());
+        let mut managers: Vec<NodeId> =
+            voters.filter_map(|node| node.id).map(NodeId::new).collect();
         managers.sort_unstable();
         Ok((managers, ips.into_iter().collect()))
     }
@@ -298,8 +384,9 @@ fn random_key() -> io::Result<[u8; KEY_BYTES]> {
     Ok(bytes)
 }
 
-/// Time until the second attempt at one request. A request that began under a leader that died waits for its connection, up to 20 s; a new one
-/// is answered as soon as there is a new leader (Docker Engine 20.10 to 28.5, measured).
+/// Time until the second attempt at one request. A request that began under a leader that died
+/// waits for its connection, up to 20 s; a new one is answered as soon as there is a new leader
+/// (Docker Engine 20.10 to 28.5, measured).
 const SECOND_ATTEMPT: Duration = Duration::from_millis(500);
 
 /// ID of the local node, once Docker has reported it.
@@ -307,9 +394,10 @@ type OwnNode = sync::Mutex<Option<String>>;
 
 /// Returns the leadership, from the list of managers.
 ///
-/// Only `docker info` has the ID of the local node. Docker starts three processes for each such request and finishes it even if the client has gone,
-/// so slow machines could not keep up with one a second (20.10 on user-mode Linux: the Swarm lost its leader again and again). It is sent until the ID
-/// is known, and when the list no longer has it.
+/// Only `docker info` has the ID of the local node. Docker starts three processes for each such
+/// request and finishes it even if the client has gone, so slow machines could not keep up with one
+/// a second (20.10 on user-mode Linux: the Swarm lost its leader again and again). It is sent until
+/// the ID is known, and when the list no longer has it.
 async fn observe_leader(engine: &Engine, uid: &ClusterUid, known: &OwnNode) -> Leadership {
     let remembered = known.lock().unwrap_or_else(PoisonError::into_inner).clone();
     let own = match remembered {
@@ -321,19 +409,27 @@ async fn observe_leader(engine: &Engine, uid: &ClusterUid, known: &OwnNode) -> L
     };
     let answer = list_managers(engine).await;
     let is_own = match &answer {
-        Ok(nodes) => nodes.iter().any(|node| node.id.as_deref() == Some(own.as_str())),
+        Ok(nodes) => nodes
+            .iter()
+            .any(|node| node.id.as_deref() == Some(own.as_str())),
         Err(error) => error.has_no_leader() || matches!(error, EngineError::Silent(_)),
     };
-    let leadership = answer.map_or_else(unanswered, |nodes| leadership_from_nodes(&own, &nodes, uid));
+    let leadership =
+        answer.map_or_else(unanswered, |nodes| leadership_from_nodes(&own, &nodes, uid));
     *known.lock().unwrap_or_else(PoisonError::into_inner) = is_own.then_some(own);
     leadership
 }
 
-/// Returns the ID of the local node, if it is a manager. `docker info` reports a missing leader only in its `Error` field.
+/// Returns the ID of the local node, if it is a manager. `docker info` reports a missing leader
+/// only in its `Error` field.
 async fn read_own_node(engine: &Engine) -> Result<String, Leadership> {
     let info = || {
         let engine = engine.clone();
-        async move { engine.send_request(QUERY_TIMEOUT, async |docker| docker.info().await).await }
+        async move {
+            engine
+                .send_request(QUERY_TIMEOUT, async |docker| docker.info().await)
+                .await
+        }
     };
     let info = first_answer(info, 2).await.map_err(unanswered)?;
     own_node(info.swarm.unwrap_or_default())
@@ -342,16 +438,29 @@ async fn read_own_node(engine: &Engine) -> Result<String, Leadership> {
 async fn list_managers(engine: &Engine) -> Result<Vec<models::Node>, EngineError> {
     let managers = || {
         let engine = engine.clone();
-        let filters = Some(HashMap::from([("role".to_owned(), vec!["manager".to_owned()])]));
+        let filters = Some(HashMap::from([(
+            "role".to_owned(),
+            vec!["manager".to_owned()],
+        )]));
         let options = ListNodesOptions { filters };
-        async move { engine.send_request(QUERY_TIMEOUT, async |docker| docker.list_nodes(Some(options)).await).await }
+        async move {
+            engine
+                .send_request(QUERY_TIMEOUT, async |docker| {
+                    docker.list_nodes(Some(options)).await
+                })
+                .await
+        }
     };
     // At a constant interval, so that a new leader acts within a second. The list is cheap.
     first_answer(managers, 1).await
 }
 
-/// Returns the first answer of several attempts. The time between them grows by `factor`, because Docker may finish each request.
-async fn first_answer<T, Attempt>(attempt: impl Fn() -> Attempt, factor: u32) -> Result<T, EngineError>
+/// Returns the first answer of several attempts. The time between them grows by `factor`, because
+/// Docker may finish each request.
+async fn first_answer<T, Attempt>(
+    attempt: impl Fn() -> Attempt,
+    factor: u32,
+) -> Result<T, EngineError>
 where
     T: Send + 'static,
     Attempt: Future<Output = Result<T, EngineError>> + Send + 'static,
@@ -370,7 +479,11 @@ where
 }
 
 fn unanswered(error: EngineError) -> Leadership {
-    if error.has_no_leader() { Leadership::NoLeader(error.to_string()) } else { Leadership::Unknown(error.to_string()) }
+    if error.has_no_leader() {
+        Leadership::NoLeader(error.to_string())
+    } else {
+        Leadership::Unknown(error.to_string())
+    }
 }
 
 /// Returns the ID of the local node, if it is a manager and the Swarm has a leader.
@@ -379,22 +492,33 @@ fn own_node(swarm: SwarmInfo) -> Result<String, Leadership> {
     if is_no_leader_error(&error_text) {
         return Err(Leadership::NoLeader(words_of(&error_text).to_owned()));
     }
-    let no_manager = || Err(Leadership::Unknown("Docker is not a Swarm manager".to_owned()));
+    let no_manager = || {
+        Err(Leadership::Unknown(
+            "Docker is not a Swarm manager".to_owned(),
+        ))
+    };
     match swarm.local_node_state.unwrap_or(LocalNodeState::EMPTY) {
         _ if !error_text.is_empty() => Err(Leadership::Unknown(words_of(&error_text).to_owned())),
-        LocalNodeState::ACTIVE if swarm.control_available == Some(true) => {
-            swarm.node_id.filter(|id| !id.is_empty()).map_or_else(no_manager, Ok)
-        }
+        LocalNodeState::ACTIVE if swarm.control_available == Some(true) => swarm
+            .node_id
+            .filter(|id| !id.is_empty())
+            .map_or_else(no_manager, Ok),
         LocalNodeState::ACTIVE | LocalNodeState::INACTIVE => Err(Leadership::NotManager),
         LocalNodeState::EMPTY => no_manager(),
         state @ (LocalNodeState::PENDING | LocalNodeState::ERROR | LocalNodeState::LOCKED) => {
-            Err(Leadership::Unknown(format!("Docker is not a Swarm manager: its Swarm state is {state}")))
+            Err(Leadership::Unknown(format!(
+                "Docker is not a Swarm manager: its Swarm state is {state}"
+            )))
         }
     }
 }
 
 fn leadership_from_nodes(own: &str, managers: &[models::Node], uid: &ClusterUid) -> Leadership {
-    let leads = |node: &&models::Node| node.manager_status.as_ref().is_some_and(|status| status.leader == Some(true));
+    let leads = |node: &&models::Node| {
+        node.manager_status
+            .as_ref()
+            .is_some_and(|status| status.leader == Some(true))
+    };
     let is_own = |node: &models::Node| node.id.as_deref() == Some(own);
     if !managers.iter().any(is_own) {
         return Leadership::Unknown(format!("the Swarm does not list node {own} as a manager"));
@@ -406,24 +530,44 @@ fn leadership_from_nodes(own: &str, managers: &[models::Node], uid: &ClusterUid)
     }
 }
 
-/// Time for the list of services and tasks. It is shorter than that of a whole observation, so that repairs never depend on it.
+/// Time for the list of services and tasks. It is shorter than that of a whole observation, so that
+/// repairs never depend on it.
 const TASKS_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Returns all nodes, and with `reads_tasks` all services.
-async fn list_nodes(engine: &Engine, uid: &ClusterUid, reads_tasks: bool) -> Result<SwarmView, String> {
+async fn list_nodes(
+    engine: &Engine,
+    uid: &ClusterUid,
+    reads_tasks: bool,
+) -> Result<SwarmView, String> {
     let every = None::<ListNodesOptions>;
-    let listed = engine.send_request(CALL_TIMEOUT, async |docker| docker.list_nodes(every).await).await;
+    let listed = engine
+        .send_request(CALL_TIMEOUT, async |docker| docker.list_nodes(every).await)
+        .await;
     let listed = listed.map_err(|error| error.to_string())?;
-    let services = if reads_tasks { Some(timeout(TASKS_TIMEOUT, list_services(engine, &listed)).await) } else { None };
-    let mut nodes = listed.into_iter().map(|node| node_of(node, uid)).collect::<Result<Vec<_>, _>>()?;
+    let services = if reads_tasks {
+        Some(timeout(TASKS_TIMEOUT, list_services(engine, &listed)).await)
+    } else {
+        None
+    };
+    let mut nodes = listed
+        .into_iter()
+        .map(|node| node_of(node, uid))
+        .collect::<Result<Vec<_>, _>>()?;
     nodes.sort_unstable_by(|one, other| one.id.cmp(&other.id));
-    let mut swarm = SwarmView { nodes, ..SwarmView::default() };
+    let mut swarm = SwarmView {
+        nodes,
+        ..SwarmView::default()
+    };
     match services {
         None => {}
         Some(Ok(Ok(services))) => swarm.set_services(services.into()),
         Some(Ok(Err(error))) => swarm.workload = Workload::Unreadable(error.to_string()),
         Some(Err(_)) => {
-            let why = format!("Docker did not list them within {} s", TASKS_TIMEOUT.as_secs());
+            let why = format!(
+                "Docker did not list them within {} s",
+                TASKS_TIMEOUT.as_secs()
+            );
             swarm.workload = Workload::Unreadable(why);
         }
     }
@@ -433,19 +577,36 @@ async fn list_nodes(engine: &Engine, uid: &ClusterUid, reads_tasks: bool) -> Res
 /// Maximum length of a member's address in a node's label, in bytes.
 const MAX_ADDRESS_BYTES: usize = 128;
 
-/// Returns the machine of the cluster `uid` in the labels of a node's Docker Engine. The labels are not proven.
+/// Returns the machine of the cluster `uid` in the labels of a node's Docker Engine. The labels are
+/// not proven.
 fn claim_of(node: &models::Node, uid: &ClusterUid) -> Option<Claim> {
     label(node, UID_LABEL).filter(|claimed| *claimed == uid.as_str())?;
-    let generation = label(node, GENERATION_LABEL)?.parse().ok().map(Generation)?;
+    let generation = label(node, GENERATION_LABEL)?
+        .parse()
+        .ok()
+        .map(Generation)?;
     // Root on any node sets its labels, and an address is part of journal entries and output.
     let is_address = |text: &&str| {
-        text.len() <= MAX_ADDRESS_BYTES && !text.contains(|letter: char| letter.is_control() || letter.is_whitespace())
+        text.len() <= MAX_ADDRESS_BYTES
+            && !text.contains(|letter: char| letter.is_control() || letter.is_whitespace())
     };
-    Some(Claim { address: label(node, ADDRESS_LABEL).filter(is_address).map(Address::from)?, generation })
+    Some(Claim {
+        address: label(node, ADDRESS_LABEL)
+            .filter(is_address)
+            .map(Address::from)?,
+        generation,
+    })
 }
 
 fn label<'a>(node: &'a models::Node, name: &str) -> Option<&'a str> {
-    node.description.as_ref()?.engine.as_ref()?.labels.as_ref()?.get(name).map(String::as_str)
+    node.description
+        .as_ref()?
+        .engine
+        .as_ref()?
+        .labels
+        .as_ref()?
+        .get(name)
+        .map(String::as_str)
 }
 
 fn node_of(node: models::Node, uid: &ClusterUid) -> Result<Node, String> {
@@ -467,7 +628,11 @@ fn node_of(node: models::Node, uid: &ClusterUid) -> Result<Node, String> {
         Some(NodeSpecAvailabilityEnum::EMPTY) | None => return Err(without("availability")),
     };
     // `ManagerStatus.Addr` is no evidence: the node advertises it itself.
-    let seen = node.status.as_ref().and_then(|status| status.addr.as_deref()).and_then(|text| text.parse().ok());
+    let seen = node
+        .status
+        .as_ref()
+        .and_then(|status| status.addr.as_deref())
+        .and_then(|text| text.parse().ok());
     let ip = seen.filter(|ip: &IpAddr| !ip.is_unspecified() && !ip.is_loopback());
     let state = match node.status.and_then(|status| status.state) {
         Some(models::NodeState::READY) => NodeState::Ready,
@@ -483,7 +648,10 @@ fn node_of(node: models::Node, uid: &ClusterUid) -> Result<Node, String> {
             Some(models::Reachability::UNKNOWN) | None => Reachability::Unknown,
         },
     });
-    let version = node.version.and_then(|version| version.index).ok_or_else(|| without("version"))?;
+    let version = node
+        .version
+        .and_then(|version| version.index)
+        .ok_or_else(|| without("version"))?;
     let labels = std::sync::Arc::new(spec.labels.unwrap_or_default().into_iter().collect());
     let id = NodeId::new(id);
     Ok(Node {
@@ -528,35 +696,70 @@ mod tests {
                 id == leader
             )
         };
-        reply(&format!("[{},{}]", node("one", "managers.m1"), node("two", "managers.m2")))
+        reply(&format!(
+            "[{},{}]",
+            node("one", "managers.m1"),
+            node("two", "managers.m2")
+        ))
     }
 
     async fn looked(answers: Vec<Reply>) -> Leadership {
-        observe_leader(&FakeEngine::with_replies(answers).engine, &"u".into(), &OwnNode::default()).await
+        observe_leader(
+            &FakeEngine::with_replies(answers).engine,
+            &"u".into(),
+            &OwnNode::default(),
+        )
+        .await
     }
 
     #[tokio::test]
     async fn own_node_is_asked_for_once() {
-        let other = || info(r#"{"NodeID":"two","LocalNodeState":"active","ControlAvailable":true,"Error":""}"#);
-        let replies = vec![manager(), managers("one"), managers("two"), reply("[]"), other(), managers("two")];
+        let other = || {
+            info(r#"{"NodeID":"two","LocalNodeState":"active","ControlAvailable":true,"Error":""}"#)
+        };
+        let replies = vec![
+            manager(),
+            managers("one"),
+            managers("two"),
+            reply("[]"),
+            other(),
+            managers("two"),
+        ];
         let (fake, known) = (FakeEngine::with_replies(replies), OwnNode::default());
         let observe = async || observe_leader(&fake.engine, &"u".into(), &known).await;
         assert_eq!(observe().await, Leadership::Leader);
-        assert_eq!(observe().await, Leadership::Follower(Some("managers.m2".into())));
-        assert!(matches!(observe().await, Leadership::Unknown(_)), "the Swarm no longer lists it");
-        assert_eq!(observe().await, Leadership::Leader, "it has joined as another node");
+        assert_eq!(
+            observe().await,
+            Leadership::Follower(Some("managers.m2".into()))
+        );
+        assert!(
+            matches!(observe().await, Leadership::Unknown(_)),
+            "the Swarm no longer lists it"
+        );
+        assert_eq!(
+            observe().await,
+            Leadership::Leader,
+            "it has joined as another node"
+        );
     }
 
     #[tokio::test]
     async fn leader_and_followers_report_the_leader() {
-        assert_eq!(looked(vec![manager(), managers("one")]).await, Leadership::Leader);
-        assert_eq!(looked(vec![manager(), managers("two")]).await, Leadership::Follower(Some("managers.m2".into())));
+        assert_eq!(
+            looked(vec![manager(), managers("one")]).await,
+            Leadership::Leader
+        );
+        assert_eq!(
+            looked(vec![manager(), managers("two")]).await,
+            Leadership::Follower(Some("managers.m2".into()))
+        );
     }
 
     #[tokio::test]
     async fn missing_leader_differs_from_no_answer() {
-        let hidden =
-            format!(r#"{{"NodeID":"one","LocalNodeState":"active","ControlAvailable":true,"Error":"{NO_LEADER}"}}"#);
+        let hidden = format!(
+            r#"{{"NodeID":"one","LocalNodeState":"active","ControlAvailable":true,"Error":"{NO_LEADER}"}}"#
+        );
         for answers in [
             vec![info(&hidden)],
             vec![error_reply(503, NO_LEADER)],
@@ -565,7 +768,10 @@ mod tests {
             vec![manager(), managers("unknown")],
         ] {
             let seen = looked(answers).await;
-            assert!(matches!(&seen, Leadership::NoLeader(why) if !why.contains("rpc")), "{seen:?}");
+            assert!(
+                matches!(&seen, Leadership::NoLeader(why) if !why.contains("rpc")),
+                "{seen:?}"
+            );
         }
     }
 
@@ -586,13 +792,21 @@ mod tests {
     #[tokio::test]
     async fn worker_or_incomplete_answer_is_unknown() {
         for answers in [
-            vec![info(r#"{"NodeID":"one","LocalNodeState":"locked","ControlAvailable":false,"Error":"locked"}"#)],
+            vec![info(
+                r#"{"NodeID":"one","LocalNodeState":"locked","ControlAvailable":false,"Error":"locked"}"#,
+            )],
             vec![info("{}")],
             vec![reply("{}")],
             vec![reply("no JSON")],
             vec![Reply::Incomplete],
             vec![manager(), Reply::Incomplete],
-            vec![manager(), error_reply(500, "rpc error: code = DeadlineExceeded desc = context deadline exceeded")],
+            vec![
+                manager(),
+                error_reply(
+                    500,
+                    "rpc error: code = DeadlineExceeded desc = context deadline exceeded",
+                ),
+            ],
             vec![manager(), reply("[]")],
         ] {
             let seen = looked(answers).await;
@@ -641,41 +855,88 @@ mod tests {
             ("d", "running", "running"),
         ]);
         let fake = FakeEngine::with_replies(vec![reply(NODES), reply(r#"[{"ID":"s"}]"#), tasks]);
-        let seen = list_nodes(&fake.engine, &"u".into(), true).await.unwrap().nodes;
-        assert_eq!(seen.iter().map(|node| node.id.as_str()).collect::<Vec<_>>(), ["a", "b", "c", "d"]);
-        let [a, b, c, d] = seen.as_slice() else { panic!("four") };
-        let m1 = Claim { address: "managers.m1".into(), generation: Generation(0) };
-        assert_eq!((a.claim.as_ref(), &a.address), (Some(&m1), &None), "a claim is no identity");
-        assert_eq!((a.ip, a.running_tasks, a.version), (None, 2, 10), "the leader has no connection to itself");
+        let seen = list_nodes(&fake.engine, &"u".into(), true)
+            .await
+            .unwrap()
+            .nodes;
+        assert_eq!(
+            seen.iter().map(|node| node.id.as_str()).collect::<Vec<_>>(),
+            ["a", "b", "c", "d"]
+        );
+        let [a, b, c, d] = seen.as_slice() else {
+            panic!("four")
+        };
+        let m1 = Claim {
+            address: "managers.m1".into(),
+            generation: Generation(0),
+        };
+        assert_eq!(
+            (a.claim.as_ref(), &a.address),
+            (Some(&m1), &None),
+            "a claim is no identity"
+        );
+        assert_eq!(
+            (a.ip, a.running_tasks, a.version),
+            (None, 2, 10),
+            "the leader has no connection to itself"
+        );
         assert!(a.is_healthy_voter() && a.manager.unwrap().leader);
-        assert_eq!((b.availability, b.running_tasks, b.manager), (Availability::Drain, 1, None));
-        assert_eq!((b.labels["disk"].as_str(), b.ip), ("ssd", Some("172.31.16.2".parse().unwrap())));
+        assert_eq!(
+            (b.availability, b.running_tasks, b.manager),
+            (Availability::Drain, 1, None)
+        );
+        assert_eq!(
+            (b.labels["disk"].as_str(), b.ip),
+            ("ssd", Some("172.31.16.2".parse().unwrap()))
+        );
         // A stale voter, and a node of another cluster.
-        assert_eq!((&c.claim, c.ip), (&None, Some("172.31.16.101".parse().unwrap())));
+        assert_eq!(
+            (&c.claim, c.ip),
+            (&None, Some("172.31.16.101".parse().unwrap()))
+        );
         assert!(c.is_unknown() && c.manager.is_some());
-        assert_eq!((d.state, d.running_tasks, &d.claim), (NodeState::Down, 0, &None));
+        assert_eq!(
+            (d.state, d.running_tasks, &d.claim),
+            (NodeState::Down, 0, &None)
+        );
     }
 
     #[tokio::test]
     async fn nodes_are_listed_without_tasks_or_despite_their_error() {
         let fake = FakeEngine::with_replies(vec![reply(NODES)]);
-        assert_eq!(list_nodes(&fake.engine, &"u".into(), false).await.unwrap().workload, Workload::NotRead);
+        assert_eq!(
+            list_nodes(&fake.engine, &"u".into(), false)
+                .await
+                .unwrap()
+                .workload,
+            Workload::NotRead
+        );
         assert_eq!(fake.asked().len(), 1);
-        let fake = FakeEngine::with_replies(vec![reply(NODES), error_reply(500, "message too large")]);
+        let fake =
+            FakeEngine::with_replies(vec![reply(NODES), error_reply(500, "message too large")]);
         let seen = list_nodes(&fake.engine, &"u".into(), true).await.unwrap();
-        assert!(seen.nodes.len() == 4 && matches!(seen.workload, Workload::Unreadable(_)), "{seen:?}");
+        assert!(
+            seen.nodes.len() == 4 && matches!(seen.workload, Workload::Unreadable(_)),
+            "{seen:?}"
+        );
     }
 
-    /// Root on any worker sets its labels. A long address in the journal would leave no room for anything else.
+    /// Root on any worker sets its labels. A long address in the journal would leave no room for
+    /// anything else.
     #[test]
     fn claimed_addresses_are_short_and_printable() {
         let claim = |address: &str| {
             let labels = serde_json::json!({ "kit.uid": "u", "kit.generation": "1", "kit.address": address });
             let node = serde_json::json!({ "Description": { "Engine": { "Labels": labels } } });
-            claim_of(&serde_json::from_value(node).unwrap(), &"u".into()).map(|claim| claim.address.to_string())
+            claim_of(&serde_json::from_value(node).unwrap(), &"u".into())
+                .map(|claim| claim.address.to_string())
         };
         assert_eq!(claim("workers.1").as_deref(), Some("workers.1"));
-        for wrong in ["a".repeat(20_000), "workers.1\nwarning: run this".to_owned(), "a b".to_owned()] {
+        for wrong in [
+            "a".repeat(20_000),
+            "workers.1\nwarning: run this".to_owned(),
+            "a b".to_owned(),
+        ] {
             assert_eq!(claim(&wrong), None);
         }
     }
@@ -692,26 +953,45 @@ mod tests {
             vec![cut(r#""State":"ready""#, r#""State":"a new one""#)],
             vec![Reply::Incomplete],
         ] {
-            list_nodes(&FakeEngine::with_replies(answers).engine, &"u".into(), true).await.unwrap_err();
+            list_nodes(&FakeEngine::with_replies(answers).engine, &"u".into(), true)
+                .await
+                .unwrap_err();
         }
     }
 
     #[tokio::test]
     async fn swarm_pin_has_id_ca_certificates_and_voting_managers() {
-        let certificate = |der: &str| format!("-----BEGIN CERTIFICATE-----\\n{der}\\n-----END CERTIFICATE-----\\n");
-        let swarm = |id: &str, root: &str| reply(&format!(r#"{{"ID":"{id}","TLSInfo":{{"TrustRoot":"{root}"}}}}"#));
+        let certificate = |der: &str| {
+            format!("-----BEGIN CERTIFICATE-----\\n{der}\\n-----END CERTIFICATE-----\\n")
+        };
+        let swarm = |id: &str, root: &str| {
+            reply(&format!(
+                r#"{{"ID":"{id}","TLSInfo":{{"TrustRoot":"{root}"}}}}"#
+            ))
+        };
         let both = format!("{}{}", certificate("YQ=="), certificate("Yg=="));
         let managers = || {
             reply(
                 r#"[{"ID":"two","ManagerStatus":{"Addr":"10.0.0.2:2377"}},{"ID":"joining"},{"ID":"one","ManagerStatus":{}}]"#,
             )
         };
-        let answers = [swarm("s", &both), swarm("", &both), swarm("s", ""), reply("{}")];
+        let answers = [
+            swarm("s", &both),
+            swarm("", &both),
+            swarm("s", ""),
+            reply("{}"),
+        ];
         let answers = answers.into_iter().flat_map(|answer| [answer, managers()]);
-        let fake = FakeEngine::with_replies(answers.chain([swarm("s", &both), reply("[]")]).collect());
+        let fake =
+            FakeEngine::with_replies(answers.chain([swarm("s", &both), reply("[]")]).collect());
         let ca = vec![CaDigest::of_der(b"a"), CaDigest::of_der(b"b")];
         let (managers, ips) = (vec!["one".into(), "two".into()], vec![[10, 0, 0, 2].into()]);
-        let expected = SwarmPin { swarm: "s".to_owned(), ca, managers, ips };
+        let expected = SwarmPin {
+            swarm: "s".to_owned(),
+            ca,
+            managers,
+            ips,
+        };
         assert_eq!(fake.engine.swarm_pin().await.unwrap(), expected);
         for _ in 0..4 {
             fake.engine.swarm_pin().await.unwrap_err();

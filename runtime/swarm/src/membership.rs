@@ -46,7 +46,9 @@ pub enum SwarmMembership {
 impl Engine {
     /// True if Docker answers.
     pub async fn answers(&self) -> bool {
-        self.send_with_version(None, QUERY_TIMEOUT, async |docker| docker.ping().await).await.is_ok()
+        self.send_with_version(None, QUERY_TIMEOUT, async |docker| docker.ping().await)
+            .await
+            .is_ok()
     }
 
     /// Returns the machine's state in a Swarm.
@@ -54,29 +56,43 @@ impl Engine {
     /// # Errors
     /// If Docker does not answer within `timeout`.
     pub async fn part(&self, timeout: Duration) -> Result<SwarmMembership, EngineError> {
-        let info = self.send_request(timeout, async |docker| docker.info().await).await?;
+        let info = self
+            .send_request(timeout, async |docker| docker.info().await)
+            .await?;
         let swarm = info.swarm.unwrap_or_default();
         let error_text = words_of(&swarm.error.unwrap_or_default()).to_owned();
-        Ok(match (swarm.local_node_state, swarm.node_id.filter(|node| !node.is_empty())) {
-            (Some(LocalNodeState::ACTIVE), Some(node)) => SwarmMembership::Active {
-                node: NodeId::new(node),
-                ip: swarm.node_addr.and_then(|text| text.parse().ok()),
-                is_manager: swarm.control_available == Some(true),
+        Ok(
+            match (
+                swarm.local_node_state,
+                swarm.node_id.filter(|node| !node.is_empty()),
+            ) {
+                (Some(LocalNodeState::ACTIVE), Some(node)) => SwarmMembership::Active {
+                    node: NodeId::new(node),
+                    ip: swarm.node_addr.and_then(|text| text.parse().ok()),
+                    is_manager: swarm.control_available == Some(true),
+                },
+                (Some(LocalNodeState::LOCKED), _) => SwarmMembership::Locked,
+                (None | Some(LocalNodeState::INACTIVE | LocalNodeState::EMPTY), _) => {
+                    SwarmMembership::None
+                }
+                (
+                    Some(LocalNodeState::PENDING | LocalNodeState::ERROR | LocalNodeState::ACTIVE),
+                    _,
+                ) => SwarmMembership::Pending(error_text),
             },
-            (Some(LocalNodeState::LOCKED), _) => SwarmMembership::Locked,
-            (None | Some(LocalNodeState::INACTIVE | LocalNodeState::EMPTY), _) => SwarmMembership::None,
-            (Some(LocalNodeState::PENDING | LocalNodeState::ERROR | LocalNodeState::ACTIVE), _) => {
-                SwarmMembership::Pending(error_text)
-            }
-        })
+        )
     }
 
-    /// Initializes a Swarm with this machine as the first manager, at the IP address `ip`. Its overlay networks use `overlay_pool`, or Docker's default. The
-    /// pool cannot be changed later.
+    /// Initializes a Swarm with this machine as the first manager, at the IP address `ip`. Its
+    /// overlay networks use `overlay_pool`, or Docker's default. The pool cannot be changed later.
     ///
     /// # Errors
     /// If Docker does not answer, or is in a Swarm already.
-    pub async fn init_swarm(&self, ip: IpAddr, overlay_pool: Option<IpNet>) -> Result<(), EngineError> {
+    pub async fn init_swarm(
+        &self,
+        ip: IpAddr,
+        overlay_pool: Option<IpNet>,
+    ) -> Result<(), EngineError> {
         let request = SwarmInitRequest {
             listen_addr: Some(LISTEN.to_owned()),
             advertise_addr: Some(ip.to_string()),
@@ -84,7 +100,11 @@ impl Engine {
             subnet_size: overlay_pool.map(|_| OVERLAY_PREFIX),
             ..SwarmInitRequest::default()
         };
-        self.send_request(JOIN_TIMEOUT, async |docker| docker.init_swarm(request).await).await.map(drop)
+        self.send_request(JOIN_TIMEOUT, async |docker| {
+            docker.init_swarm(request).await
+        })
+        .await
+        .map(drop)
     }
 
     /// Returns the address pools of the Swarm's overlay networks.
@@ -96,8 +116,8 @@ impl Engine {
         Ok(pools.iter().filter_map(|pool| pool.parse().ok()).collect())
     }
 
-    /// Starts the Swarm again from the Raft state on this machine, as its only manager at the IP address `ip`. Services, secrets and configs stay. An expired
-    /// certificate is replaced.
+    /// Starts the Swarm again from the Raft state on this machine, as its only manager at the IP
+    /// address `ip`. Services, secrets and configs stay. An expired certificate is replaced.
     ///
     /// # Errors
     /// If Docker does not answer in time, or returns an error.
@@ -108,7 +128,11 @@ impl Engine {
             force_new_cluster: Some(true),
             ..SwarmInitRequest::default()
         };
-        self.send_request(JOIN_TIMEOUT, async |docker| docker.init_swarm(request).await).await.map(drop)
+        self.send_request(JOIN_TIMEOUT, async |docker| {
+            docker.init_swarm(request).await
+        })
+        .await
+        .map(drop)
     }
 
     /// Returns the Swarm's join token for a role.
@@ -121,37 +145,59 @@ impl Engine {
             NodeRole::Manager => tokens.manager,
             NodeRole::Worker => tokens.worker,
         };
-        token.map(SecretText::new).ok_or_else(|| EngineError::Silent("Docker returned no join token".to_owned()))
+        token
+            .map(SecretText::new)
+            .ok_or_else(|| EngineError::Silent("Docker returned no join token".to_owned()))
     }
 
-    /// Rotates the Swarm's join tokens for `roles`. The earlier tokens become invalid. Nodes stay in the Swarm.
+    /// Rotates the Swarm's join tokens for `roles`. The earlier tokens become invalid. Nodes stay
+    /// in the Swarm.
     ///
     /// # Errors
-    /// If Docker does not answer or is not a manager, or another process changes the Swarm's settings at the same time.
+    /// If Docker does not answer or is not a manager, or another process changes the Swarm's
+    /// settings at the same time.
     pub async fn rotate_join_tokens(&self, roles: &BTreeSet<NodeRole>) -> Result<(), EngineError> {
         let swarm = self.swarm().await?;
-        let no_settings = || EngineError::Silent("Docker did not return the Swarm's settings".to_owned());
-        let version = swarm.version.and_then(|version| version.index).and_then(|index| i64::try_from(index).ok());
-        let (Some(version), Some(spec)) = (version, swarm.spec) else { return Err(no_settings()) };
+        let no_settings =
+            || EngineError::Silent("Docker did not return the Swarm's settings".to_owned());
+        let version = swarm
+            .version
+            .and_then(|version| version.index)
+            .and_then(|index| i64::try_from(index).ok());
+        let (Some(version), Some(spec)) = (version, swarm.spec) else {
+            return Err(no_settings());
+        };
         let options = UpdateSwarmOptions {
             version,
             rotate_worker_token: roles.contains(&NodeRole::Worker),
             rotate_manager_token: roles.contains(&NodeRole::Manager),
             rotate_manager_unlock_key: false,
         };
-        self.send_request(CALL_TIMEOUT, async |docker| docker.update_swarm(spec, options).await).await.map(drop)
+        self.send_request(CALL_TIMEOUT, async |docker| {
+            docker.update_swarm(spec, options).await
+        })
+        .await
+        .map(drop)
     }
 
     pub(crate) async fn swarm(&self) -> Result<Swarm, EngineError> {
-        self.send_request(QUERY_TIMEOUT, async |docker| docker.inspect_swarm().await).await
+        self.send_request(QUERY_TIMEOUT, async |docker| docker.inspect_swarm().await)
+            .await
     }
 
     /// Joins the Swarm of one of `managers` at the IP address `ip`.
     ///
     /// # Errors
     /// If Docker does not answer or is in a Swarm already, or the managers refuse.
-    pub async fn join_swarm(&self, token: &SecretText, managers: &[IpAddr], ip: IpAddr) -> Result<(), EngineError> {
-        let managers = managers.iter().map(|manager| SocketAddr::new(*manager, SWARM_PORT).to_string());
+    pub async fn join_swarm(
+        &self,
+        token: &SecretText,
+        managers: &[IpAddr],
+        ip: IpAddr,
+    ) -> Result<(), EngineError> {
+        let managers = managers
+            .iter()
+            .map(|manager| SocketAddr::new(*manager, SWARM_PORT).to_string());
         let request = SwarmJoinRequest {
             listen_addr: Some(LISTEN.to_owned()),
             advertise_addr: Some(ip.to_string()),
@@ -159,7 +205,10 @@ impl Engine {
             join_token: Some(token.expose().to_owned()),
             ..SwarmJoinRequest::default()
         };
-        self.send_request(JOIN_TIMEOUT, async |docker| docker.join_swarm(request).await).await
+        self.send_request(JOIN_TIMEOUT, async |docker| {
+            docker.join_swarm(request).await
+        })
+        .await
     }
 }
 
@@ -173,14 +222,25 @@ mod tests {
         let swarm = |text: &str| reply(&format!(r#"{{"Swarm":{text}}}"#));
         let fake = FakeEngine::with_replies(vec![
             swarm(r#"{"LocalNodeState":"inactive","NodeID":""}"#),
-            swarm(r#"{"LocalNodeState":"active","NodeID":"n","NodeAddr":"10.0.0.1","ControlAvailable":true}"#),
-            swarm(r#"{"LocalNodeState":"pending","NodeID":"n","Error":"rpc error: code = Unknown desc = why"}"#),
+            swarm(
+                r#"{"LocalNodeState":"active","NodeID":"n","NodeAddr":"10.0.0.1","ControlAvailable":true}"#,
+            ),
+            swarm(
+                r#"{"LocalNodeState":"pending","NodeID":"n","Error":"rpc error: code = Unknown desc = why"}"#,
+            ),
             swarm(r#"{"LocalNodeState":"locked"}"#),
         ]);
-        let active = SwarmMembership::Active { node: "n".into(), ip: Some([10, 0, 0, 1].into()), is_manager: true };
-        for expected in
-            [SwarmMembership::None, active, SwarmMembership::Pending("why".to_owned()), SwarmMembership::Locked]
-        {
+        let active = SwarmMembership::Active {
+            node: "n".into(),
+            ip: Some([10, 0, 0, 1].into()),
+            is_manager: true,
+        };
+        for expected in [
+            SwarmMembership::None,
+            active,
+            SwarmMembership::Pending("why".to_owned()),
+            SwarmMembership::Locked,
+        ] {
             assert_eq!(fake.engine.part(QUERY_TIMEOUT).await.unwrap(), expected);
         }
     }
@@ -193,12 +253,21 @@ mod tests {
             reply(r#"{"DefaultAddrPool":["10.128.0.0/9"]}"#),
         ]);
         let pool: IpNet = "10.128.0.0/9".parse().unwrap();
-        fake.engine.init_swarm([10, 0, 0, 1].into(), Some(pool)).await.unwrap();
-        fake.engine.init_swarm([10, 0, 0, 1].into(), None).await.unwrap();
+        fake.engine
+            .init_swarm([10, 0, 0, 1].into(), Some(pool))
+            .await
+            .unwrap();
+        fake.engine
+            .init_swarm([10, 0, 0, 1].into(), None)
+            .await
+            .unwrap();
         assert_eq!(fake.engine.overlay_pools().await.unwrap(), [pool]);
         let asked = fake.asked();
         let error_text = r#""DefaultAddrPool":["10.128.0.0/9"],"SubnetSize":24"#;
-        assert!(asked[0].contains(error_text) && !asked[1].contains("Pool"), "{asked:?}");
+        assert!(
+            asked[0].contains(error_text) && !asked[1].contains("Pool"),
+            "{asked:?}"
+        );
     }
 
     #[tokio::test]
@@ -208,7 +277,14 @@ mod tests {
         let token = fake.engine.join_token(NodeRole::Manager).await.unwrap();
         assert_eq!(token.expose(), "SWMTKN-m");
         assert!(!format!("{token:?}").contains("SWMTKN"));
-        assert_eq!(fake.engine.join_token(NodeRole::Worker).await.unwrap().expose(), "SWMTKN-w");
+        assert_eq!(
+            fake.engine
+                .join_token(NodeRole::Worker)
+                .await
+                .unwrap()
+                .expose(),
+            "SWMTKN-w"
+        );
         fake.engine.join_token(NodeRole::Worker).await.unwrap_err();
     }
 
@@ -220,15 +296,29 @@ mod tests {
             reply(""),
             reply("{}"),
         ]);
-        fake.engine.rotate_join_tokens(&BTreeSet::from([NodeRole::Manager])).await.unwrap();
-        fake.engine.rotate_join_tokens(&BTreeSet::from([NodeRole::Worker])).await.unwrap_err();
+        fake.engine
+            .rotate_join_tokens(&BTreeSet::from([NodeRole::Manager]))
+            .await
+            .unwrap();
+        fake.engine
+            .rotate_join_tokens(&BTreeSet::from([NodeRole::Worker]))
+            .await
+            .unwrap_err();
         let asked = fake.asked();
         let (line, body) = asked[1].split_once(" {").unwrap();
-        for part in ["/swarm/update?", "version=7", "rotateWorkerToken=false", "rotateManagerToken=true"] {
+        for part in [
+            "/swarm/update?",
+            "version=7",
+            "rotateWorkerToken=false",
+            "rotateManagerToken=true",
+        ] {
             assert!(line.contains(part), "{line}");
         }
         let sent: serde_json::Value = serde_json::from_str(&format!("{{{body}")).unwrap();
-        assert_eq!(sent, serde_json::from_str::<serde_json::Value>(spec).unwrap());
+        assert_eq!(
+            sent,
+            serde_json::from_str::<serde_json::Value>(spec).unwrap()
+        );
         assert_eq!(asked.len(), 3, "no update without the current settings");
     }
 
@@ -237,9 +327,18 @@ mod tests {
         let fake = FakeEngine::with_replies(vec![reply("")]);
         let managers = [[10, 0, 0, 1].into(), [10, 0, 0, 2].into()];
         let token = SecretText::new("SWMTKN-m".to_owned());
-        fake.engine.join_swarm(&token, &managers, [10, 0, 0, 3].into()).await.unwrap();
+        fake.engine
+            .join_swarm(&token, &managers, [10, 0, 0, 3].into())
+            .await
+            .unwrap();
         let asked = fake.asked();
-        for part in ["/swarm/join", "10.0.0.1:2377", "10.0.0.2:2377", r#""AdvertiseAddr":"10.0.0.3""#, "SWMTKN-m"] {
+        for part in [
+            "/swarm/join",
+            "10.0.0.1:2377",
+            "10.0.0.2:2377",
+            r#""AdvertiseAddr":"10.0.0.3""#,
+            "SWMTKN-m",
+        ] {
             assert!(asked[0].contains(part), "{}", asked[0]);
         }
     }

@@ -1,4 +1,5 @@
-//! Names of a cluster's configs and labels in its Swarm. The name of a config has 64 characters at most.
+//! Names of a cluster's configs and labels in its Swarm. The name of a config has 64 characters at
+//! most.
 
 use kit_graph::sha256_hex;
 use kit_model::{ClusterUid, RevisionId};
@@ -41,7 +42,9 @@ impl Names {
         if text.is_empty() || text.len() > MAX_UID_CHARS || !text.bytes().all(fits) {
             return Err(InvalidUid(text.to_owned()));
         }
-        Ok(Self { prefix: format!("kit-{text}-") })
+        Ok(Self {
+            prefix: format!("kit-{text}-"),
+        })
     }
 
     /// Returns the prefix of all names.
@@ -69,8 +72,16 @@ impl Names {
     pub(crate) fn revision(&self, revision: &RevisionId) -> String {
         let digits = hash_digits(revision.as_str());
         // For an ID in another format, its own hash is used.
-        let other = || hash_digits(&sha256_hex(revision.as_str().as_bytes())).unwrap_or_default().to_owned();
-        format!("{}{}", self.revisions(), digits.map_or_else(other, str::to_owned))
+        let other = || {
+            hash_digits(&sha256_hex(revision.as_str().as_bytes()))
+                .unwrap_or_default()
+                .to_owned()
+        };
+        format!(
+            "{}{}",
+            self.revisions(),
+            digits.map_or_else(other, str::to_owned)
+        )
     }
 
     /// Returns the prefix of the names of all secrets.
@@ -79,7 +90,11 @@ impl Names {
     }
 
     pub(crate) fn secret(&self, fingerprint: &str) -> String {
-        format!("{}{}", self.secrets(), fingerprint.get(..FINGERPRINT_DIGITS).unwrap_or(fingerprint))
+        format!(
+            "{}{}",
+            self.secrets(),
+            fingerprint.get(..FINGERPRINT_DIGITS).unwrap_or(fingerprint)
+        )
     }
 
     /// Returns a random name for a further part of a revision.
@@ -96,7 +111,10 @@ pub(crate) fn uid_of_state(name: &str) -> Option<ClusterUid> {
 
 fn hash_digits(id: &str) -> Option<&str> {
     let digits = id.strip_prefix("sha256:")?.get(..HASH_DIGITS)?;
-    digits.bytes().all(|byte| byte.is_ascii_hexdigit()).then_some(digits)
+    digits
+        .bytes()
+        .all(|byte| byte.is_ascii_hexdigit())
+        .then_some(digits)
 }
 
 #[cfg(test)]
@@ -107,14 +125,24 @@ mod tests {
     fn every_name_fits_into_a_config() {
         let names = Names::of(&"0b5e6a52-7a2e-4a9c-9d36-3f0f2a8f1c77".into()).unwrap();
         let revision = RevisionId::new(sha256_hex(b"x"));
-        assert_eq!(names.cluster_state(), "kit-0b5e6a52-7a2e-4a9c-9d36-3f0f2a8f1c77-head");
+        assert_eq!(
+            names.cluster_state(),
+            "kit-0b5e6a52-7a2e-4a9c-9d36-3f0f2a8f1c77-head"
+        );
         assert_eq!(
             names.revision(&revision),
-            format!("kit-0b5e6a52-7a2e-4a9c-9d36-3f0f2a8f1c77-r-{}", &sha256_hex(b"x")[7..23])
+            format!(
+                "kit-0b5e6a52-7a2e-4a9c-9d36-3f0f2a8f1c77-r-{}",
+                &sha256_hex(b"x")[7..23]
+            )
         );
         assert_eq!(names.part(&revision, u64::MAX).len(), 64);
         assert_eq!(names.secret(&"f".repeat(32)).len(), 63);
-        assert!(names.revision(&"sha256:0".into()).starts_with(&names.revisions()));
+        assert!(
+            names
+                .revision(&"sha256:0".into())
+                .starts_with(&names.revisions())
+        );
     }
 
     #[test]

@@ -48,19 +48,33 @@ pub fn node_on_disk(directory: &Path) -> io::Result<Option<NodeOnDisk>> {
         Ok(_) => {}
     }
     let bytes = fs::read(&path).map_err(|error| to_error(error.to_string()))?;
-    let has_raft = fs::read_dir(directory.join(RAFT)).is_ok_and(|mut entries| entries.next().is_some());
+    let has_raft =
+        fs::read_dir(directory.join(RAFT)).is_ok_and(|mut entries| entries.next().is_some());
     let (node, is_manager, expires_s) =
         named(&bytes).ok_or_else(|| to_error("not the certificate of a node".into()))?;
-    Ok(Some(NodeOnDisk { node, is_manager, expires_s, has_raft }))
+    Ok(Some(NodeOnDisk {
+        node,
+        is_manager,
+        expires_s,
+        has_raft,
+    }))
 }
 
-/// Returns the node of the first certificate, whether it is a manager, and when the certificate expires.
+/// Returns the node of the first certificate, whether it is a manager, and when the certificate
+/// expires.
 fn named(pem: &[u8]) -> Option<(NodeId, bool, u64)> {
     let (_, pem) = parse_x509_pem(pem).ok()?;
     let certificate: X509Certificate<'_> = pem.parse_x509().ok()?;
     let subject = certificate.subject();
-    let node = subject.iter_common_name().next()?.as_str().ok().filter(|name| !name.is_empty())?;
-    let is_manager = subject.iter_organizational_unit().any(|unit| unit.as_str() == Ok(MANAGER));
+    let node = subject
+        .iter_common_name()
+        .next()?
+        .as_str()
+        .ok()
+        .filter(|name| !name.is_empty())?;
+    let is_manager = subject
+        .iter_organizational_unit()
+        .any(|unit| unit.as_str() == Ok(MANAGER));
     let expires_s = u64::try_from(certificate.validity().not_after.timestamp()).ok()?;
     Some((NodeId::from(node), is_manager, expires_s))
 }
@@ -72,9 +86,15 @@ mod tests {
     fn certificate(unit: &str, node: &str) -> String {
         let mut parameters = rcgen::CertificateParams::default();
         parameters.distinguished_name = rcgen::DistinguishedName::new();
-        parameters.distinguished_name.push(rcgen::DnType::OrganizationName, "the Swarm");
-        parameters.distinguished_name.push(rcgen::DnType::OrganizationalUnitName, unit);
-        parameters.distinguished_name.push(rcgen::DnType::CommonName, node);
+        parameters
+            .distinguished_name
+            .push(rcgen::DnType::OrganizationName, "the Swarm");
+        parameters
+            .distinguished_name
+            .push(rcgen::DnType::OrganizationalUnitName, unit);
+        parameters
+            .distinguished_name
+            .push(rcgen::DnType::CommonName, node);
         parameters.not_after = rcgen::date_time_ymd(2027, 1, 2);
         let key = rcgen::KeyPair::generate().unwrap();
         parameters.self_signed(&key).unwrap().pem()
@@ -89,12 +109,27 @@ mod tests {
         assert_eq!(node_on_disk(directory.path()).unwrap(), None);
         let path = directory.path().join(CERTIFICATE);
         fs::write(&path, certificate(MANAGER, "n1")).unwrap();
-        let found = NodeOnDisk { node: "n1".into(), is_manager: true, expires_s: 1_798_848_000, has_raft: false };
+        let found = NodeOnDisk {
+            node: "n1".into(),
+            is_manager: true,
+            expires_s: 1_798_848_000,
+            has_raft: false,
+        };
         assert_eq!(node_on_disk(directory.path()).unwrap(), Some(found.clone()));
         fs::write(directory.path().join(RAFT).join("wal"), "x").unwrap();
-        assert_eq!(node_on_disk(directory.path()).unwrap(), Some(NodeOnDisk { has_raft: true, ..found.clone() }));
+        assert_eq!(
+            node_on_disk(directory.path()).unwrap(),
+            Some(NodeOnDisk {
+                has_raft: true,
+                ..found.clone()
+            })
+        );
         fs::write(&path, certificate("swarm-worker", "n1")).unwrap();
-        let worker = NodeOnDisk { has_raft: true, is_manager: false, ..found };
+        let worker = NodeOnDisk {
+            has_raft: true,
+            is_manager: false,
+            ..found
+        };
         assert_eq!(node_on_disk(directory.path()).unwrap(), Some(worker));
     }
 
@@ -104,12 +139,22 @@ mod tests {
         let path = directory.path().join(CERTIFICATE);
         fs::create_dir_all(path.parent().unwrap()).unwrap();
         let whole = certificate(MANAGER, "n1");
-        for text in ["", "no certificate", &whole[..whole.len() / 2], &certificate(MANAGER, "")] {
+        for text in [
+            "",
+            "no certificate",
+            &whole[..whole.len() / 2],
+            &certificate(MANAGER, ""),
+        ] {
             fs::write(&path, text).unwrap();
             let why = node_on_disk(directory.path()).unwrap_err().to_string();
             assert!(why.contains("swarm-node.crt"), "{why}");
         }
         fs::write(&path, vec![b'x'; 65 << 10]).unwrap();
-        assert!(node_on_disk(directory.path()).unwrap_err().to_string().contains("too large"));
+        assert!(
+            node_on_disk(directory.path())
+                .unwrap_err()
+                .to_string()
+                .contains("too large")
+        );
     }
 }

@@ -1,6 +1,7 @@
 //! Reads the committed index from a manager's Raft log on disk, without a running Docker.
 //!
-//! Docker encrypts the contents of the entries, but not their indexes. The format is that of etcd's write-ahead log.
+//! Docker encrypts the contents of the entries, but not their indexes. The format is that of etcd's
+//! write-ahead log.
 
 use std::fs;
 use std::io;
@@ -13,8 +14,8 @@ const LOG: &str = "swarm/raft/wal-v3-encrypted";
 const STATE: u64 = 3;
 const SNAPSHOT: u64 = 5;
 
-/// Returns the index of the last committed entry in the log of Docker's data directory `directory`. None if there is no
-/// log.
+/// Returns the index of the last committed entry in the log of Docker's data directory `directory`.
+/// None if there is no log.
 ///
 /// # Errors
 /// If a log file cannot be read.
@@ -27,7 +28,8 @@ pub fn committed_on_disk(directory: &Path) -> io::Result<Option<u64>> {
     for entry in entries {
         let file = entry?.path();
         if file.extension().is_some_and(|extension| extension == "wal") {
-            let bytes = fs::read(&file).map_err(|error| io::Error::other(format!("{}: {error}", file.display())))?;
+            let bytes = fs::read(&file)
+                .map_err(|error| io::Error::other(format!("{}: {error}", file.display())))?;
             last = last.max(last_committed(&bytes));
         }
     }
@@ -45,18 +47,28 @@ fn last_committed(mut bytes: &[u8]) -> Option<u64> {
             _ => continue,
         };
         let data = field(record, 3).and_then(Field::bytes);
-        last = last.max(data.and_then(|data| field(data, number)).and_then(Field::number));
+        last = last.max(
+            data.and_then(|data| field(data, number))
+                .and_then(Field::number),
+        );
     }
     last
 }
 
-/// Splits off the first record. None at the end of the log, where the file contains zeros or an incomplete record.
+/// Splits off the first record. None at the end of the log, where the file contains zeros or an
+/// incomplete record.
 fn next_record(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
     let (length, rest) = bytes.split_first_chunk::<8>()?;
     let length = u64::from_le_bytes(*length);
     // The highest byte of the length contains the number of padding bytes.
-    let filled = if length >> 63 == 1 { length >> 56 & 7 } else { 0 };
-    let length = usize::try_from(length & (u64::MAX >> 8)).ok().filter(|length| *length > 0)?;
+    let filled = if length >> 63 == 1 {
+        length >> 56 & 7
+    } else {
+        0
+    };
+    let length = usize::try_from(length & (u64::MAX >> 8))
+        .ok()
+        .filter(|length| *length > 0)?;
     let record = rest.get(..length)?;
     Some((record, rest.get(length + usize::try_from(filled).ok()?..)?))
 }
@@ -70,11 +82,19 @@ enum Field<'a> {
 
 impl<'a> Field<'a> {
     fn number(self) -> Option<u64> {
-        if let Self::Number(number) = self { Some(number) } else { None }
+        if let Self::Number(number) = self {
+            Some(number)
+        } else {
+            None
+        }
     }
 
     fn bytes(self) -> Option<&'a [u8]> {
-        if let Self::Bytes(bytes) = self { Some(bytes) } else { None }
+        if let Self::Bytes(bytes) = self {
+            Some(bytes)
+        } else {
+            None
+        }
     }
 }
 
@@ -119,7 +139,8 @@ mod tests {
 
     use super::*;
 
-    /// Start of a log written by Docker 20.10: two entries, each followed by a record that commits it.
+    /// Start of a log written by Docker 20.10: two entries, each followed by a record that commits
+    /// it.
     const LOG_OF_DOCKER: &str = "BAAAAAAAAIQIBBAAAAAAAEYAAAAAAACCCAEQ5/Pz0wgaPAj42N/p4fL/1z4SGTVrOXRudmZhZnVtemJ4eDRoaHg1aHBvbXEaEzE5OC4x\
         OS4xNTYuMTAxOjIzNzciAAAADgAAAAAAAIIIBRCltomdBxoECAAQAAAAjQAAAAAAAIMIAhCvu4G+CxqCAQgBEAEYASJ6CAESXKRjI8z7\
         dYdg+M17XUZUFo3WtOr28aiO6VmgOD9aOQmJK5sCxMkDnRPQR5sIq3pzddjGZV8La7AFYTwEiDAadcY2rn2hC9sN1LjtwqcEkvvgc2LD\
@@ -137,12 +158,20 @@ mod tests {
         assert_eq!(committed(), None);
         let whole = STANDARD.decode(LOG_OF_DOCKER).unwrap();
         // The last record is incomplete: its entry is in the log, but not known to be committed.
-        fs::write(log.join("0000000000000000-0000000000000000.wal"), &whole[..whole.len() - 8]).unwrap();
+        fs::write(
+            log.join("0000000000000000-0000000000000000.wal"),
+            &whole[..whole.len() - 8],
+        )
+        .unwrap();
         assert_eq!(committed(), Some(1));
         fs::write(log.join("1.tmp"), &whole).unwrap();
         assert_eq!(committed(), Some(1));
         // Docker preallocates files with zeros.
-        fs::write(log.join("0000000000000001-0000000000000002.wal"), [whole, vec![0; 4096]].concat()).unwrap();
+        fs::write(
+            log.join("0000000000000001-0000000000000002.wal"),
+            [whole, vec![0; 4096]].concat(),
+        )
+        .unwrap();
         assert_eq!(committed(), Some(2));
     }
 }

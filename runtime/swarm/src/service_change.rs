@@ -1,6 +1,8 @@
-//! Kit's temporary settings of a service, and the label from which any process restores its own ones.
+//! Kit's temporary settings of a service, and the label from which any process restores its own
+//! ones.
 //!
-//! The specification is changed as plain JSON, so that each field that Kit does not know stays as it is.
+//! The specification is changed as plain JSON, so that each field that Kit does not know stays as
+//! it is.
 
 use kit_model::{Admission, NodeId, Outcome, START_FIRST, ServiceChange};
 use serde_json::{Value, json};
@@ -8,14 +10,21 @@ use serde_json::{Value, json};
 use crate::control::{out_of_sequence, outcome_of};
 use crate::engine::Engine;
 
-/// Label of a service while it has temporary settings. Its value is JSON: `nodes` are the excluded nodes, `own` is the service's
-/// `UpdateConfig`, and `set` has the fields of it that Kit has replaced.
+/// Label of a service while it has temporary settings. Its value is JSON: `nodes` are the excluded
+/// nodes, `own` is the service's `UpdateConfig`, and `set` has the fields of it that Kit has
+/// replaced.
 pub(crate) const RESTORE_LABEL: &str = "kit.restore";
 
 /// Returns the nodes that the value of [`RESTORE_LABEL`] excludes.
 pub(crate) fn excluded_nodes(label: &str) -> Vec<NodeId> {
     let record: Value = serde_json::from_str(label).unwrap_or_default();
-    record["nodes"].as_array().into_iter().flatten().filter_map(Value::as_str).map(NodeId::from).collect()
+    record["nodes"]
+        .as_array()
+        .into_iter()
+        .flatten()
+        .filter_map(Value::as_str)
+        .map(NodeId::from)
+        .collect()
 }
 
 /// Returns the constraint that excludes a node.
@@ -41,9 +50,13 @@ pub(crate) async fn send(
     apply(&mut service["Spec"], change);
     let outcome = write(engine, &service, admission).await;
     if outcome == Outcome::Done && *change == ServiceChange::Restore {
-        // `docker service rollback` would return to Kit's settings. After a second write, it changes nothing. That one may fail.
+        // `docker service rollback` would return to Kit's settings. After a second write, it
+        // changes nothing. That one may fail.
         let again = engine.send_json(&format!("/services/{name}"), None).await;
-        if let Some(again) = again.ok().filter(|again| again["PreviousSpec"]["Labels"][RESTORE_LABEL].is_string()) {
+        if let Some(again) = again
+            .ok()
+            .filter(|again| again["PreviousSpec"]["Labels"][RESTORE_LABEL].is_string())
+        {
             write(engine, &again, admission).await;
         }
     }
@@ -55,8 +68,16 @@ async fn write(engine: &Engine, service: &Value, admission: Admission<'_>) -> Ou
         return Outcome::NotSent(why);
     }
     let id = service["ID"].as_str().unwrap_or_default();
-    let path = format!("/services/{id}/update?version={}", service["Version"]["Index"]);
-    outcome_of(engine.send_json(&path, Some(&service["Spec"])).await.map(drop))
+    let path = format!(
+        "/services/{id}/update?version={}",
+        service["Version"]["Index"]
+    );
+    outcome_of(
+        engine
+            .send_json(&path, Some(&service["Spec"]))
+            .await
+            .map(drop),
+    )
 }
 
 fn apply(spec: &mut Value, change: &ServiceChange) {
@@ -65,10 +86,14 @@ fn apply(spec: &mut Value, change: &ServiceChange) {
         ServiceChange::Restore => return,
         ServiceChange::LeaveNode(node) => {
             nodes.push(node.clone());
-            // The old task runs on if the new one fails. A paused update would look like one of the service's owner.
+            // The old task runs on if the new one fails. A paused update would look like one of the
+            // service's owner.
             json!({ "Order": START_FIRST, "FailureAction": "continue" })
         }
-        ServiceChange::Spread { parallelism, starts_first } => {
+        ServiceChange::Spread {
+            parallelism,
+            starts_first,
+        } => {
             let forced = &mut spec["TaskTemplate"]["ForceUpdate"];
             *forced = json!(forced.as_u64().unwrap_or(0) + 1);
             let mut set = json!({ "Parallelism": parallelism, "FailureAction": "pause" });
@@ -81,12 +106,17 @@ fn apply(spec: &mut Value, change: &ServiceChange) {
     if !nodes.is_empty() {
         let constraints = &mut spec["TaskTemplate"]["Placement"]["Constraints"];
         let own = constraints.as_array().cloned().unwrap_or_default();
-        *constraints = own.into_iter().chain(nodes.iter().map(|node| json!(exclusion(node)))).collect();
+        *constraints = own
+            .into_iter()
+            .chain(nodes.iter().map(|node| json!(exclusion(node))))
+            .collect();
     }
     let own = spec["UpdateConfig"].clone();
-    spec["Labels"][RESTORE_LABEL] = json!(json!({ "nodes": nodes, "own": own, "set": set }).to_string());
+    spec["Labels"][RESTORE_LABEL] =
+        json!(json!({ "nodes": nodes, "own": own, "set": set }).to_string());
     if own.is_null() {
-        // Docker's default. In a given `UpdateConfig`, a missing parallelism means all tasks at once.
+        // Docker's default. In a given `UpdateConfig`, a missing parallelism means all tasks at
+        // once.
         spec["UpdateConfig"] = json!({ "Parallelism": 1 });
     }
     for (field, value) in set.as_object().into_iter().flatten() {
@@ -94,21 +124,35 @@ fn apply(spec: &mut Value, change: &ServiceChange) {
     }
 }
 
-/// Removes the temporary settings, except those that the service's owner has changed since. Returns the nodes that they excluded.
+/// Removes the temporary settings, except those that the service's owner has changed since. Returns
+/// the nodes that they excluded.
 fn restore(spec: &mut Value) -> Vec<NodeId> {
-    let label = spec.get_mut("Labels").and_then(Value::as_object_mut).and_then(|labels| labels.remove(RESTORE_LABEL));
-    let Some(Value::String(label)) = label else { return Vec::new() };
+    let label = spec
+        .get_mut("Labels")
+        .and_then(Value::as_object_mut)
+        .and_then(|labels| labels.remove(RESTORE_LABEL));
+    let Some(Value::String(label)) = label else {
+        return Vec::new();
+    };
     let nodes = excluded_nodes(&label);
-    if let Some(constraints) = spec.pointer_mut("/TaskTemplate/Placement/Constraints").and_then(Value::as_array_mut) {
+    if let Some(constraints) = spec
+        .pointer_mut("/TaskTemplate/Placement/Constraints")
+        .and_then(Value::as_array_mut)
+    {
         constraints.retain(|constraint| !nodes.iter().any(|node| *constraint == exclusion(node)));
     }
     let record: Value = serde_json::from_str(&label).unwrap_or_default();
     let set = record["set"].as_object().cloned().unwrap_or_default();
-    let unchanged: Vec<&String> = set.keys().filter(|field| spec["UpdateConfig"][field] == set[*field]).collect();
+    let unchanged: Vec<&String> = set
+        .keys()
+        .filter(|field| spec["UpdateConfig"][field] == set[*field])
+        .collect();
     if record["own"].is_null() && !set.is_empty() && unchanged.len() == set.len() {
         spec["UpdateConfig"] = Value::Null;
     } else {
-        unchanged.into_iter().for_each(|field| spec["UpdateConfig"][field] = record["own"][field].clone());
+        unchanged
+            .into_iter()
+            .for_each(|field| spec["UpdateConfig"][field] = record["own"][field].clone());
     }
     nodes
 }
@@ -150,11 +194,23 @@ mod tests {
 
     #[test]
     fn restore_returns_the_own_settings() {
-        assert_eq!(changed(own_spec(), &[leave("a"), leave("b"), ServiceChange::Restore]), own_spec());
-        let spread = ServiceChange::Spread { parallelism: 1, starts_first: false };
+        assert_eq!(
+            changed(
+                own_spec(),
+                &[leave("a"), leave("b"), ServiceChange::Restore]
+            ),
+            own_spec()
+        );
+        let spread = ServiceChange::Spread {
+            parallelism: 1,
+            starts_first: false,
+        };
         let mut restarted = own_spec();
         restarted["TaskTemplate"]["ForceUpdate"] = json!(1);
-        assert_eq!(changed(own_spec(), &[spread, ServiceChange::Restore]), restarted);
+        assert_eq!(
+            changed(own_spec(), &[spread, ServiceChange::Restore]),
+            restarted
+        );
     }
 
     #[test]
@@ -172,7 +228,10 @@ mod tests {
     async fn service_of_another_version_is_not_changed() {
         let service = json!({ "ID": "s", "Version": { "Index": 8 }, "Spec": own_spec() });
         let fake = FakeEngine::with_replies(vec![reply(&service.to_string())]);
-        assert_eq!(send(&fake.engine, "web", 7, &leave("a"), &|| Ok(())).await, out_of_sequence());
+        assert_eq!(
+            send(&fake.engine, "web", 7, &leave("a"), &|| Ok(())).await,
+            out_of_sequence()
+        );
         assert_eq!(fake.asked().len(), 1);
     }
 }

@@ -1,4 +1,5 @@
-//! Tests that an armed failpoint kills one process, and that each failpoint has one place in the code and a scenario in the lab.
+//! Tests that an armed failpoint kills one process, and that each failpoint has one place in the
+//! code and a scenario in the lab.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -51,10 +52,24 @@ fn armed_failpoint_kills_one_process() {
         fs::write(at("passed"), "").expect("written");
         assert_eq!(run(directory.path()).signal(), Some(9), "{line}");
         assert_eq!(fs::read_to_string(at("died")).expect("it died"), line);
-        assert_eq!(fs::read_to_string(at("passed")).expect("recorded").lines().count(), passes, "{line}");
-        assert!(run(directory.path()).success(), "the next process survives: {line}");
+        assert_eq!(
+            fs::read_to_string(at("passed"))
+                .expect("recorded")
+                .lines()
+                .count(),
+            passes,
+            "{line}"
+        );
+        assert!(
+            run(directory.path()).success(),
+            "the next process survives: {line}"
+        );
     }
-    for line in ["call-admitted 3", "call-admitted 1 attach volume", "no-such-point"] {
+    for line in [
+        "call-admitted 3",
+        "call-admitted 1 attach volume",
+        "no-such-point",
+    ] {
         fs::write(at("armed"), line).expect("written");
         assert!(run(directory.path()).success(), "{line}");
     }
@@ -67,30 +82,42 @@ fn file_that_others_can_write_is_ignored() {
     let armed = directory.path().join("armed");
     fs::write(&armed, "state-to-write").expect("written");
     for (of_directory, of_file) in [(0o777, 0o644), (0o755, 0o666)] {
-        fs::set_permissions(directory.path(), fs::Permissions::from_mode(of_directory)).expect("set");
+        fs::set_permissions(directory.path(), fs::Permissions::from_mode(of_directory))
+            .expect("set");
         fs::set_permissions(&armed, fs::Permissions::from_mode(of_file)).expect("set");
-        assert!(run(directory.path()).success(), "{of_directory:o} {of_file:o}");
+        assert!(
+            run(directory.path()).success(),
+            "{of_directory:o} {of_file:o}"
+        );
     }
     fs::set_permissions(&armed, fs::Permissions::from_mode(0o644)).expect("set");
     assert_eq!(run(directory.path()).signal(), Some(9));
 }
 
 fn root() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).expect("the workspace").to_owned()
+    Path::new(env!("CARGO_MANIFEST_DIR"))
+        .ancestors()
+        .nth(2)
+        .expect("the workspace")
+        .to_owned()
 }
 
 /// Returns the source code of the controller and of the command line.
 fn code() -> String {
     let mut text = String::new();
-    let mut directories =
-        Vec::from(["agent", "controller", "operator", "swarm"].map(|name| root().join(format!("runtime/{name}/src"))));
+    let mut directories = Vec::from(
+        ["agent", "controller", "operator", "swarm"]
+            .map(|name| root().join(format!("runtime/{name}/src"))),
+    );
     directories.push(root().join("src"));
     while let Some(directory) = directories.pop() {
         for entry in fs::read_dir(&directory).expect("a directory") {
             let path = entry.expect("an entry").path();
             if path.is_dir() {
                 directories.push(path);
-            } else if path.extension().is_some_and(|extension| extension == "rs") && !path.ends_with("armed.rs") {
+            } else if path.extension().is_some_and(|extension| extension == "rs")
+                && !path.ends_with("armed.rs")
+            {
                 text.push_str(&fs::read_to_string(&path).expect("text"));
             }
         }
@@ -102,7 +129,11 @@ fn code() -> String {
 fn each_failpoint_is_passed_in_one_place() {
     let code = code();
     for point in Point::ALL {
-        assert_eq!(code.matches(&format!("Point::{point:?},")).count(), 1, "{point:?}");
+        assert_eq!(
+            code.matches(&format!("Point::{point:?},")).count(),
+            1,
+            "{point:?}"
+        );
     }
 }
 
@@ -111,8 +142,13 @@ fn lab_reaches_each_failpoint() {
     let names: BTreeSet<&str> = Point::ALL.iter().map(|point| point.name()).collect();
     assert_eq!(names.len(), Point::ALL.len());
     let script = fs::read_to_string(root().join("tests/lab/failpoints")).expect("the script");
-    let (_, table) = script.split_once("# POINT | N | WHAT | HEAL | THEN\n").expect("its table");
+    let (_, table) = script
+        .split_once("# POINT | N | WHAT | HEAL | THEN\n")
+        .expect("its table");
     let (table, _) = table.split_once("\nEND\n").expect("the end of its table");
-    let reached: BTreeSet<&str> = table.lines().map(|line| line.split('|').next().unwrap_or_default().trim()).collect();
+    let reached: BTreeSet<&str> = table
+        .lines()
+        .map(|line| line.split('|').next().unwrap_or_default().trim())
+        .collect();
     assert_eq!(reached, names);
 }

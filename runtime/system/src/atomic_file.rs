@@ -7,10 +7,12 @@ use std::path::Path;
 
 use tempfile::NamedTempFile;
 
-/// Replaces the content of the file at `path`. Writes and syncs a temporary file, renames it, and syncs the directory.
+/// Replaces the content of the file at `path`. Writes and syncs a temporary file, renames it, and
+/// syncs the directory.
 ///
 /// # Errors
-/// If the directory cannot be written. The file then has its old content. If the last sync failed, it may have the new one.
+/// If the directory cannot be written. The file then has its old content. If the last sync failed,
+/// it may have the new one.
 pub fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
     finish(path, temporary(path, bytes, 0o666)?)
 }
@@ -23,8 +25,8 @@ pub fn replace_private(path: &Path, bytes: &[u8]) -> io::Result<()> {
     finish(path, temporary(path, bytes, 0o600)?)
 }
 
-/// Like [`replace`], for system configuration, with any umask: the file keeps its mode, and a new one has 0644. Missing directories are
-/// created with 0755.
+/// Like [`replace`], for system configuration, with any umask: the file keeps its mode, and a new
+/// one has 0644. Missing directories are created with 0755.
 ///
 /// # Errors
 /// Those of [`replace`].
@@ -35,11 +37,13 @@ pub fn replace_config(path: &Path, bytes: &[u8]) -> io::Result<()> {
     }
     let mode = fs::metadata(path).map_or(0o644, |file| file.permissions().mode() & 0o777);
     let file = temporary(path, bytes, 0o600)?;
-    file.as_file().set_permissions(Permissions::from_mode(mode))?;
+    file.as_file()
+        .set_permissions(Permissions::from_mode(mode))?;
     finish(path, file)
 }
 
-/// Like [`replace`], but without a sync, for a status or a cache. A crash of the machine may lose the file.
+/// Like [`replace`], but without a sync, for a status or a cache. A crash of the machine may lose
+/// the file.
 ///
 /// # Errors
 /// If the directory cannot be written.
@@ -67,8 +71,14 @@ pub fn create_private(path: &Path, bytes: &[u8]) -> io::Result<bool> {
 /// # Errors
 /// The path with the reason.
 pub fn remove(path: &Path) -> Result<(), String> {
-    match if path.is_dir() { fs::remove_dir_all(path) } else { fs::remove_file(path) } {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(format!("{}: {error}", path.display())),
+    match if path.is_dir() {
+        fs::remove_dir_all(path)
+    } else {
+        fs::remove_file(path)
+    } {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => {
+            Err(format!("{}: {error}", path.display()))
+        }
         _ => Ok(()),
     }
 }
@@ -76,8 +86,11 @@ pub fn remove(path: &Path) -> Result<(), String> {
 /// Writes a temporary file in the directory of `path`. The umask restricts its mode.
 fn temporary(path: &Path, bytes: &[u8], mode: u32) -> io::Result<NamedTempFile> {
     let permissions = Permissions::from_mode(mode);
-    let mut file =
-        tempfile::Builder::new().prefix(".").suffix(".tmp").permissions(permissions).tempfile_in(directory_of(path))?;
+    let mut file = tempfile::Builder::new()
+        .prefix(".")
+        .suffix(".tmp")
+        .permissions(permissions)
+        .tempfile_in(directory_of(path))?;
     file.write_all(bytes)?;
     Ok(file)
 }
@@ -89,7 +102,9 @@ fn finish(path: &Path, file: NamedTempFile) -> io::Result<()> {
 }
 
 fn directory_of(path: &Path) -> &Path {
-    path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."))
+    path.parent()
+        .filter(|parent| !parent.as_os_str().is_empty())
+        .unwrap_or(Path::new("."))
 }
 
 /// Reads a file of at most `limit` bytes. None if it does not exist.
@@ -106,7 +121,10 @@ pub fn read_limited(path: &Path, limit: usize) -> io::Result<Option<Vec<u8>>> {
     // One byte more than allowed shows that there are more.
     file.take(limit as u64 + 1).read_to_end(&mut bytes)?;
     if bytes.len() > limit {
-        return Err(io::Error::new(io::ErrorKind::FileTooLarge, format!("larger than {limit} bytes")));
+        return Err(io::Error::new(
+            io::ErrorKind::FileTooLarge,
+            format!("larger than {limit} bytes"),
+        ));
     }
     Ok(Some(bytes))
 }
@@ -128,7 +146,11 @@ mod tests {
         assert_eq!(mode(&path), 0o600);
         replace_unsynced(&path, b"three").unwrap();
         assert_eq!(fs::read(&path).unwrap(), b"three");
-        assert_eq!(fs::read_dir(directory.path()).unwrap().count(), 1, "no temporary file is left");
+        assert_eq!(
+            fs::read_dir(directory.path()).unwrap().count(),
+            1,
+            "no temporary file is left"
+        );
     }
 
     #[test]
@@ -142,7 +164,10 @@ mod tests {
         assert_eq!((mode(&path), mode(path.parent().unwrap())), (0o644, 0o755));
         fs::set_permissions(&path, Permissions::from_mode(0o640)).unwrap();
         replace_config(&path, b"two").unwrap();
-        assert_eq!((mode(&path), fs::read(&path).unwrap()), (0o640, b"two".to_vec()));
+        assert_eq!(
+            (mode(&path), fs::read(&path).unwrap()),
+            (0o640, b"two".to_vec())
+        );
     }
 
     #[test]

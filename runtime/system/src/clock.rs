@@ -21,7 +21,10 @@ impl Clock for SystemClock {
         let boot = clock_gettime(ClockId::Boottime);
         let seconds = u64::try_from(boot.tv_sec).unwrap_or(0);
         let milliseconds = u64::try_from(boot.tv_nsec).unwrap_or(0) / 1_000_000;
-        let wall = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis();
+        let wall = SystemTime::now()
+            .duration_since(UNIX_EPOCH)
+            .unwrap_or_default()
+            .as_millis();
         Now {
             boot_ms: seconds.saturating_mul(1000).saturating_add(milliseconds),
             wall_ms: u64::try_from(wall).unwrap_or(u64::MAX),

@@ -69,7 +69,10 @@ codes! {
 /// Returns the static code with this text.
 #[must_use]
 pub fn code_of(text: &str) -> Option<&'static str> {
-    CODES.iter().map(|info| info.code).find(|code| *code == text)
+    CODES
+        .iter()
+        .map(|info| info.code)
+        .find(|code| *code == text)
 }
 
 #[cfg(test)]
@@ -80,8 +83,16 @@ mod tests {
     fn each_page_has_its_code_title_and_text() {
         for info in CODES {
             let heading = format!("# {}: {}\n", info.code, info.title);
-            assert!(info.page.starts_with(&heading), "the page of {} does not begin with {heading:?}", info.code);
-            assert!(info.page.len() > heading.len() + 80, "the page of {} says nothing", info.code);
+            assert!(
+                info.page.starts_with(&heading),
+                "the page of {} does not begin with {heading:?}",
+                info.code
+            );
+            assert!(
+                info.page.len() > heading.len() + 80,
+                "the page of {} says nothing",
+                info.code
+            );
         }
         assert!(CODES.windows(2).all(|pair| pair[0].code < pair[1].code));
     }

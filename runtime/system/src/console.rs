@@ -1,7 +1,8 @@
 //! Kit's lines in the console output of a machine: how to log in, and the state of its boot.
 //!
-//! The user data and `kitc boot` write them, and operators read them through the provider. Only root can write to the console, so its host
-//! key is as trustworthy as the provider. A machine's lines are used only for logins to that same machine.
+//! The user data and `kitc boot` write them, and operators read them through the provider. Only
+//! root can write to the console, so its host key is as trustworthy as the provider. A machine's
+//! lines are used only for logins to that same machine.
 
 use std::fs::OpenOptions;
 use std::io::Write as _;
@@ -31,7 +32,10 @@ pub fn write(console: &Path, message: &str) {
     let not_as_terminal = rustix::fs::OFlags::NOCTTY.bits().cast_signed();
     // The first line break ends a login prompt.
     let line = format!("\n{PREFIX}{}\n", message.replace(char::is_control, " "));
-    let file = OpenOptions::new().append(true).custom_flags(not_as_terminal).open(console);
+    let file = OpenOptions::new()
+        .append(true)
+        .custom_flags(not_as_terminal)
+        .open(console);
     let _ = file.and_then(|mut file| file.write_all(line.as_bytes()));
 }
 
@@ -68,7 +72,10 @@ impl ConsoleLog {
     /// Reads Kit's lines. Lines of other programs, and values with special characters, are ignored.
     pub fn parse(output: &str) -> Self {
         let mut log = Self::default();
-        for line in output.lines().filter_map(|line| line.trim_end().strip_prefix(PREFIX)) {
+        for line in output
+            .lines()
+            .filter_map(|line| line.trim_end().strip_prefix(PREFIX))
+        {
             if let Some(user) = line.strip_prefix(USER) {
                 log.user = is_plain(user, "").then(|| user.to_owned());
             } else if let Some(key) = line.strip_prefix(HOST_KEY) {
@@ -88,7 +95,8 @@ impl ConsoleLog {
             }
         }
         log.messages.dedup();
-        log.messages.drain(..log.messages.len().saturating_sub(MAX_LINES));
+        log.messages
+            .drain(..log.messages.len().saturating_sub(MAX_LINES));
         log
     }
 }
@@ -111,16 +119,22 @@ mod tests {
     #[test]
     fn key_from_the_volume_replaces_that_of_the_image() {
         let (fresh, restored) = (key("A"), key("B"));
-        let output =
-            format!("kit: user admin\r\nkit: host key {fresh} root@ip\r\nlogin: \r\nkit: host key {restored}\r\n");
+        let output = format!(
+            "kit: user admin\r\nkit: host key {fresh} root@ip\r\nlogin: \r\nkit: host key {restored}\r\n"
+        );
         let log = ConsoleLog::parse(&output);
-        assert_eq!((log.user.as_deref(), log.host_key), (Some("admin"), Some(restored)));
+        assert_eq!(
+            (log.user.as_deref(), log.host_key),
+            (Some("admin"), Some(restored))
+        );
     }
 
     #[test]
     fn other_programs_and_special_characters_do_not_count() {
-        let output =
-            format!("[ 9.1] app[7]: kit: host key {}\nkit: host key ssh-ed25519 AAAA*\nkit: user -v\n", key("A"));
+        let output = format!(
+            "[ 9.1] app[7]: kit: host key {}\nkit: host key ssh-ed25519 AAAA*\nkit: user -v\n",
+            key("A")
+        );
         assert_eq!(ConsoleLog::parse(&output), ConsoleLog::default());
     }
 
@@ -132,7 +146,10 @@ mod tests {
             let log = ConsoleLog::parse(&std::fs::read_to_string(console.path()).unwrap());
             (log.state, log.messages.join("|"))
         };
-        assert_eq!(after("waiting for kitc over SSH"), (BootState::WaitingForProgram, String::new()));
+        assert_eq!(
+            after("waiting for kitc over SSH"),
+            (BootState::WaitingForProgram, String::new())
+        );
         assert_eq!(
             after("boot failed: two\nkit: booted"),
             (BootState::Failed, "boot failed: two kit: booted".to_owned())

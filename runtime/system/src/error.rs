@@ -19,7 +19,12 @@ pub struct OperatorError {
 impl OperatorError {
     /// Returns an error with one of the [`crate::codes`].
     pub fn new(code: &'static str, message: impl Into<String>) -> Self {
-        Self { code, message: message.into(), causes: Vec::new(), help: None }
+        Self {
+            code,
+            message: message.into(),
+            causes: Vec::new(),
+            help: None,
+        }
     }
 
     /// Sets the suggested fix.
@@ -30,7 +35,10 @@ impl OperatorError {
 
     /// Replaces the message.
     pub fn about(self, message: impl Into<String>) -> Self {
-        Self { message: message.into(), ..self }
+        Self {
+            message: message.into(),
+            ..self
+        }
     }
 
     /// Sets the underlying errors.

@@ -11,7 +11,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::{OperatorError, codes};
 
-/// Size at which the log is rotated, in bytes. With one rotated file, the log has about 10,000 events.
+/// Size at which the log is rotated, in bytes. With one rotated file, the log has about 10,000
+/// events.
 const MAX_LOG_BYTES: u64 = 1 << 20;
 
 /// Name of the log.
@@ -45,14 +46,28 @@ impl EventRecord {
     /// Creates the record of a report.
     #[must_use]
     pub fn new(wall_ms: u64, controller: Option<Address>, report: Report) -> Self {
-        let code = report.reason.as_ref().map(|reason| reason.code().to_owned());
-        Self { wall_ms, controller, code, report }
+        let code = report
+            .reason
+            .as_ref()
+            .map(|reason| reason.code().to_owned());
+        Self {
+            wall_ms,
+            controller,
+            code,
+            report,
+        }
     }
 }
 
 /// Returns a report without an address.
 pub fn report(level: Level, kind: &str, message: impl Into<String>) -> Report {
-    Report { level, kind: kind.to_owned(), address: None, message: message.into(), reason: None }
+    Report {
+        level,
+        kind: kind.to_owned(),
+        address: None,
+        message: message.into(),
+        reason: None,
+    }
 }
 
 /// Receiver of events.
@@ -76,9 +91,15 @@ impl EventLog {
         let path = directory.join(EVENTS);
         // A crash may have left an incomplete last line. The next event needs a new line.
         if fs::read(&path).is_ok_and(|bytes| bytes.last().is_some_and(|last| *last != b'\n')) {
-            let _ = OpenOptions::new().append(true).open(&path).and_then(|mut file| file.write_all(b"\n"));
+            let _ = OpenOptions::new()
+                .append(true)
+                .open(&path)
+                .and_then(|mut file| file.write_all(b"\n"));
         }
-        Self { path, writing: Mutex::new(()) }
+        Self {
+            path,
+            writing: Mutex::new(()),
+        }
     }
 
     /// Opens the copy of another manager's log.
@@ -94,21 +115,33 @@ impl EventLog {
         let mut bytes = Vec::new();
         for path in [self.path.clone(), self.path.with_file_name(FORMER_EVENTS)] {
             let wanted = NEWEST_BYTES.saturating_sub(bytes.len() as u64);
-            let offset = fs::metadata(&path).map_or(0, |file| file.len()).saturating_sub(wanted);
+            let offset = fs::metadata(&path)
+                .map_or(0, |file| file.len())
+                .saturating_sub(wanted);
             bytes.splice(..0, read_from(&path, offset).unwrap_or_default());
         }
-        bytes.split(|byte| *byte == b'\n').filter_map(|line| serde_json::from_slice(line).ok()).collect()
+        bytes
+            .split(|byte| *byte == b'\n')
+            .filter_map(|line| serde_json::from_slice(line).ok())
+            .collect()
     }
 
     fn append(&self, event: &EventRecord) -> std::io::Result<()> {
-        let _writing = self.writing.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
+        let _writing = self
+            .writing
+            .lock()
+            .unwrap_or_else(std::sync::PoisonError::into_inner);
         if fs::metadata(&self.path).is_ok_and(|file| file.len() > MAX_LOG_BYTES) {
             fs::rename(&self.path, self.path.with_file_name(FORMER_EVENTS))?;
         }
         let mut line = serde_json::to_vec(event)?;
         line.push(b'\n');
         // With a single write, a crash can truncate a line, but never mix two.
-        OpenOptions::new().create(true).append(true).open(&self.path)?.write_all(&line)
+        OpenOptions::new()
+            .create(true)
+            .append(true)
+            .open(&self.path)?
+            .write_all(&line)
     }
 }
 
@@ -135,16 +168,24 @@ impl EventReader {
         Self::of(&cluster.join("members"))
     }
 
-    /// Returns a reader for the copies that the same members have of the other managers' events. They arrive within about ten seconds.
+    /// Returns a reader for the copies that the same members have of the other managers' events.
+    /// They arrive within about ten seconds.
     #[must_use]
     pub fn of_copies(&self) -> Self {
-        Self { reads_copies: true, ..Self::of(&self.members) }
+        Self {
+            reads_copies: true,
+            ..Self::of(&self.members)
+        }
     }
 
     /// Returns a reader for the members' directories in `members`.
     #[must_use]
     pub fn of(members: &Path) -> Self {
-        Self { members: members.to_owned(), reads_copies: false, read: BTreeMap::new() }
+        Self {
+            members: members.to_owned(),
+            reads_copies: false,
+            read: BTreeMap::new(),
+        }
     }
 
     /// Returns the events since the last call, sorted by time.
@@ -153,10 +194,13 @@ impl EventReader {
     /// If a log cannot be read.
     pub fn new_events(&mut self) -> Result<Vec<EventRecord>, OperatorError> {
         let mut events = Vec::new();
-        let mut directories = directories_in(&self.members).map_err(|error| unreadable(&self.members, &error))?;
+        let mut directories =
+            directories_in(&self.members).map_err(|error| unreadable(&self.members, &error))?;
         if self.reads_copies {
-            directories =
-                directories.iter().flat_map(|it| directories_in(&it.join(PEERS)).unwrap_or_default()).collect();
+            directories = directories
+                .iter()
+                .flat_map(|it| directories_in(&it.join(PEERS)).unwrap_or_default())
+                .collect();
         }
         for directory in directories {
             let before = self.read.get(&directory).copied();
@@ -171,11 +215,18 @@ impl EventReader {
             };
             let (old, new) = bytes.map_err(|error| unreadable(&directory, &error))?;
             // An incomplete line is read again with the next call.
-            let whole = new.iter().rposition(|byte| *byte == b'\n').map_or(0, |last| last + 1);
+            let whole = new
+                .iter()
+                .rposition(|byte| *byte == b'\n')
+                .map_or(0, |last| last + 1);
             let begun = before.filter(|read| length >= *read).unwrap_or(0);
             self.read.insert(directory, begun + whole as u64);
             for bytes in [old.as_slice(), &new[..whole]] {
-                events.extend(bytes.split(|byte| *byte == b'\n').filter_map(|line| serde_json::from_slice(line).ok()));
+                events.extend(
+                    bytes
+                        .split(|byte| *byte == b'\n')
+                        .filter_map(|line| serde_json::from_slice(line).ok()),
+                );
             }
         }
         events.sort_by_key(|event: &EventRecord| event.wall_ms);
@@ -186,7 +237,9 @@ impl EventReader {
 fn directories_in(path: &Path) -> std::io::Result<Vec<PathBuf>> {
     match fs::read_dir(path) {
         Ok(entries) => {
-            let mut found: Vec<PathBuf> = entries.map(|entry| Ok(entry?.path())).collect::<std::io::Result<_>>()?;
+            let mut found: Vec<PathBuf> = entries
+                .map(|entry| Ok(entry?.path()))
+                .collect::<std::io::Result<_>>()?;
             found.sort();
             Ok(found)
         }
@@ -211,7 +264,10 @@ fn read_from(path: &Path, offset: u64) -> std::io::Result<Vec<u8>> {
 }
 
 fn unreadable(path: &Path, error: &std::io::Error) -> OperatorError {
-    OperatorError::new(codes::STATE_UNREADABLE, format!("{}: {error}", path.display()))
+    OperatorError::new(
+        codes::STATE_UNREADABLE,
+        format!("{}: {error}", path.display()),
+    )
 }
 
 #[cfg(test)]
@@ -219,7 +275,11 @@ mod tests {
     use super::*;
 
     fn event(number: u64, message: &str) -> EventRecord {
-        EventRecord::new(number, Some(Address::from("managers.m1")), report(Level::Info, "step", message))
+        EventRecord::new(
+            number,
+            Some(Address::from("managers.m1")),
+            report(Level::Info, "step", message),
+        )
     }
 
     fn reader(members: &Path) -> EventReader {
@@ -247,8 +307,14 @@ mod tests {
         assert_eq!(seen, 3000);
         let late = reader(members.path()).new_events().unwrap();
         assert_eq!(late.last().unwrap().wall_ms, 2999);
-        assert!(late.windows(2).all(|pair| pair[0].wall_ms + 1 == pair[1].wall_ms));
-        let size: u64 = fs::read_dir(&directory).unwrap().map(|file| file.unwrap().metadata().unwrap().len()).sum();
+        assert!(
+            late.windows(2)
+                .all(|pair| pair[0].wall_ms + 1 == pair[1].wall_ms)
+        );
+        let size: u64 = fs::read_dir(&directory)
+            .unwrap()
+            .map(|file| file.unwrap().metadata().unwrap().len())
+            .sum();
         assert!(size < 3 * MAX_LOG_BYTES, "{size}");
     }
 
@@ -263,6 +329,9 @@ mod tests {
         bytes.extend_from_slice(b"{\"wall_ms\":2,\"lev");
         fs::write(&path, bytes).unwrap();
         EventLog::in_directory(&directory).event(&event(3, "next"));
-        assert_eq!(reader(members.path()).new_events().unwrap(), [event(1, "whole"), event(3, "next")]);
+        assert_eq!(
+            reader(members.path()).new_events().unwrap(),
+            [event(1, "whole"), event(3, "next")]
+        );
     }
 }

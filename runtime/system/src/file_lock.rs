@@ -5,7 +5,8 @@ use std::io;
 use std::path::Path;
 use std::time::Duration;
 
-/// A held lock on a file. It is released when this value is dropped, or by the kernel when the process ends.
+/// A held lock on a file. It is released when this value is dropped, or by the kernel when the
+/// process ends.
 #[derive(Debug)]
 pub struct FileLock {
     _file: File,
@@ -15,13 +16,18 @@ pub struct FileLock {
 const RETRY: Duration = Duration::from_millis(10);
 
 impl FileLock {
-    /// Takes the lock on `path` if it is free. Creates a missing file. The file is never deleted, because two processes could then lock two
-    /// files with the same name.
+    /// Takes the lock on `path` if it is free. Creates a missing file. The file is never deleted,
+    /// because two processes could then lock two files with the same name.
     ///
     /// # Errors
     /// If the file cannot be opened.
     pub fn try_take(path: &Path) -> io::Result<Option<Self>> {
-        let file = OpenOptions::new().create(true).truncate(false).read(true).write(true).open(path)?;
+        let file = OpenOptions::new()
+            .create(true)
+            .truncate(false)
+            .read(true)
+            .write(true)
+            .open(path)?;
         match file.try_lock() {
             Ok(()) => Ok(Some(Self { _file: file })),
             Err(TryLockError::WouldBlock) => Ok(None),
@@ -40,7 +46,11 @@ impl FileLock {
                 return Ok(lock);
             }
             if tokio::time::Instant::now() >= deadline {
-                let message = format!("another process has locked {} for {} s", path.display(), time.as_secs());
+                let message = format!(
+                    "another process has locked {} for {} s",
+                    path.display(),
+                    time.as_secs()
+                );
                 return Err(io::Error::new(io::ErrorKind::TimedOut, message));
             }
             tokio::time::sleep(RETRY).await;
@@ -58,9 +68,13 @@ mod tests {
         let path = directory.path().join("lock");
         let first = FileLock::try_take(&path).unwrap().unwrap();
         assert!(FileLock::try_take(&path).unwrap().is_none());
-        let error = FileLock::take(&path, Duration::from_millis(30)).await.unwrap_err();
+        let error = FileLock::take(&path, Duration::from_millis(30))
+            .await
+            .unwrap_err();
         assert_eq!(error.kind(), io::ErrorKind::TimedOut);
         drop(first);
-        FileLock::take(&path, Duration::from_millis(30)).await.unwrap();
+        FileLock::take(&path, Duration::from_millis(30))
+            .await
+            .unwrap();
     }
 }

@@ -18,13 +18,20 @@ pub fn of(text: &str) -> String {
             name[digits..].make_ascii_lowercase();
         }
     }
-    if let Some(rest) = name.strip_prefix('.') { format!("%2e{rest}") } else { name }
+    if let Some(rest) = name.strip_prefix('.') {
+        format!("%2e{rest}")
+    } else {
+        name
+    }
 }
 
-/// Returns the text of a file name. None for names that [`of`] does not return, such as those of temporary files.
+/// Returns the text of a file name. None for names that [`of`] does not return, such as those of
+/// temporary files.
 pub fn text_of(name: &str) -> Option<String> {
     let text = percent_decode_str(name).decode_utf8().ok()?;
-    let is_temporary = Path::new(name).extension().is_some_and(|extension| extension == "tmp");
+    let is_temporary = Path::new(name)
+        .extension()
+        .is_some_and(|extension| extension == "tmp");
     (of(&text) == name && !is_temporary).then(|| text.into_owned())
 }
 
@@ -34,7 +41,19 @@ mod tests {
 
     #[test]
     fn names_can_be_decoded_and_stay_in_their_directory() {
-        for text in ["demo", "sha256:00ff", "../x", ".", "..", "", "a/b", "%41", "ü", "a.b", "managers.m1"] {
+        for text in [
+            "demo",
+            "sha256:00ff",
+            "../x",
+            ".",
+            "..",
+            "",
+            "a/b",
+            "%41",
+            "ü",
+            "a.b",
+            "managers.m1",
+        ] {
             let name = of(text);
             assert!(!name.contains('/') && !name.starts_with('.'), "{name}");
             assert_eq!(text_of(&name).as_deref(), Some(text));

@@ -1,7 +1,8 @@
-//! What the controller, the agent, the operator and the providers need from the operating system: files, clocks, processes and ssh. Their
-//! errors with a code are here too.
+//! What the controller, the agent, the operator and the providers need from the operating system:
+//! files, clocks, processes and ssh. Their errors with a code are here too.
 //!
-//! Files are replaced atomically and read with a limit, because a machine can lose power at any time, and another one may have written them:
+//! Files are replaced atomically and read with a limit, because a machine can lose power at any
+//! time, and another one may have written them:
 //!
 //! ```
 //! use kit_system::atomic_file;

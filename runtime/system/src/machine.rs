@@ -14,7 +14,8 @@ pub const BOOT_DOCUMENT: &str = "/var/lib/kit/boot.json";
 /// Docker's data directory, where the member's volume is mounted.
 pub const ENGINE_STATE: &str = "/var/lib/docker";
 
-/// Directory of a manager for the files of its cluster. It is on the member's volume, so that the member's next machine has it, too.
+/// Directory of a manager for the files of its cluster. It is on the member's volume, so that the
+/// member's next machine has it, too.
 pub const MANAGER_DIRECTORY: &str = "/var/lib/docker/kit";
 
 /// Returns the path of the file `name` of the controller of `member`, on its own machine.
@@ -25,22 +26,26 @@ pub fn controller_file_path(member: &Address, name: &str) -> String {
 /// Maximum size of a revision, in bytes. A graph of 10,000 members has about 6 MB.
 pub const MAX_REVISION_BYTES: usize = 16 << 20;
 
-/// Address at which a manager's controller serves HTTP. Only its own machine can reach it, so it needs no password.
+/// Address at which a manager's controller serves HTTP. Only its own machine can reach it, so it
+/// needs no password.
 pub const CONTROLLER_LISTENS: &str = "127.0.0.1:24864";
 
 /// Port of the managers for join requests. Docker does not use it.
 pub const JOIN_PORT: u16 = 24865;
 
-/// Path at which managers serve a `kitc` program on [`JOIN_PORT`]; its SHA-256 follows in hexadecimal digits.
+/// Path at which managers serve a `kitc` program on [`JOIN_PORT`]; its SHA-256 follows in
+/// hexadecimal digits.
 pub const PROGRAM_PATH: &str = "/kitc/";
 
 /// Maximum size of a boot document, in bytes. It has a few names and the addresses of the managers.
 const MAX_DOCUMENT_BYTES: usize = 64 << 10;
 
-/// File with the first revision, in the directory of the boot document. Only the first manager has it.
+/// File with the first revision, in the directory of the boot document. Only the first manager has
+/// it.
 pub const REVISION: &str = "revision.json";
 
-/// File with the parameters of a CloudFormation stack, in the same directory. [`Graph::with_values`] reads it.
+/// File with the parameters of a CloudFormation stack, in the same directory.
+/// [`Graph::with_values`] reads it.
 const PARAMETERS: &str = "parameters";
 
 /// Reads the boot document of this machine, at `document`.
@@ -55,20 +60,28 @@ pub fn read_boot_document(document: &Path) -> Result<BootDocument, OperatorError
             let why = format!("this machine was not created by Kit: {path} does not exist");
             Err(OperatorError::new(codes::NOT_A_MANAGER, why))
         }
-        Err(error) => Err(OperatorError::new(codes::STATE_UNREADABLE, format!("{path}: {error}"))),
+        Err(error) => Err(OperatorError::new(
+            codes::STATE_UNREADABLE,
+            format!("{path}: {error}"),
+        )),
     }
 }
 
-/// Returns the first revision from the boot files, if it is `revision`. `document` is the path of the boot document.
+/// Returns the first revision from the boot files, if it is `revision`. `document` is the path of
+/// the boot document.
 #[must_use]
 pub fn boot_revision(document: &Path, revision: &RevisionId) -> Option<Graph> {
-    first_revision(document).ok().filter(|graph| graph.hash == revision.as_str())
+    first_revision(document)
+        .ok()
+        .filter(|graph| graph.hash == revision.as_str())
 }
 
-/// Reads the first revision, with the parameters of a stack. `document` is the path of the boot document.
+/// Reads the first revision, with the parameters of a stack. `document` is the path of the boot
+/// document.
 fn first_revision(document: &Path) -> io::Result<Graph> {
     let read = |name| atomic_file::read_limited(&document.with_file_name(name), MAX_REVISION_BYTES);
-    let graph = Graph::from_bytes(&read(REVISION)?.ok_or(io::ErrorKind::NotFound)?).map_err(io::Error::other)?;
+    let graph = Graph::from_bytes(&read(REVISION)?.ok_or(io::ErrorKind::NotFound)?)
+        .map_err(io::Error::other)?;
     let parameters = read(PARAMETERS)?.unwrap_or_default();
     let graph = graph.with_values(&String::from_utf8_lossy(&parameters));
     graph.map_err(|why| io::Error::other(format!("invalid parameters of the stack: {why}")))
@@ -79,7 +92,9 @@ fn first_revision(document: &Path) -> io::Result<Graph> {
 /// # Errors
 /// If it cannot be read, or is invalid.
 pub fn boot_document_at(path: &Path) -> io::Result<Option<BootDocument>> {
-    let Some(bytes) = atomic_file::read_limited(path, MAX_DOCUMENT_BYTES)? else { return Ok(None) };
+    let Some(bytes) = atomic_file::read_limited(path, MAX_DOCUMENT_BYTES)? else {
+        return Ok(None);
+    };
     let mut document: BootDocument = serde_json::from_slice(&bytes)?;
     if document.seed && path.with_file_name(PARAMETERS).exists() {
         // CloudFormation cannot compute the hash.

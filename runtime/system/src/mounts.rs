@@ -10,15 +10,25 @@ const TABLE: &str = "/proc/self/mountinfo";
 /// # Errors
 /// When the kernel's mount table cannot be read.
 pub fn is_mounted(path: &Path) -> io::Result<bool> {
-    let table = fs::read_to_string(TABLE).map_err(|error| io::Error::new(error.kind(), format!("{TABLE}: {error}")))?;
+    let table = fs::read_to_string(TABLE)
+        .map_err(|error| io::Error::new(error.kind(), format!("{TABLE}: {error}")))?;
     // The table has neither symbolic links nor trailing slashes.
-    Ok(lists(&table, path.canonicalize().as_deref().unwrap_or(path)))
+    Ok(lists(
+        &table,
+        path.canonicalize().as_deref().unwrap_or(path),
+    ))
 }
 
 /// The mount point is the fifth word of a line, with some bytes in octal (proc_pid_mountinfo(5)).
 fn lists(table: &str, path: &Path) -> bool {
-    let escaped = path.display().to_string().replace('\\', "\\134").replace(' ', "\\040");
-    table.lines().any(|line| line.split(' ').nth(4) == Some(escaped.as_str()))
+    let escaped = path
+        .display()
+        .to_string()
+        .replace('\\', "\\134")
+        .replace(' ', "\\040");
+    table
+        .lines()
+        .any(|line| line.split(' ').nth(4) == Some(escaped.as_str()))
 }
 
 #[cfg(test)]
@@ -34,9 +44,12 @@ mod tests {
     fn mount_point_must_match_the_full_path() {
         let table = "36 35 98:0 /mnt1 /var/lib/docker rw,noatime master:1 - ext4 /dev/root rw\n\
                      37 35 98:0 / /a\\040b rw - ext4 /dev/root rw\n";
-        for (path, expected) in
-            [("/var/lib/docker", true), ("/var/lib", false), ("/var/lib/docker/x", false), ("/a b", true)]
-        {
+        for (path, expected) in [
+            ("/var/lib/docker", true),
+            ("/var/lib", false),
+            ("/var/lib/docker/x", false),
+            ("/a b", true),
+        ] {
             assert_eq!(lists(table, Path::new(path)), expected, "{path}");
         }
     }

@@ -6,18 +6,29 @@ use kit_model::BootDocument;
 
 use crate::{OperatorError, codes};
 
-/// Returns the managers' IP address that an interface of this machine has. That an address can be bound proves nothing: with
-/// `ip_nonlocal_bind=1`, which keepalived needs, every address can.
+/// Returns the managers' IP address that an interface of this machine has. That an address can be
+/// bound proves nothing: with `ip_nonlocal_bind=1`, which keepalived needs, every address can.
 pub fn of_manager(document: &BootDocument) -> Result<IpAddr, OperatorError> {
     let interfaces = if_addrs::get_if_addrs().map_err(|error| {
-        OperatorError::new(codes::NOT_IN_SWARM, format!("cannot list the IP addresses of this machine: {error}"))
+        OperatorError::new(
+            codes::NOT_IN_SWARM,
+            format!("cannot list the IP addresses of this machine: {error}"),
+        )
     })?;
     let is_here = |ip: &&IpAddr| interfaces.iter().any(|interface| interface.ip() == **ip);
-    document.manager_ips.iter().find(is_here).copied().ok_or_else(|| {
-        let pinned: Vec<String> = document.manager_ips.iter().map(IpAddr::to_string).collect();
-        let why = format!("this machine has none of the managers' IP addresses ({})", pinned.join(", "));
-        OperatorError::new(codes::NOT_IN_SWARM, why)
-    })
+    document
+        .manager_ips
+        .iter()
+        .find(is_here)
+        .copied()
+        .ok_or_else(|| {
+            let pinned: Vec<String> = document.manager_ips.iter().map(IpAddr::to_string).collect();
+            let why = format!(
+                "this machine has none of the managers' IP addresses ({})",
+                pinned.join(", ")
+            );
+            OperatorError::new(codes::NOT_IN_SWARM, why)
+        })
 }
 
 #[cfg(test)]

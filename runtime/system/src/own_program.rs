@@ -12,12 +12,14 @@ pub const OWN_PROGRAM: &str = "/proc/self/exe";
 /// Path of `kitc` on a machine.
 pub const KITC: &str = "/usr/local/bin/kitc";
 
-/// Shell script that replaces the `kitc` at `$1` by the file on standard input, if that has the SHA-256 `$2` and runs. The controller ends
-/// when its program was replaced ([`is_replaced`]), and the machine's service manager starts it again.
+/// Shell script that replaces the `kitc` at `$1` by the file on standard input, if that has the
+/// SHA-256 `$2` and runs. The controller ends when its program was replaced ([`is_replaced`]), and
+/// the machine's service manager starts it again.
 ///
-/// Unless `$3` is `no-controller`, the script keeps the former program as `$1.old`, and waits until one process of the controller has run for ten
-/// seconds. If `/healthz` was fine before, it must be again: a machine may have neither curl nor wget, and an upgrade may be the repair. After
-/// 90 s it restores the former program. Without single quotes, because a login shell gets it between them.
+/// Unless `$3` is `no-controller`, the script keeps the former program as `$1.old`, and waits until
+/// one process of the controller has run for ten seconds. If `/healthz` was fine before, it must be
+/// again: a machine may have neither curl nor wget, and an upgrade may be the repair. After 90 s it
+/// restores the former program. Without single quotes, because a login shell gets it between them.
 pub const INSTALL: &str = r#"
 new=$1.new old=$1.old state=${KIT_INSTALL_STATE:-/var/lib/kit} health=http://127.0.0.1:24864/healthz
 former= was_healthy= last= stable=0
@@ -78,7 +80,11 @@ pub fn own_sha256() -> io::Result<&'static str> {
     }
     let mut hash = Sha256::new();
     io::copy(&mut File::open(OWN_PROGRAM)?, &mut hash)?;
-    let digits = hash.finalize().iter().map(|byte| format!("{byte:02x}")).collect();
+    let digits = hash
+        .finalize()
+        .iter()
+        .map(|byte| format!("{byte:02x}"))
+        .collect();
     Ok(KNOWN.get_or_init(|| digits))
 }
 
@@ -94,8 +100,9 @@ mod tests {
 
     use super::*;
 
-    /// Prepares a machine in the current directory, and upgrades it. The new `kitc` is a copy of bash. `sleep` takes no time, and is the service
-    /// manager: it starts the controller in the first second, and kills it in the second `$ENDS`. `curl` succeeds while `$HEALTHY` does.
+    /// Prepares a machine in the current directory, and upgrades it. The new `kitc` is a copy of
+    /// bash. `sleep` takes no time, and is the service manager: it starts the controller in the
+    /// first second, and kills it in the second `$ENDS`. `curl` succeeds while `$HEALTHY` does.
     const UPGRADE: &str = r#"
 mkdir bin && echo former >kitc && echo 0 >second
 cat >bin/sleep <<'END'
@@ -118,12 +125,19 @@ kill "$(cat pid)" 2>/dev/null
 sha256sum <kitc | grep -qf kitc.sha256 && grep -lx former kitc kitc.old 2>/dev/null
 "#;
 
-    /// Returns the output of the upgrade, its exit code, and the file that has the former program afterwards.
+    /// Returns the output of the upgrade, its exit code, and the file that has the former program
+    /// afterwards.
     fn upgrade(ends_in_second: &str, health_check: &str) -> String {
         let directory = tempfile::tempdir().unwrap();
         let mut shell = Command::new("sh");
-        shell.args(["-c", UPGRADE]).current_dir(std::fs::canonicalize(&directory).unwrap());
-        shell.envs([("INSTALL", INSTALL), ("ENDS", ends_in_second), ("HEALTHY", health_check)]);
+        shell
+            .args(["-c", UPGRADE])
+            .current_dir(std::fs::canonicalize(&directory).unwrap());
+        shell.envs([
+            ("INSTALL", INSTALL),
+            ("ENDS", ends_in_second),
+            ("HEALTHY", health_check),
+        ]);
         String::from_utf8(shell.output().unwrap().stdout).unwrap()
     }
 
@@ -135,18 +149,28 @@ sha256sum <kitc | grep -qf kitc.sha256 && grep -lx former kitc kitc.old 2>/dev/n
     #[test]
     fn controller_that_keeps_running_ends_the_upgrade() {
         assert_eq!(upgrade("never", "true"), "exit code 0\nkitc.old\n");
-        assert_eq!(upgrade("never", "false"), "exit code 0\nkitc.old\n", "it was not healthy before either");
+        assert_eq!(
+            upgrade("never", "false"),
+            "exit code 0\nkitc.old\n",
+            "it was not healthy before either"
+        );
     }
 
     #[test]
     fn controller_that_ends_after_two_seconds_is_taken_back() {
         let output = upgrade("3", "true");
-        assert!(output.contains("does not keep running") && output.ends_with("exit code 1\nkitc\n"), "{output}");
+        assert!(
+            output.contains("does not keep running") && output.ends_with("exit code 1\nkitc\n"),
+            "{output}"
+        );
     }
 
     #[test]
     fn controller_that_is_no_longer_healthy_is_taken_back() {
         let output = upgrade("never", "grep -qx former kitc");
-        assert!(output.contains("fails its health check") && output.ends_with("exit code 1\nkitc\n"), "{output}");
+        assert!(
+            output.contains("fails its health check") && output.ends_with("exit code 1\nkitc\n"),
+            "{output}"
+        );
     }
 }

@@ -19,5 +19,9 @@ pub fn bytes<const N: usize>() -> io::Result<[u8; N]> {
 /// # Errors
 /// As [`bytes`].
 pub fn random_uid() -> io::Result<ClusterUid> {
-    Ok(ClusterUid::new(uuid::Builder::from_random_bytes(bytes()?).into_uuid().to_string()))
+    Ok(ClusterUid::new(
+        uuid::Builder::from_random_bytes(bytes()?)
+            .into_uuid()
+            .to_string(),
+    ))
 }

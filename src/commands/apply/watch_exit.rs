@@ -15,7 +15,14 @@ pub(crate) async fn until_over(operator: &Operator, spec: &Spec) -> DestroyOutco
     let mut met = None;
     loop {
         match &met {
-            None => met = operator.cluster_claim().await.ok().flatten().map(|cluster_claim| cluster_claim.uid),
+            None => {
+                met = operator
+                    .cluster_claim()
+                    .await
+                    .ok()
+                    .flatten()
+                    .map(|cluster_claim| cluster_claim.uid)
+            }
             Some(uid) => {
                 if let Some(over) = operator.over(uid, Some(spec)).await {
                     return over;
@@ -36,5 +43,9 @@ pub(crate) fn print_notice(operator: &Operator, over: &DestroyOutcome) {
         }
     };
     // An error on standard error has nowhere to be reported.
-    let _ = writeln!(std::io::stderr(), "cluster {} was destroyed; {volumes}", operator.connection.cluster());
+    let _ = writeln!(
+        std::io::stderr(),
+        "cluster {} was destroyed; {volumes}",
+        operator.connection.cluster()
+    );
 }

@@ -21,7 +21,8 @@ pub(crate) struct Export {
 /// Target tool.
 #[derive(Debug, Subcommand)]
 enum Tool {
-    /// CloudFormation template: the IAM role, the network, the managers' volumes and the first manager, which creates the rest
+    /// CloudFormation template: the IAM role, the network, the managers' volumes and the first
+    /// manager, which creates the rest
     Cloudformation(CloudFormation),
 }
 
@@ -33,7 +34,8 @@ pub(crate) struct CloudFormation {
     #[command(flatten)]
     input: Input,
 
-    /// Read the image from this SSM parameter when the stack is created, such as /aws/service/debian/release/13/latest/amd64
+    /// Read the image from this SSM parameter when the stack is created, such as
+    /// /aws/service/debian/release/13/latest/amd64
     #[arg(long, value_name = "NAME")]
     image_parameter: Option<String>,
 
@@ -81,22 +83,29 @@ fn template(options: &CloudFormation, console: &mut Console) -> Result<serde_jso
     let image = kit_aws::StackParameter::of_image(graph, options.image_parameter.as_deref());
     let image = image.filter(|image| !parameters.iter().any(|other| image.conflicts_with(other)));
     if image.is_none() && options.image_parameter.is_some() {
-        return Err(cannot("--image-parameter needs several managers, and an image that only groups' machines use"));
+        return Err(cannot(
+            "--image-parameter needs several managers, and an image that only groups' machines use",
+        ));
     }
     parameters.extend(image);
     let spec = kit_provider::Revision::of(graph)?.spec;
     // A second stack from the same template fails, because its IAM role has the same name.
-    let uid =
-        kit_system::random::random_uid().map_err(|error| cannot(format!("cannot create a random ID: {error}")))?;
+    let uid = kit_system::random::random_uid()
+        .map_err(|error| cannot(format!("cannot create a random ID: {error}")))?;
     let address = spec.seed().map(|seed| seed.address.clone());
     let seed = address.and_then(|address| {
         let token = Token::of_generation(&uid, &address, Generation(0));
         kit_planner::machine_request(&uid, &spec, &address, Generation(0), token)
     });
-    let seed = seed.ok_or_else(|| cannot("the cluster has no managers: set `leader` in `cluster { … }`"))?;
+    let seed =
+        seed.ok_or_else(|| cannot("the cluster has no managers: set `leader` in `cluster { … }`"))?;
     let release = kit_aws::release();
-    let has_program =
-        |seed: &kit_model::MemberSpec| seed.machine.properties.get("kitc").is_some_and(|it| it.as_map().is_some());
+    let has_program = |seed: &kit_model::MemberSpec| {
+        seed.machine
+            .properties
+            .get("kitc")
+            .is_some_and(|it| it.as_map().is_some())
+    };
     if release.is_none() && !spec.seed().is_some_and(has_program) {
         writeln!(
             console.err(),
@@ -121,28 +130,62 @@ fn template(_asked: &CloudFormation, _console: &mut Console) -> Result<serde_jso
 
 #[cfg(feature = "aws")]
 impl Input {
-    /// Compiles the file for a CloudFormation template. Returns the graph with its parameters, and those that the template can ask for.
-    fn stack(&self, console: &mut Console) -> Result<(kit_graph::Graph, Vec<kit_aws::StackParameter>), Failure> {
+    /// Compiles the file for a CloudFormation template. Returns the graph with its parameters, and
+    /// those that the template can ask for.
+    fn stack(
+        &self,
+        console: &mut Console,
+    ) -> Result<(kit_graph::Graph, Vec<kit_aws::StackParameter>), Failure> {
         use kit_compiler::ParameterValue;
 
         use crate::data_sources::DataSourceResolver;
         use crate::input::Built;
         use crate::output::findings::Findings;
 
-        let resolver = || DataSourceResolver::new(&self.file, crate::state_directory::default_state_directory());
-        let Built { graph, parameters, .. } = self.built(&mut resolver(), console)?;
-        let schema = self.schema(&mut Findings::default()).and_then(|(bytes, _)| serde_json::from_slice(&bytes).ok());
+        let resolver = || {
+            DataSourceResolver::new(
+                &self.file,
+                crate::state_directory::default_state_directory(),
+            )
+        };
+        let Built {
+            graph, parameters, ..
+        } = self.built(&mut resolver(), console)?;
+        let schema = self
+            .schema(&mut Findings::default())
+            .and_then(|(bytes, _)| serde_json::from_slice(&bytes).ok());
         let schema: serde_json::Value = schema.unwrap_or_default();
         let (mut stack_parameters, mut recorded) = (Vec::new(), kit_graph::Properties::new());
-        for ParameterValue { name, value, source: given } in parameters {
+        for ParameterValue {
+            name,
+            value,
+            source: given,
+        } in parameters
+        {
             let compile = |text: &str| {
-                let other = Input::new(self.file.clone(), self.input_args.clone().with(&name, text));
-                let mut resolver = resolver().offline().keeping(String::new(), graph.lookups.clone());
-                Some(other.compile(&mut Findings::default(), &mut resolver)?.graph)
+                let other =
+                    Input::new(self.file.clone(), self.input_args.clone().with(&name, text));
+                let mut resolver = resolver()
+                    .offline()
+                    .keeping(String::new(), graph.lookups.clone());
+                Some(
+                    other
+                        .compile(&mut Findings::default(), &mut resolver)?
+                        .graph,
+                )
             };
-            let parameter =
-                kit_aws::StackParameter::of_file(&graph, &name, &value, &schema["properties"][&name], &compile);
-            let parameter = parameter.filter(|it| !stack_parameters.iter().any(|other| it.conflicts_with(other)));
+            let parameter = kit_aws::StackParameter::of_file(
+                &graph,
+                &name,
+                &value,
+                &schema["properties"][&name],
+                &compile,
+            );
+            let parameter = parameter.filter(|it| {
+                !stack_parameters
+                    .iter()
+                    .any(|other| it.conflicts_with(other))
+            });
             if given.is_some() || parameter.is_some() {
                 recorded.insert(name, value);
             }

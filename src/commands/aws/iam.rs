@@ -31,7 +31,13 @@ pub(crate) struct Iam {
     resources: Vec<(Address, String)>,
 
     /// Policy to print: operator, administrator, managers or importer
-    #[arg(long, value_name = "WHO", value_enum, default_value_t, hide_possible_values = true)]
+    #[arg(
+        long,
+        value_name = "WHO",
+        value_enum,
+        default_value_t,
+        hide_possible_values = true
+    )]
     of: Principal,
 
     /// Create the managers' role and instance profile, or add missing permissions
@@ -60,10 +66,14 @@ impl Iam {
         use std::io::Write as _;
 
         let graph = self.input.graph(console)?;
-        let refused = |why: String| Failure::new(kit_lang::Code(kit_system::codes::CANNOT_APPLY), why);
+        let refused =
+            |why: String| Failure::new(kit_lang::Code(kit_system::codes::CANNOT_APPLY), why);
         let kind = &graph.cluster.provider.kind;
         if kind != kit_aws::PROVIDER {
-            return Err(refused(format!("cluster {} runs on {kind}, which has no IAM", graph.cluster.name)));
+            return Err(refused(format!(
+                "cluster {} runs on {kind}, which has no IAM",
+                graph.cluster.name
+            )));
         }
         let spec = kit_provider::Revision::of(&graph)?.spec;
         if self.apply {
@@ -73,7 +83,8 @@ impl Iam {
         }
         if (self.of == Principal::Importer) == self.resources.is_empty() {
             let why = "--of importer needs the resources to adopt, and other policies take none";
-            return Err(refused(why.to_owned()).with_help("kitc aws iam FILE --of importer net.vpc=vpc-0123"));
+            return Err(refused(why.to_owned())
+                .with_help("kitc aws iam FILE --of importer net.vpc=vpc-0123"));
         }
         let policy = match self.of {
             Principal::Operator => kit_aws::of_operator(&graph),
@@ -88,13 +99,22 @@ impl Iam {
     /// Reports that this build does not support EC2.
     #[cfg(not(feature = "aws"))]
     pub(crate) async fn run(self, _console: &mut Console) -> Result<Exit, Failure> {
-        let Self { input: _, resources: _, of: _, apply: _ } = self;
+        let Self {
+            input: _,
+            resources: _,
+            of: _,
+            apply: _,
+        } = self;
         let why = crate::providers::BUILT_WITHOUT_EC2;
-        Err(Failure::new(kit_lang::Code(kit_system::codes::CANNOT_APPLY), why))
+        Err(Failure::new(
+            kit_lang::Code(kit_system::codes::CANNOT_APPLY),
+            why,
+        ))
     }
 }
 
-/// Creates the managers' role and instance profile if they are missing, and adds missing permissions.
+/// Creates the managers' role and instance profile if they are missing, and adds missing
+/// permissions.
 #[cfg(feature = "aws")]
 async fn apply(spec: &kit_model::Spec) -> Result<String, Failure> {
     use kit_model::Provider as _;
@@ -103,9 +123,23 @@ async fn apply(spec: &kit_model::Spec) -> Result<String, Failure> {
     let provider = kit_aws::AwsProvider::of(&spec.cluster, &spec.provider).map_err(refused)?;
     let uid = kit_system::random::random_uid().map_err(|error| refused(error.to_string()))?;
     let provider_error = |error: kit_model::ProviderError| refused(error.to_string());
-    if provider.cluster_claim(&spec.cluster).await.map_err(provider_error)?.is_none() {
-        provider.claim_cluster(&spec.cluster, uid).await.map_err(provider_error)?;
+    if provider
+        .cluster_claim(&spec.cluster)
+        .await
+        .map_err(provider_error)?
+        .is_none()
+    {
+        provider
+            .claim_cluster(&spec.cluster, uid)
+            .await
+            .map_err(provider_error)?;
     }
-    provider.ensure_manager_role(spec).await.map_err(provider_error)?;
-    Ok(format!("the managers of {} have an IAM role with all permissions that they need", spec.cluster))
+    provider
+        .ensure_manager_role(spec)
+        .await
+        .map_err(provider_error)?;
+    Ok(format!(
+        "the managers of {} have an IAM role with all permissions that they need",
+        spec.cluster
+    ))
 }

@@ -41,7 +41,9 @@ pub(crate) struct Import {
 /// Parses `ADDRESS=ID`.
 pub(crate) fn adoption(text: &str) -> Result<(Address, String), String> {
     match text.split_once('=') {
-        Some((address, id)) if !address.is_empty() && !id.is_empty() => Ok((address.into(), id.to_owned())),
+        Some((address, id)) if !address.is_empty() && !id.is_empty() => {
+            Ok((address.into(), id.to_owned()))
+        }
         _ => Err("expected ADDRESS=ID, such as net.vpc=vpc-0123".to_owned()),
     }
 }
@@ -56,26 +58,43 @@ impl Import {
         use crate::output::confirm;
         use crate::output::printable::printable;
 
-        let graph = self.input.for_cluster(&self.cluster_args, &RefreshArgs::default(), console).await?.graph;
+        let graph = self
+            .input
+            .for_cluster(&self.cluster_args, &RefreshArgs::default(), console)
+            .await?
+            .graph;
         let cluster = &graph.cluster;
-        let failure = |why: String| Failure::new(kit_lang::Code(kit_system::codes::CANNOT_ADOPT), why);
+        let failure =
+            |why: String| Failure::new(kit_lang::Code(kit_system::codes::CANNOT_ADOPT), why);
         let provider = kit_aws::AwsProvider::of(&cluster.name, &cluster.provider);
         let provider = provider.map_err(|why| failure(format!("{}: {why}", cluster.name)))?;
         let spec = Revision::of(&graph)?.spec;
         let mut wanted = kit_aws::Adoptions::new();
         for (address, id) in self.resources {
             if let Some(other) = wanted.insert(address.clone(), id.clone()) {
-                return Err(failure(format!("{address} cannot be both {other} and {id}")));
+                return Err(failure(format!(
+                    "{address} cannot be both {other} and {id}"
+                )));
             }
         }
         let operator = self.cluster_args.create_operator(&graph).await?;
-        let is_resource = |address: &Address| spec.resources.iter().any(|resource| resource.address == *address);
-        let of_machines: Vec<&Address> = wanted.keys().filter(|address| !is_resource(address)).collect();
+        let is_resource = |address: &Address| {
+            spec.resources
+                .iter()
+                .any(|resource| resource.address == *address)
+        };
+        let of_machines: Vec<&Address> = wanted
+            .keys()
+            .filter(|address| !is_resource(address))
+            .collect();
 
         // Managers terminate machines that the committed revision does not contain.
         if !of_machines.is_empty() && operator.is_formed().await? {
             let committed = Revision::of(&operator.committed_graph().await?.1)?.spec;
-            if let Some(new) = of_machines.iter().find(|address| committed.content_of(address).is_none()) {
+            if let Some(new) = of_machines
+                .iter()
+                .find(|address| committed.content_of(address).is_none())
+            {
                 let why = format!(
                     "the committed revision does not contain {new}, so the managers would terminate its machine"
                 );
@@ -84,15 +103,23 @@ impl Import {
             }
         }
         let cluster_claim = operator.cluster_claim().await?;
-        let uid = cluster_claim.as_ref().map(|cluster_claim| &cluster_claim.uid);
-        let found = provider.check_adoptions(uid, &spec, &wanted).await.map_err(|error| failure(error.message))?;
+        let uid = cluster_claim
+            .as_ref()
+            .map(|cluster_claim| &cluster_claim.uid);
+        let found = provider
+            .check_adoptions(uid, &spec, &wanted)
+            .await
+            .map_err(|error| failure(error.message))?;
         for (address, what) in &found {
             let line = format!("= {address:<16} adopt {}, {what}", wanted[address]);
             writeln!(console.out(), "  {}", printable(&line))?;
         }
         confirm::confirm(console, "Adopt these resources?", self.yes)?;
         let uid = operator.claim().await?.uid;
-        provider.adopt(&uid, &spec, &wanted).await.map_err(|error| failure(error.message))?;
+        provider
+            .adopt(&uid, &spec, &wanted)
+            .await
+            .map_err(|error| failure(error.message))?;
         writeln!(
             console.out(),
             "cluster {} has adopted them; `kitc apply FILE` creates the rest",
@@ -104,8 +131,16 @@ impl Import {
     /// Reports that this build does not support EC2.
     #[cfg(not(feature = "aws"))]
     pub(crate) async fn run(self, _console: &mut Console) -> Result<Exit, Failure> {
-        let Self { input: _, resources: _, cluster_args: _, yes: _ } = self;
+        let Self {
+            input: _,
+            resources: _,
+            cluster_args: _,
+            yes: _,
+        } = self;
         let why = crate::providers::BUILT_WITHOUT_EC2;
-        Err(Failure::new(kit_lang::Code(kit_system::codes::CANNOT_APPLY), why))
+        Err(Failure::new(
+            kit_lang::Code(kit_system::codes::CANNOT_APPLY),
+            why,
+        ))
     }
 }

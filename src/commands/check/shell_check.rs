@@ -1,4 +1,5 @@
-//! Syntax check of the scripts in a file: `sh -n`, or the shell in the script's first line. Nothing is executed.
+//! Syntax check of the scripts in a file: `sh -n`, or the shell in the script's first line. Nothing
+//! is executed.
 
 use std::io::{Read as _, Seek as _, SeekFrom, Write as _};
 use std::ops::Range;
@@ -26,8 +27,11 @@ const MAX_ANSWER_BYTES: u64 = 4096;
 
 /// Checks the scripts in all sources. The standard library has none.
 pub(crate) fn scripts_of(sources: &mut Sources) -> Vec<Diagnostic> {
-    let ids: Vec<_> =
-        sources.iter().filter(|source| source.text.contains("sh\"\"\"")).map(|source| source.id).collect();
+    let ids: Vec<_> = sources
+        .iter()
+        .filter(|source| source.text.contains("sh\"\"\""))
+        .map(|source| source.id)
+        .collect();
     let mut found = Vec::new();
     let until = Instant::now() + LONGEST_OF_ALL;
     for id in ids {
@@ -36,7 +40,9 @@ pub(crate) fn scripts_of(sources: &mut Sources) -> Vec<Diagnostic> {
             // A script without an end would include the rest of the file.
             continue;
         }
-        let Some(source) = sources.get(id) else { continue };
+        let Some(source) = sources.get(id) else {
+            continue;
+        };
         let scripts = parsed.syntax().descendants().filter_map(Script::cast);
         found.extend(scripts.filter_map(|script| one(source, &script, until)));
     }
@@ -55,17 +61,28 @@ fn one(source: &Source, script: &Script, until: Instant) -> Option<Diagnostic> {
         Err(why) => {
             let message = format!("cannot check this script: {why}");
             return Some(
-                Diagnostic::error(codes::NO_SHELL, whole, message)
-                    .with_help(format!("install {shell}, or check the file without --shell")),
+                Diagnostic::error(codes::NO_SHELL, whole, message).with_help(format!(
+                    "install {shell}, or check the file without --shell"
+                )),
             );
         }
     };
     let (line, message) = parse_message(shell, &answer.text)?;
-    let place = line.and_then(|line| place(source, token.text_range().into(), &content, line)).unwrap_or(whole);
+    let place = line
+        .and_then(|line| place(source, token.text_range().into(), &content, line))
+        .unwrap_or(whole);
     Some(if answer.accepted {
-        Diagnostic::warning(codes::SCRIPT_SYNTAX, place, format!("{shell} warns about this script: {message}"))
+        Diagnostic::warning(
+            codes::SCRIPT_SYNTAX,
+            place,
+            format!("{shell} warns about this script: {message}"),
+        )
     } else {
-        Diagnostic::error(codes::SCRIPT_SYNTAX, place, format!("{shell} reports a syntax error: {message}"))
+        Diagnostic::error(
+            codes::SCRIPT_SYNTAX,
+            place,
+            format!("{shell} reports a syntax error: {message}"),
+        )
     })
 }
 
@@ -75,16 +92,23 @@ struct Answer {
     text: String,
 }
 
-/// Checks a script with a shell. The output goes to a file, because a full pipe would block the shell.
+/// Checks a script with a shell. The output goes to a file, because a full pipe would block the
+/// shell.
 fn run_shell(shell: &str, text: &str, until: Instant) -> Result<Answer, String> {
     let began = Instant::now();
     let until = until.min(began + LONGEST);
     if began >= until {
-        return Err(format!("all scripts together took longer than {} s", LONGEST_OF_ALL.as_secs()));
+        return Err(format!(
+            "all scripts together took longer than {} s",
+            LONGEST_OF_ALL.as_secs()
+        ));
     }
     let failed = |error: std::io::Error| format!("{shell}: {error}");
     let mut script = tempfile::tempfile().map_err(failed)?;
-    script.write_all(text.as_bytes()).and_then(|()| script.seek(SeekFrom::Start(0))).map_err(failed)?;
+    script
+        .write_all(text.as_bytes())
+        .and_then(|()| script.seek(SeekFrom::Start(0)))
+        .map_err(failed)?;
     let mut stderr = tempfile::tempfile().map_err(failed)?;
     let path = std::env::var_os("PATH").unwrap_or_default();
     let mut child = Command::new(shell)
@@ -106,7 +130,10 @@ fn run_shell(shell: &str, text: &str, until: Instant) -> Result<Answer, String> 
             // It may have ended in the meantime.
             let _ = child.kill();
             let _ = child.wait();
-            return Err(format!("{shell} did not finish within {} s", began.elapsed().as_secs()));
+            return Err(format!(
+                "{shell} did not finish within {} s",
+                began.elapsed().as_secs()
+            ));
         }
         std::thread::sleep(STEP);
     };
@@ -115,19 +142,30 @@ fn run_shell(shell: &str, text: &str, until: Instant) -> Result<Answer, String> 
         .seek(SeekFrom::Start(0))
         .and_then(|_| stderr.take(MAX_ANSWER_BYTES).read_to_end(&mut bytes))
         .map_err(failed)?;
-    Ok(Answer { accepted: status.success(), text: String::from_utf8_lossy(&bytes).into_owned() })
+    Ok(Answer {
+        accepted: status.success(),
+        text: String::from_utf8_lossy(&bytes).into_owned(),
+    })
 }
 
-/// Parses the first message of a shell and its line number: `sh: 3: Syntax error: …` or `bash: line 3: syntax error …`. None if
-/// the output is empty.
+/// Parses the first message of a shell and its line number: `sh: 3: Syntax error: …` or
+/// `bash: line 3: syntax error …`. None if the output is empty.
 fn parse_message<'a>(shell: &str, answer: &'a str) -> Option<(Option<u32>, &'a str)> {
     let first = answer.lines().find(|line| !line.trim().is_empty())?;
-    let rest = first.strip_prefix(shell).and_then(|rest| rest.strip_prefix(": ")).unwrap_or(first);
+    let rest = first
+        .strip_prefix(shell)
+        .and_then(|rest| rest.strip_prefix(": "))
+        .unwrap_or(first);
     let numbered = rest.strip_prefix("line ").unwrap_or(rest);
-    let line = numbered.split_once(": ").and_then(|(number, message)| Some((number.parse().ok()?, message)));
+    let line = numbered
+        .split_once(": ")
+        .and_then(|(number, message)| Some((number.parse().ok()?, message)));
     let (line, message) = line.map_or((None, rest), |(line, message)| (Some(line), message));
     let message = message.strip_prefix("warning: ").unwrap_or(message);
-    Some((line, message.strip_prefix("Syntax error: ").unwrap_or(message)))
+    Some((
+        line,
+        message.strip_prefix("Syntax error: ").unwrap_or(message),
+    ))
 }
 
 /// Returns the position in the file of a line of a script, or of its last line.
@@ -135,13 +173,19 @@ fn place(source: &Source, raw: Range<usize>, content: &ScriptText, line: u32) ->
     // A shell may report the line after the last one.
     let last = u32::try_from(content.text.trim_end().lines().count()).unwrap_or(u32::MAX);
     let first = source.position(offset(raw.start)).line + content.lines_before;
-    let text = source.lines().line(&source.text, first + line.clamp(1, last.max(1)) - 1)?;
+    let text = source
+        .lines()
+        .line(&source.text, first + line.clamp(1, last.max(1)) - 1)?;
     // The slice is a part of the text: the distance of the pointers is its offset.
     let begins = text.as_ptr() as usize - source.text.as_ptr() as usize;
     let (start, end) = (begins.max(raw.start), (begins + text.len()).min(raw.end));
     let own = source.text.get(start..end)?;
     let start = start + (own.len() - own.trim_start().len());
-    Some(Span { source: source.id, start: offset(start), end: offset(start + own.trim().len()) })
+    Some(Span {
+        source: source.id,
+        start: offset(start),
+        end: offset(start + own.trim().len()),
+    })
 }
 
 fn offset(at: usize) -> u32 {

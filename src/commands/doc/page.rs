@@ -29,7 +29,12 @@ pub(super) fn html(title: &str, modules: &[Module], codes: &[codes::Page]) -> St
             escaped(&module.path)
         );
         for entry in &module.entries {
-            let _ = writeln!(out, "<li><a href=\"#{}\">{}</a></li>", id_of(module, entry), escaped(&entry.name));
+            let _ = writeln!(
+                out,
+                "<li><a href=\"#{}\">{}</a></li>",
+                id_of(module, entry),
+                escaped(&entry.name)
+            );
         }
         out.push_str("</ul>\n");
     }
@@ -61,25 +66,48 @@ pub(super) fn html(title: &str, modules: &[Module], codes: &[codes::Page]) -> St
         }
         out.push_str("</section>\n");
     }
-    let _ = write!(out, "</main>\n<script>\n{}</script>\n</body>\n</html>\n", include_str!("page.js"));
+    let _ = write!(
+        out,
+        "</main>\n<script>\n{}</script>\n</body>\n</html>\n",
+        include_str!("page.js")
+    );
     out
 }
 
 /// Returns the element IDs of all declarations.
 fn ids(modules: &[Module]) -> BTreeSet<String> {
-    modules.iter().flat_map(|module| module.entries.iter().map(|entry| id_of(module, entry))).collect()
+    modules
+        .iter()
+        .flat_map(|module| module.entries.iter().map(|entry| id_of(module, entry)))
+        .collect()
 }
 
 fn id_of(module: &Module, entry: &Entry) -> String {
     // An output and a parameter may have the same name.
-    let kind = if matches!(entry.kind, "output" | "metadata") { format!("{}-", entry.kind) } else { String::new() };
+    let kind = if matches!(entry.kind, "output" | "metadata") {
+        format!("{}-", entry.kind)
+    } else {
+        String::new()
+    };
     id(&module.path, &format!("{kind}{}", entry.name))
 }
 
 fn id(path: &str, name: &str) -> String {
-    let path: String =
-        path.chars().map(|one| if one.is_ascii_alphanumeric() || "/_.-".contains(one) { one } else { '-' }).collect();
-    if name.is_empty() { path } else { format!("{path}:{name}") }
+    let path: String = path
+        .chars()
+        .map(|one| {
+            if one.is_ascii_alphanumeric() || "/_.-".contains(one) {
+                one
+            } else {
+                '-'
+            }
+        })
+        .collect();
+    if name.is_empty() {
+        path
+    } else {
+        format!("{path}:{name}")
+    }
 }
 
 fn section(out: &mut String, module: &Module, many: bool, ids: &BTreeSet<String>) {
@@ -92,7 +120,11 @@ fn section(out: &mut String, module: &Module, many: bool, ids: &BTreeSet<String>
         let _ = writeln!(out, "<pre><code>use {}</code></pre>", escaped(&module.path));
     }
     for (kind, heading) in KINDS {
-        let mut entries = module.entries.iter().filter(|entry| entry.kind == kind).peekable();
+        let mut entries = module
+            .entries
+            .iter()
+            .filter(|entry| entry.kind == kind)
+            .peekable();
         if entries.peek().is_none() {
             continue;
         }
@@ -106,10 +138,26 @@ fn section(out: &mut String, module: &Module, many: bool, ids: &BTreeSet<String>
 
 fn article(out: &mut String, module: &Module, entry: &Entry, ids: &BTreeSet<String>) {
     let id = escaped(&id_of(module, entry));
-    let names: Vec<&str> = entry.fields.iter().map(|field| field.name.as_str()).collect();
-    let _ = writeln!(out, "<article id=\"{id}\" data-names=\"{}\">", escaped(&names.join(" ")));
-    let _ = writeln!(out, "<h4><a href=\"#{id}\">{}</a></h4>", escaped(&entry.name));
-    let _ = writeln!(out, "<pre><code>{}</code></pre>", linked(&entry.signature, module, Some(&entry.name), ids));
+    let names: Vec<&str> = entry
+        .fields
+        .iter()
+        .map(|field| field.name.as_str())
+        .collect();
+    let _ = writeln!(
+        out,
+        "<article id=\"{id}\" data-names=\"{}\">",
+        escaped(&names.join(" "))
+    );
+    let _ = writeln!(
+        out,
+        "<h4><a href=\"#{id}\">{}</a></h4>",
+        escaped(&entry.name)
+    );
+    let _ = writeln!(
+        out,
+        "<pre><code>{}</code></pre>",
+        linked(&entry.signature, module, Some(&entry.name), ids)
+    );
     out.push_str(&prose(&entry.doc));
     if !entry.fields.is_empty() {
         out.push_str("<table>\n<tr><th>Name</th><th>Type</th><th>Default</th><th></th></tr>\n");
@@ -130,7 +178,10 @@ fn article(out: &mut String, module: &Module, entry: &Entry, ids: &BTreeSet<Stri
 }
 
 fn row(out: &mut String, module: &Module, field: &Field, ids: &BTreeSet<String>) {
-    let mark = field.mark.map(|mark| format!("<span class=\"mark\">{mark}</span>")).unwrap_or_default();
+    let mark = field
+        .mark
+        .map(|mark| format!("<span class=\"mark\">{mark}</span>"))
+        .unwrap_or_default();
     let default = match &field.default {
         Some(value) => format!("<code>{}</code>", escaped(value)),
         None => String::new(),
@@ -152,8 +203,9 @@ fn linked(text: &str, module: &Module, own: Option<&str>, ids: &BTreeSet<String>
     let mut out = String::new();
     let mut rest = text;
     while let Some(first) = rest.chars().next() {
-        let length =
-            rest.find(|one: char| !one.is_ascii_alphanumeric() && one != '_' && one != '.').unwrap_or(rest.len());
+        let length = rest
+            .find(|one: char| !one.is_ascii_alphanumeric() && one != '_' && one != '.')
+            .unwrap_or(rest.len());
         if length == 0 {
             out.push_str(&escaped(&rest[..first.len_utf8()]));
             rest = &rest[first.len_utf8()..];
@@ -164,10 +216,17 @@ fn linked(text: &str, module: &Module, own: Option<&str>, ids: &BTreeSet<String>
             Some((other, name)) => id(&format!("std/{other}"), name),
             None => id(&module.path, word),
         };
-        let is_type =
-            word.rsplit('.').next().is_some_and(|name| name.starts_with(|one: char| one.is_ascii_uppercase()));
+        let is_type = word
+            .rsplit('.')
+            .next()
+            .is_some_and(|name| name.starts_with(|one: char| one.is_ascii_uppercase()));
         if is_type && own != Some(word) && ids.contains(&target) {
-            let _ = write!(out, "<a href=\"#{}\">{}</a>", escaped(&target), escaped(word));
+            let _ = write!(
+                out,
+                "<a href=\"#{}\">{}</a>",
+                escaped(&target),
+                escaped(word)
+            );
         } else {
             out.push_str(&escaped(word));
         }
@@ -195,9 +254,9 @@ fn prose(text: &str) -> String {
         }
         let is_item = line.starts_with("- ");
         let mut paragraph = line.strip_prefix("- ").unwrap_or(line).to_owned();
-        while let Some(next) =
-            lines.next_if(|next| !next.trim().is_empty() && !next.starts_with("```") && !next.starts_with("- "))
-        {
+        while let Some(next) = lines.next_if(|next| {
+            !next.trim().is_empty() && !next.starts_with("```") && !next.starts_with("- ")
+        }) {
             paragraph.push(' ');
             paragraph.push_str(next.trim());
         }
@@ -215,13 +274,20 @@ fn inline(text: &str) -> String {
     let mut out = String::new();
     for (index, piece) in text.split('`').enumerate() {
         let piece = escaped(piece);
-        let _ = if index % 2 == 1 { write!(out, "<code>{piece}</code>") } else { write!(out, "{piece}") };
+        let _ = if index % 2 == 1 {
+            write!(out, "<code>{piece}</code>")
+        } else {
+            write!(out, "{piece}")
+        };
     }
     out
 }
 
 fn escaped(text: &str) -> String {
-    text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;").replace('"', "&quot;")
+    text.replace('&', "&amp;")
+        .replace('<', "&lt;")
+        .replace('>', "&gt;")
+        .replace('"', "&quot;")
 }
 
 #[cfg(test)]
@@ -229,17 +295,21 @@ mod tests {
     use super::*;
 
     fn page() -> String {
-        let file =
-            "## A <b> & \"c\".\n\n## Text `a<b`.\nparam size: int = 4 where it > 3 else \"<i>\"\noutput size_of = 1\n";
+        let file = "## A <b> & \"c\".\n\n## Text `a<b`.\nparam size: int = 4 where it > 3 else \"<i>\"\noutput size_of = 1\n";
         let mut modules = vec![Module::of("a <b>.kit", &kit_lang::parse(file).file())];
         modules.extend(
-            kit_compiler::stdlib::MODULES.iter().map(|one| Module::of(one.path, &kit_lang::parse(one.text).file())),
+            kit_compiler::stdlib::MODULES
+                .iter()
+                .map(|one| Module::of(one.path, &kit_lang::parse(one.text).file())),
         );
         html("a <b>", &modules, &codes::all().collect::<Vec<_>>())
     }
 
     fn values<'p>(page: &'p str, attribute: &str) -> Vec<&'p str> {
-        page.split(attribute).skip(1).map(|rest| rest.split('"').next().unwrap_or_default()).collect()
+        page.split(attribute)
+            .skip(1)
+            .map(|rest| rest.split('"').next().unwrap_or_default())
+            .collect()
     }
 
     #[test]
@@ -251,10 +321,15 @@ mod tests {
         let links = values(&page, "href=\"");
         assert!(links.len() > 200, "{}", links.len());
         for link in links {
-            let target = link.strip_prefix('#').unwrap_or_else(|| panic!("{link} is external"));
+            let target = link
+                .strip_prefix('#')
+                .unwrap_or_else(|| panic!("{link} is external"));
             assert!(unique.contains(target), "{link} has no target");
         }
-        assert!(page.contains("<a href=\"#std/aws:Rule\">Rule</a>"), "types link to each other");
+        assert!(
+            page.contains("<a href=\"#std/aws:Rule\">Rule</a>"),
+            "types link to each other"
+        );
     }
 
     #[test]
@@ -263,7 +338,11 @@ mod tests {
         for sign in ["src=", "<link", "@import", "url("] {
             assert!(!page.contains(sign), "{sign}");
         }
-        assert!(page.contains("Text <code>a&lt;b</code>.") && !page.contains("<b>") && !page.contains("<i>"));
+        assert!(
+            page.contains("Text <code>a&lt;b</code>.")
+                && !page.contains("<b>")
+                && !page.contains("<i>")
+        );
     }
 
     #[test]
@@ -277,7 +356,11 @@ mod tests {
     fn all_of_the_standard_library_is_described() {
         for module in kit_compiler::stdlib::MODULES {
             let described = Module::of(module.path, &kit_lang::parse(module.text).file());
-            assert!(!described.doc.is_empty(), "{} has no ## comment", module.path);
+            assert!(
+                !described.doc.is_empty(),
+                "{} has no ## comment",
+                module.path
+            );
             for entry in &described.entries {
                 assert!(
                     !entry.doc.is_empty() || entry.kind == "metadata",
@@ -285,8 +368,16 @@ mod tests {
                     module.path,
                     entry.name
                 );
-                let silent = entry.fields.iter().find(|field| field.doc.is_empty() && entry.kind == "resource type");
-                assert!(silent.is_none(), "{} {}: {silent:?}", module.path, entry.name);
+                let silent = entry
+                    .fields
+                    .iter()
+                    .find(|field| field.doc.is_empty() && entry.kind == "resource type");
+                assert!(
+                    silent.is_none(),
+                    "{} {}: {silent:?}",
+                    module.path,
+                    entry.name
+                );
             }
         }
     }

@@ -65,40 +65,86 @@ impl Module {
         let mut entries: Vec<Entry> = file.declarations().filter_map(|one| entry(&one)).collect();
         entries.retain(|entry| !entry.name.starts_with('_'));
         entries.sort_by_key(|entry| KINDS.iter().position(|(kind, _)| *kind == entry.kind));
-        Module { path: path.to_owned(), doc: file.documentation().unwrap_or_default(), entries }
+        Module {
+            path: path.to_owned(),
+            doc: file.documentation().unwrap_or_default(),
+            entries,
+        }
     }
 }
 
 fn entry(declaration: &Decl) -> Option<Entry> {
     let name = declaration.name()?.text().to_owned();
     let typed = |ty: Option<ast::Type>| ty.map(|ty| format!(": {}", text(&ty))).unwrap_or_default();
-    let valued = |value: Option<ast::Expr>| value.map(|value| format!(" = {}", text(&value))).unwrap_or_default();
+    let valued = |value: Option<ast::Expr>| {
+        value
+            .map(|value| format!(" = {}", text(&value)))
+            .unwrap_or_default()
+    };
     let (mut fields, mut requires) = (Vec::new(), Vec::new());
     let (kind, signature) = match declaration {
         Decl::Param(param) => {
             requires.extend(param.refinement().map(|one| refinement(&one)));
-            ("parameter", format!("param {name}{}{}", typed(param.ty()), valued(param.default())))
+            (
+                "parameter",
+                format!(
+                    "param {name}{}{}",
+                    typed(param.ty()),
+                    valued(param.default())
+                ),
+            )
         }
-        Decl::Output(output) => ("output", format!("output {name}{}{}", typed(output.ty()), valued(output.value()))),
-        Decl::Let(one) => ("constant", format!("let {name}{}{}", typed(one.ty()), short(one.value()))),
+        Decl::Output(output) => (
+            "output",
+            format!(
+                "output {name}{}{}",
+                typed(output.ty()),
+                valued(output.value())
+            ),
+        ),
+        Decl::Let(one) => (
+            "constant",
+            format!("let {name}{}{}", typed(one.ty()), short(one.value())),
+        ),
         Decl::Type(one) => {
             requires.extend(one.refinement().map(|one| refinement(&one)));
             let ty = one.ty();
             match &ty {
                 Some(ast::Type::Record(record)) => {
-                    fields.extend(record.fields().into_iter().flat_map(|all| all.fields()).map(|one| field(&one)));
+                    fields.extend(
+                        record
+                            .fields()
+                            .into_iter()
+                            .flat_map(|all| all.fields())
+                            .map(|one| field(&one)),
+                    );
                     ("type", format!("type {name}"))
                 }
-                _ => ("type", format!("type {name} = {}", ty.map(|ty| text(&ty)).unwrap_or_default())),
+                _ => (
+                    "type",
+                    format!(
+                        "type {name} = {}",
+                        ty.map(|ty| text(&ty)).unwrap_or_default()
+                    ),
+                ),
             }
         }
         Decl::Fn(function) => {
             let arguments = arguments(function.params());
-            ("function", format!("fn {name}({arguments}){}", typed(function.result())))
+            (
+                "function",
+                format!("fn {name}({arguments}){}", typed(function.result())),
+            )
         }
-        Decl::Resource(resource) => ("resource", format!("resource {name}{}", short(resource.value()))),
+        Decl::Resource(resource) => (
+            "resource",
+            format!("resource {name}{}", short(resource.value())),
+        ),
         Decl::Group(group) => {
-            let role = group.role().map(|role| format!(": {}", text(&role))).unwrap_or_default();
+            let role = group
+                .role()
+                .map(|role| format!(": {}", text(&role)))
+                .unwrap_or_default();
             ("group", format!("group {name}{role}"))
         }
         Decl::Component(component) => {
@@ -114,16 +160,30 @@ fn entry(declaration: &Decl) -> Option<Entry> {
             ("metadata", format!("metadata {name}"))
         }
         Decl::ExternResource(one) => {
-            one.items().for_each(|item| extern_item(&item, &mut fields, &mut requires));
+            one.items()
+                .for_each(|item| extern_item(&item, &mut fields, &mut requires));
             ("resource type", format!("resource {name}"))
         }
         Decl::ExternRole(one) => {
-            one.items().for_each(|item| extern_item(&item, &mut fields, &mut requires));
+            one.items()
+                .for_each(|item| extern_item(&item, &mut fields, &mut requires));
             ("role", format!("role {name}"))
         }
-        Decl::Use(_) | Decl::Cluster(_) | Decl::Require(_) | Decl::For(_) | Decl::If(_) | Decl::Test(_) => return None,
+        Decl::Use(_)
+        | Decl::Cluster(_)
+        | Decl::Require(_)
+        | Decl::For(_)
+        | Decl::If(_)
+        | Decl::Test(_) => return None,
     };
-    Some(Entry { kind, name, signature, doc: doc(declaration), fields, requires })
+    Some(Entry {
+        kind,
+        name,
+        signature,
+        doc: doc(declaration),
+        fields,
+        requires,
+    })
 }
 
 fn inside(declaration: &Decl, fields: &mut Vec<Field>, requires: &mut Vec<Require>) {
@@ -170,7 +230,10 @@ fn extern_item(item: &ExternItem, fields: &mut Vec<Field>, requires: &mut Vec<Re
             }));
         }
         ExternItem::If(conditional) => {
-            let inner = conditional.block().into_iter().flat_map(|block| block.items());
+            let inner = conditional
+                .block()
+                .into_iter()
+                .flat_map(|block| block.items());
             requires.extend(inner.filter_map(|item| match item {
                 ast::Item::Require(one) => Some(require(&one)),
                 _ => None,
@@ -181,7 +244,10 @@ fn extern_item(item: &ExternItem, fields: &mut Vec<Field>, requires: &mut Vec<Re
 
 fn field(field: &ast::FieldDecl) -> Field {
     Field {
-        name: field.name().map(|name| name.text().to_owned()).unwrap_or_default(),
+        name: field
+            .name()
+            .map(|name| name.text().to_owned())
+            .unwrap_or_default(),
         ty: field.ty().map(|ty| text(&ty)).unwrap_or_default(),
         default: field.default().map(|value| text(&value)),
         mark: field.is_live().then_some("live"),
@@ -190,12 +256,18 @@ fn field(field: &ast::FieldDecl) -> Field {
 }
 
 fn metadata_entry(path: &str, entry: &ast::MetadataEntry, fields: &mut Vec<Field>) {
-    let Some(name) = entry.name().map(|name| format!("{path}.{name}")) else { return };
+    let Some(name) = entry.name().map(|name| format!("{path}.{name}")) else {
+        return;
+    };
     if let Some(inner) = entry.entries() {
         inner.for_each(|entry| metadata_entry(&name, &entry, fields));
         return;
     }
-    let name = if entry.is_lookup() { format!("{name}({})", arguments(entry.params())) } else { name };
+    let name = if entry.is_lookup() {
+        format!("{name}({})", arguments(entry.params()))
+    } else {
+        name
+    };
     fields.push(Field {
         name,
         ty: entry.ty().map(|ty| text(&ty)).unwrap_or_default(),
@@ -212,22 +284,33 @@ fn arguments(params: impl Iterator<Item = ast::FnParam>) -> String {
 
 fn require(require: &ast::Require) -> Require {
     let part = |part: Option<ast::Expr>| part.map(|part| text(&part)).unwrap_or_default();
-    Require { condition: part(require.condition()), message: unquoted(&part(require.message())) }
+    Require {
+        condition: part(require.condition()),
+        message: unquoted(&part(require.message())),
+    }
 }
 
 fn refinement(refinement: &ast::Refinement) -> Require {
     let part = |part: Option<ast::Expr>| part.map(|part| text(&part)).unwrap_or_default();
-    Require { condition: part(refinement.condition()), message: unquoted(&part(refinement.message())) }
+    Require {
+        condition: part(refinement.condition()),
+        message: unquoted(&part(refinement.message())),
+    }
 }
 
 fn unquoted(text: &str) -> String {
-    let inner = text.strip_prefix('"').and_then(|text| text.strip_suffix('"')).unwrap_or(text);
+    let inner = text
+        .strip_prefix('"')
+        .and_then(|text| text.strip_suffix('"'))
+        .unwrap_or(text);
     inner.replace("\\\"", "\"")
 }
 
 /// Formats a value for a signature. Scripts keep their lines; the fields of a record are left out.
 fn short(value: Option<ast::Expr>) -> String {
-    let Some(value) = value else { return String::new() };
+    let Some(value) = value else {
+        return String::new();
+    };
     if let ast::Expr::Script(script) = value {
         return format!(" = {}", script.syntax().text());
     }

@@ -2,19 +2,26 @@
 
 const PAGE: &str = include_str!("../../../docs/guarantees.md");
 
-/// Returns the section of each invariant. It starts with the name and the title: `I21: the cluster recovers`.
+/// Returns the section of each invariant. It starts with the name and the title:
+/// `I21: the cluster recovers`.
 pub(crate) fn sections() -> impl Iterator<Item = &'static str> {
     PAGE.split("\n## ").skip(1)
 }
 
 /// Returns the assumptions that all invariants share, as a Markdown list.
 pub(crate) fn common_assumptions() -> &'static str {
-    PAGE.split("\n\n").find(|paragraph| paragraph.starts_with("- ")).unwrap_or_default()
+    PAGE.split("\n\n")
+        .find(|paragraph| paragraph.starts_with("- "))
+        .unwrap_or_default()
 }
 
 /// Returns the section of an invariant, such as `I21` or `i21`.
 pub(crate) fn section(invariant: &str) -> Option<&'static str> {
-    sections().find(|section| section.split_once(':').is_some_and(|(name, _)| name.eq_ignore_ascii_case(invariant)))
+    sections().find(|section| {
+        section
+            .split_once(':')
+            .is_some_and(|(name, _)| name.eq_ignore_ascii_case(invariant))
+    })
 }
 
 #[cfg(test)]
@@ -23,9 +30,16 @@ mod tests {
 
     #[test]
     fn each_invariant_of_the_simulator_is_described() {
-        for name in kit_simulator::INVARIANTS.iter().map(|invariant| invariant.name).chain(["I14"]) {
+        for name in kit_simulator::INVARIANTS
+            .iter()
+            .map(|invariant| invariant.name)
+            .chain(["I14"])
+        {
             let text = section(name).expect(name);
-            assert!(text.contains("\n- Assumes: ") && text.contains("\n- Checked by: "), "{text}");
+            assert!(
+                text.contains("\n- Assumes: ") && text.contains("\n- Checked by: "),
+                "{text}"
+            );
         }
     }
 }

@@ -1,6 +1,7 @@
 //! `kitc import infrakit`: converts InfraKit groups to a cluster file.
 //!
-//! Each value that is not converted becomes a note, which the file has as a comment. Missing values become parameters.
+//! Each value that is not converted becomes a note, which the file has as a comment. Missing values
+//! become parameters.
 
 mod cluster;
 mod groups;
@@ -66,7 +67,9 @@ impl Infrakit {
         let document = if self.document == Path::new(files::STANDARD_INPUT) {
             "standard input".to_owned()
         } else {
-            self.document.file_name().map_or_else(String::new, |name| name.to_string_lossy().into_owned())
+            self.document
+                .file_name()
+                .map_or_else(String::new, |name| name.to_string_lossy().into_owned())
         };
         let mut converted = None;
         if findings.diagnostics.is_empty()
@@ -78,30 +81,50 @@ impl Infrakit {
             }
         }
         if let Some(converted) = &converted {
-            let root = findings.sources.add(format!("<imported from {document}>"), converted.text.clone());
+            let root = findings.sources.add(
+                format!("<imported from {document}>"),
+                converted.text.clone(),
+            );
             let found = kit_compiler::check(&mut findings.sources, root);
             findings.add(found);
         }
         formats::show(&findings, console);
-        let Some(converted) = converted.filter(|_| !findings.has_errors()) else { return Err(Failure::Reported) };
+        let Some(converted) = converted.filter(|_| !findings.has_errors()) else {
+            return Err(Failure::Reported);
+        };
         match &self.output {
             Some(path) => files::write_atomically(path, converted.text.as_bytes())?,
             None => console.out().write_all(converted.text.as_bytes())?,
         }
         // Ignore write errors on standard error.
-        let _ = console.err().write_all(printable(&summary(&converted.notes, &document)).as_bytes());
+        let _ = console
+            .err()
+            .write_all(printable(&summary(&converted.notes, &document)).as_bytes());
         Ok(Exit::Success)
     }
 }
 
 /// Converts a document. `name` is the name of the cluster.
-fn convert(source: SourceId, text: &str, document: &str, name: Option<&str>) -> Result<Converted, Vec<Diagnostic>> {
+fn convert(
+    source: SourceId,
+    text: &str,
+    document: &str,
+    name: Option<&str>,
+) -> Result<Converted, Vec<Diagnostic>> {
     let root = Node::parse(source, text).map_err(|error| vec![invalid(source, text, &error)])?;
     let mut report = Report::new();
     let groups = groups::read(&mut report, root);
     if groups.is_empty() && report.errors.is_empty() {
-        let place = Span { source, start: 0, end: 0 };
-        report.errors.push(Diagnostic::error(codes::NOT_GROUPS, place, "the document has no groups"));
+        let place = Span {
+            source,
+            start: 0,
+            end: 0,
+        };
+        report.errors.push(Diagnostic::error(
+            codes::NOT_GROUPS,
+            place,
+            "the document has no groups",
+        ));
     }
     if !report.errors.is_empty() {
         report.errors.sort_by_key(|error| error.span.start);
@@ -116,27 +139,50 @@ fn convert(source: SourceId, text: &str, document: &str, name: Option<&str>) -> 
         line += text[end..start].matches('\n').count();
         (note.line, end) = (line, start);
     }
-    Ok(Converted { text: write::file(&cluster, &notes, document), notes })
+    Ok(Converted {
+        text: write::file(&cluster, &notes, document),
+        notes,
+    })
 }
 
 /// Returns the error for a document that is not JSON.
 fn invalid(source: SourceId, text: &str, error: &serde_json::Error) -> Diagnostic {
     let place = |start: usize, length: usize| {
         let offset = |at: usize| u32::try_from(at.min(text.len())).unwrap_or(u32::MAX);
-        Span { source, start: offset(start), end: offset(start + length) }
+        Span {
+            source,
+            start: offset(start),
+            end: offset(start + length),
+        }
     };
     if let Some(start) = text.find("{{") {
         let length = text[start..].find("}}").map_or(2, |length| length + 2);
-        return Diagnostic::error(codes::NOT_RENDERED, place(start, length), "template is not rendered")
-            .with_help(RENDER);
+        return Diagnostic::error(
+            codes::NOT_RENDERED,
+            place(start, length),
+            "template is not rendered",
+        )
+        .with_help(RENDER);
     }
-    let before: usize = text.split_inclusive('\n').take(error.line().saturating_sub(1)).map(str::len).sum();
+    let before: usize = text
+        .split_inclusive('\n')
+        .take(error.line().saturating_sub(1))
+        .map(str::len)
+        .sum();
     // The column is a number of bytes and starts at 1.
     let start = text.floor_char_boundary(before + error.column().saturating_sub(1));
-    let length = text[start..].chars().next().filter(|c| *c != '\n').map_or(0, char::len_utf8);
+    let length = text[start..]
+        .chars()
+        .next()
+        .filter(|c| *c != '\n')
+        .map_or(0, char::len_utf8);
     let why = error.to_string();
     let why = why.split(" at line ").next().unwrap_or_default();
-    let found = Diagnostic::error(codes::NOT_JSON, place(start, length), format!("invalid JSON: {why}"));
+    let found = Diagnostic::error(
+        codes::NOT_JSON,
+        place(start, length),
+        format!("invalid JSON: {why}"),
+    );
     if text.trim_start().starts_with(['{', '[']) {
         return found;
     }
@@ -162,5 +208,9 @@ fn summary(notes: &[Note], document: &str) -> String {
             text += &format!("    {why}\n");
         }
     }
-    if text.is_empty() { "everything was converted\n".to_owned() } else { text }
+    if text.is_empty() {
+        "everything was converted\n".to_owned()
+    } else {
+        text
+    }
 }

@@ -67,7 +67,9 @@ impl Swarm {
         let text = kit_lang::format(&text).unwrap_or(text);
         let mut findings = Findings::default();
         let root = findings.sources.add(file_name.clone(), text.as_str());
-        findings.diagnostics.extend(kit_compiler::check(&mut findings.sources, root).diagnostics);
+        findings
+            .diagnostics
+            .extend(kit_compiler::check(&mut findings.sources, root).diagnostics);
         if findings.has_errors() {
             formats::show(&findings, console);
             return Err(Failure::Reported);
@@ -75,14 +77,25 @@ impl Swarm {
         files::write_new(&self.file, text.as_bytes())?;
         writeln!(console.out(), "created {file_name}")?;
         for node in swarm.nodes.iter().filter(|node| !is_listed(node)) {
-            writeln!(console.out(), "left out: {}, which is not ready", printable_line(&node.hostname))?;
+            writeln!(
+                console.out(),
+                "left out: {}, which is not ready",
+                printable_line(&node.hostname)
+            )?;
         }
-        Apply::of_file(self.file, self.yes).run(console).await.map_err(|failure| match failure {
-            Failure::Coded(failure) if failure.code == Code(kit_system::codes::NOT_CONFIRMED) => {
-                Failure::Coded(failure.with_help(format!("edit the file if you like; `kitc apply {file}` continues")))
-            }
-            other => other,
-        })
+        Apply::of_file(self.file, self.yes)
+            .run(console)
+            .await
+            .map_err(|failure| match failure {
+                Failure::Coded(failure)
+                    if failure.code == Code(kit_system::codes::NOT_CONFIRMED) =>
+                {
+                    Failure::Coded(failure.with_help(format!(
+                        "edit the file if you like; `kitc apply {file}` continues"
+                    )))
+                }
+                other => other,
+            })
     }
 }
 
@@ -95,40 +108,79 @@ fn check_managers(swarm: &FoundSwarm) -> Result<(), Failure> {
     let cannot = |why: String| Failure::new(Code(kit_system::codes::CANNOT_ADOPT), why);
     let managers: Vec<&FoundNode> = swarm.nodes.iter().filter(|node| node.is_manager).collect();
     if let Some(node) = managers.iter().find(|node| !is_listed(node)) {
-        return Err(cannot(format!("the manager {} is not ready", printable_line(&node.hostname)))
-            .with_help(format!("repair it, or run `docker node demote {}` on another manager", node.id)));
+        return Err(cannot(format!(
+            "the manager {} is not ready",
+            printable_line(&node.hostname)
+        ))
+        .with_help(format!(
+            "repair it, or run `docker node demote {}` on another manager",
+            node.id
+        )));
     }
-    let Some(follower) = managers.iter().find(|node| !node.is_leader).filter(|_| managers.len().is_multiple_of(2))
+    let Some(follower) = managers
+        .iter()
+        .find(|node| !node.is_leader)
+        .filter(|_| managers.len().is_multiple_of(2))
     else {
         return Ok(());
     };
-    let command = match swarm.nodes.iter().find(|node| !node.is_manager && node.is_ready) {
+    let command = match swarm
+        .nodes
+        .iter()
+        .find(|node| !node.is_manager && node.is_ready)
+    {
         Some(worker) => format!("docker node promote {}", worker.id),
         None => format!("docker node demote {}", follower.id),
     };
-    Err(cannot(format!("the Swarm has {} managers, and Kit needs an odd number", managers.len()))
-        .with_help(format!("run `{command}` on a manager")))
+    Err(cannot(format!(
+        "the Swarm has {} managers, and Kit needs an odd number",
+        managers.len()
+    ))
+    .with_help(format!("run `{command}` on a manager")))
 }
 
 /// Returns a string literal.
 fn quoted(text: &str) -> String {
-    format!("\"{}\"", text.replace('\\', "\\\\").replace('"', "\\\"").replace("${", "\\${"))
+    format!(
+        "\"{}\"",
+        text.replace('\\', "\\\\")
+            .replace('"', "\\\"")
+            .replace("${", "\\${")
+    )
 }
 
 /// Returns a unique name for a member, from the first label of its host name.
 fn member_id(hostname: &str, used: &mut BTreeSet<String>) -> String {
-    let label = hostname.split('.').next().unwrap_or_default().to_ascii_lowercase();
-    let label: String = label.chars().filter(|it| it.is_ascii_alphanumeric() || *it == '-').collect();
-    let mut base = if label.starts_with(char::is_alphabetic) { label } else { format!("node-{label}") };
+    let label = hostname
+        .split('.')
+        .next()
+        .unwrap_or_default()
+        .to_ascii_lowercase();
+    let label: String = label
+        .chars()
+        .filter(|it| it.is_ascii_alphanumeric() || *it == '-')
+        .collect();
+    let mut base = if label.starts_with(char::is_alphabetic) {
+        label
+    } else {
+        format!("node-{label}")
+    };
     base.truncate(MAX_ID_CHARS);
     let base = base.trim_end_matches('-');
-    let mut names = std::iter::once(base.to_owned()).chain((2..).map(|number| format!("{base}-{number}")));
-    names.find(|name| used.insert(name.clone())).unwrap_or_default()
+    let mut names =
+        std::iter::once(base.to_owned()).chain((2..).map(|number| format!("{base}-{number}")));
+    names
+        .find(|name| used.insert(name.clone()))
+        .unwrap_or_default()
 }
 
 /// Returns the cluster file. `login` is that of the manager that reported `swarm`.
 fn describe(swarm: &FoundSwarm, login: &SshLogin, name: &str) -> String {
-    let mut fields: Vec<String> = login.user().iter().map(|user| format!("user = {}", quoted(user))).collect();
+    let mut fields: Vec<String> = login
+        .user()
+        .iter()
+        .map(|user| format!("user = {}", quoted(user)))
+        .collect();
     fields.extend(login.port().map(|port| format!("port = {port}")));
     let mut text = format!(
         "## A Swarm that Kit took over.\n\nuse std/ssh\nuse std/swarm\n\n\
@@ -139,31 +191,62 @@ fn describe(swarm: &FoundSwarm, login: &SshLogin, name: &str) -> String {
     );
     for (group, role, is_manager) in [("managers", "Manager", true), ("workers", "Worker", false)] {
         // These are fields of a group.
-        let mut used = ["count", "machine", "members", "name"].map(str::to_owned).into();
+        let mut used = ["count", "machine", "members", "name"]
+            .map(str::to_owned)
+            .into();
         let mut members = String::new();
-        for node in swarm.nodes.iter().filter(|node| node.is_manager == is_manager && is_listed(node)) {
+        for node in swarm
+            .nodes
+            .iter()
+            .filter(|node| node.is_manager == is_manager && is_listed(node))
+        {
             let ip = node.ip.map(|ip| ip.to_string()).unwrap_or_default();
-            let host =
-                (node.id == swarm.manager && login.host() != ip).then(|| format!(", host = {}", quoted(login.host())));
+            let host = (node.id == swarm.manager && login.host() != ip)
+                .then(|| format!(", host = {}", quoted(login.host())));
             let id = quoted(&member_id(&node.hostname, &mut used));
-            let _ = writeln!(members, "member {id} {{ ip = {ip}{} }}", host.unwrap_or_default());
+            let _ = writeln!(
+                members,
+                "member {id} {{ ip = {ip}{} }}",
+                host.unwrap_or_default()
+            );
         }
         if !members.is_empty() {
-            let pool = if is_manager { overlay_pool(swarm) } else { String::new() };
-            let _ = write!(text, "\ngroup {group}: swarm.{role} {{\nmachine = host\n{pool}\n{members}}}\n");
+            let pool = if is_manager {
+                overlay_pool(swarm)
+            } else {
+                String::new()
+            };
+            let _ = write!(
+                text,
+                "\ngroup {group}: swarm.{role} {{\nmachine = host\n{pool}\n{members}}}\n"
+            );
         }
     }
     text
 }
 
-/// Returns the line about the addresses of overlay networks, unless they are as Kit would choose them.
+/// Returns the line about the addresses of overlay networks, unless they are as Kit would choose
+/// them.
 fn overlay_pool(swarm: &FoundSwarm) -> String {
-    let has_host = |pool: &&IpNet| swarm.nodes.iter().filter_map(|node| node.ip).any(|ip| pool.contains(&ip));
-    match (swarm.overlay_pools.iter().find(has_host), &swarm.overlay_pools[..]) {
+    let has_host = |pool: &&IpNet| {
+        swarm
+            .nodes
+            .iter()
+            .filter_map(|node| node.ip)
+            .any(|ip| pool.contains(&ip))
+    };
+    match (
+        swarm.overlay_pools.iter().find(has_host),
+        &swarm.overlay_pools[..],
+    ) {
         (Some(pool), _) => {
-            format!("# Overlay networks use {pool}, as the hosts do. Create each with a `--subnet` that has no host.\n")
+            format!(
+                "# Overlay networks use {pool}, as the hosts do. Create each with a `--subnet` that has no host.\n"
+            )
         }
-        (None, [pool]) if *pool != DOCKER_POOL && pool.prefix_len() <= 23 => format!("overlay_pool = {pool}\n"),
+        (None, [pool]) if *pool != DOCKER_POOL && pool.prefix_len() <= 23 => {
+            format!("overlay_pool = {pool}\n")
+        }
         (None, _) => String::new(),
     }
 }
@@ -172,7 +255,8 @@ fn overlay_pool(swarm: &FoundSwarm) -> String {
 mod tests {
     use super::*;
 
-    /// A Swarm with these host names at 10.0.0.1, 10.0.0.2, …, the first `managers` of them as managers.
+    /// A Swarm with these host names at 10.0.0.1, 10.0.0.2, …, the first `managers` of them as
+    /// managers.
     fn swarm(managers: u8, hostnames: &[&str]) -> FoundSwarm {
         let node = |(n, hostname): (u8, &&str)| FoundNode {
             id: format!("n{n}").as_str().into(),
@@ -183,20 +267,42 @@ mod tests {
             is_ready: *hostname != "down",
         };
         let nodes = (1..).zip(hostnames).map(node).collect();
-        FoundSwarm { manager: "n1".into(), nodes, overlay_pools: vec![DOCKER_POOL], is_autolocked: false }
+        FoundSwarm {
+            manager: "n1".into(),
+            nodes,
+            overlay_pools: vec![DOCKER_POOL],
+            is_autolocked: false,
+        }
     }
 
     #[test]
     fn any_host_names_give_a_valid_file() {
         let long = "a".repeat(63);
-        let names = ["Web.example.org", "web", "count", "if", "7\"${x}\n", "", "down", &long, &long];
+        let names = [
+            "Web.example.org",
+            "web",
+            "count",
+            "if",
+            "7\"${x}\n",
+            "",
+            "down",
+            &long,
+            &long,
+        ];
         let login = SshLogin::parse("ssh://admin@swarm.example.org:2222").unwrap();
         let text = kit_lang::format(&describe(&swarm(3, &names), &login, "shop")).unwrap();
         let mut sources = kit_compiler::Sources::new();
         let root = sources.add("cluster.kit", text.as_str());
-        assert_eq!(kit_compiler::check(&mut sources, root).diagnostics, [], "{text}");
+        assert_eq!(
+            kit_compiler::check(&mut sources, root).diagnostics,
+            [],
+            "{text}"
+        );
         assert_eq!(text.matches("  member ").count(), names.len() - 1, "{text}");
-        assert!(text.contains(r#"{ ip = 10.0.0.1, host = "swarm.example.org" }"#), "{text}");
+        assert!(
+            text.contains(r#"{ ip = 10.0.0.1, host = "swarm.example.org" }"#),
+            "{text}"
+        );
     }
 
     #[test]
@@ -206,8 +312,18 @@ mod tests {
             _ => None,
         };
         assert_eq!(help(3, &["a", "b", "c", "down"]), None);
-        assert_eq!(help(2, &["a", "b", "c"]).unwrap(), "run `docker node promote n3` on a manager");
-        assert_eq!(help(2, &["a", "b"]).unwrap(), "run `docker node demote n2` on a manager");
-        assert!(help(3, &["a", "down", "c"]).unwrap().contains("docker node demote n2"));
+        assert_eq!(
+            help(2, &["a", "b", "c"]).unwrap(),
+            "run `docker node promote n3` on a manager"
+        );
+        assert_eq!(
+            help(2, &["a", "b"]).unwrap(),
+            "run `docker node demote n2` on a manager"
+        );
+        assert!(
+            help(3, &["a", "down", "c"])
+                .unwrap()
+                .contains("docker node demote n2")
+        );
     }
 }

@@ -23,7 +23,10 @@ const NAME: &str = "kitc_asked";
 
 /// Returns the text of a file that only uses all modules of the standard library.
 pub(super) fn all_modules() -> String {
-    kit_compiler::stdlib::MODULES.iter().map(|module| format!("use {}\n", module.path)).collect()
+    kit_compiler::stdlib::MODULES
+        .iter()
+        .map(|module| format!("use {}\n", module.path))
+        .collect()
 }
 
 /// A path that is added to the text of a file.
@@ -67,7 +70,12 @@ impl Question {
         Ok(question)
     }
 
-    fn read(path: &str, by: Written<'_>, file: Option<&Path>, input_args: &InputArgs) -> Result<Question, Failure> {
+    fn read(
+        path: &str,
+        by: Written<'_>,
+        file: Option<&Path>,
+        input_args: &InputArgs,
+    ) -> Result<Question, Failure> {
         let written = path.strip_prefix("meta.").unwrap_or(path);
         let mut findings = Findings::default();
         let (name, own) = match file {
@@ -77,7 +85,9 @@ impl Question {
                 if let Some(unreadable) = unreadable {
                     return Err(Failure::new(unreadable.code, unreadable.message));
                 }
-                let source = alone.get(source).map(|source| (source.name.clone(), source.text.clone()));
+                let source = alone
+                    .get(source)
+                    .map(|source| (source.name.clone(), source.text.clone()));
                 source.unwrap_or_default()
             }
             None => ("the standard library".to_owned(), all_modules()),
@@ -88,7 +98,10 @@ impl Question {
         let root = findings.sources.add(name, text);
         let (path, begins) = match by {
             Written::Path => (findings.sources.add("PATH", written), before.len()),
-            Written::Assignment(text) => (findings.sources.add("NAME=VALUE", text), before.len() + VARS.len()),
+            Written::Assignment(text) => (
+                findings.sources.add("NAME=VALUE", text),
+                before.len() + VARS.len(),
+            ),
         };
         let begins = u32::try_from(begins).unwrap_or(u32::MAX);
         let on_disk = file.filter(|file| *file != Path::new(files::STANDARD_INPUT));
@@ -104,7 +117,14 @@ impl Question {
         let (inputs, input_errors) = input_args.read(&mut findings.sources);
         findings.diagnostics.extend(input_errors);
         let file = file.unwrap_or(Path::new("")).to_owned();
-        Ok(Question { file, findings, inputs, root, path, begins })
+        Ok(Question {
+            file,
+            findings,
+            inputs,
+            root,
+            path,
+            begins,
+        })
     }
 
     /// Returns the answer and its origin. Prints all errors.
@@ -126,9 +146,17 @@ impl Question {
     /// Checks that `value` is a valid answer. Returns the name of the cluster.
     fn with_answer(&mut self, value: &str, console: &mut Console) -> Result<String, Failure> {
         let mut cluster = None;
-        let length = self.findings.sources.get(self.path).map_or(0, |source| source.text.len());
+        let length = self
+            .findings
+            .sources
+            .get(self.path)
+            .map_or(0, |source| source.text.len());
         let offset = |at: usize| u32::try_from(at).unwrap_or(u32::MAX);
-        let span = Span { source: self.path, start: offset(length - value.len().min(length)), end: offset(length) };
+        let span = Span {
+            source: self.path,
+            start: offset(length - value.len().min(length)),
+            end: offset(length),
+        };
         let mut step = evaluate(&mut self.findings.sources, self.root, &self.inputs, NAME);
         if let Evaluation::Need(lookups) = &step {
             let answers: Vec<(String, Answer)> = lookups
@@ -136,7 +164,15 @@ impl Question {
                 .map(|lookup| {
                     cluster.clone_from(&lookup.cluster);
                     let value = ParamValue::Text(value.to_owned());
-                    (lookup.key.clone(), Answer { value, by: "this value".to_owned(), span: Some(span), parts: None })
+                    (
+                        lookup.key.clone(),
+                        Answer {
+                            value,
+                            by: "this value".to_owned(),
+                            span: Some(span),
+                            parts: None,
+                        },
+                    )
                 })
                 .collect();
             self.inputs.answer(answers);
@@ -145,14 +181,17 @@ impl Question {
         if let Evaluation::Failed(mut found) = step {
             // Remove labels in the added declaration: the user did not write it.
             for one in &mut found.diagnostics {
-                one.labels.retain(|label| label.span.source != self.root || label.span.end <= self.begins);
+                one.labels.retain(|label| {
+                    label.span.source != self.root || label.span.end <= self.begins
+                });
             }
             self.found(found);
             formats::show(&self.findings, console);
             return Err(Failure::Reported);
         }
         cluster.ok_or_else(|| {
-            Failure::new(codes::NO_METADATA, "the cluster name is not known").with_help("add --cluster NAME")
+            Failure::new(codes::NO_METADATA, "the cluster name is not known")
+                .with_help("add --cluster NAME")
         })
     }
 
@@ -189,7 +228,10 @@ impl Question {
     }
 
     fn found(&mut self, found: kit_compiler::Findings) {
-        found.diagnostics.into_iter().for_each(|found| self.add(found));
+        found
+            .diagnostics
+            .into_iter()
+            .for_each(|found| self.add(found));
         self.findings.omitted += found.omitted;
     }
 
@@ -197,9 +239,11 @@ impl Question {
     fn add(&mut self, mut found: Diagnostic) {
         let (root, path, begins) = (self.root, self.path, self.begins);
         let moved = |span: Span| match span.source == root && span.end > begins {
-            true => {
-                Span { source: path, start: span.start.saturating_sub(begins), end: span.end.saturating_sub(begins) }
-            }
+            true => Span {
+                source: path,
+                start: span.start.saturating_sub(begins),
+                end: span.end.saturating_sub(begins),
+            },
             false => span,
         };
         found.span = moved(found.span);
@@ -214,11 +258,14 @@ impl Question {
 fn is_path(text: &str, written: &str) -> Result<(), Failure> {
     let last = kit_lang::parse(text).file().declarations().last();
     let value = match last {
-        Some(Decl::Let(value)) if value.name().is_some_and(|name| name.text() == NAME) => value.value(),
+        Some(Decl::Let(value)) if value.name().is_some_and(|name| name.text() == NAME) => {
+            value.value()
+        }
         _ => None,
     };
     let is_one = value.is_some_and(|value| {
-        matches!(value, Expr::Field(_) | Expr::Call(_)) && value.syntax().text() == format!("meta.{written}").as_str()
+        matches!(value, Expr::Field(_) | Expr::Call(_))
+            && value.syntax().text() == format!("meta.{written}").as_str()
     });
     if is_one {
         return Ok(());
@@ -230,15 +277,24 @@ fn is_path(text: &str, written: &str) -> Result<(), Failure> {
 }
 
 /// Returns the answer of a path. None on any error.
-pub(super) fn value_if_any(path: &str, file: Option<&Path>, input_args: &InputArgs, clusters: &Path) -> Option<Value> {
+pub(super) fn value_if_any(
+    path: &str,
+    file: Option<&Path>,
+    input_args: &InputArgs,
+    clusters: &Path,
+) -> Option<Value> {
     let mut question = Question::read(path, Written::Path, file, input_args).ok()?;
     if question.findings.has_errors() {
         return None;
     }
-    question.ask(&mut DataSourceResolver::new(&question.file.clone(), clusters))
+    question.ask(&mut DataSourceResolver::new(
+        &question.file.clone(),
+        clusters,
+    ))
 }
 
-/// Checks an assignment against the declarations of the file. Returns the name of the file's cluster.
+/// Checks an assignment against the declarations of the file. Returns the name of the file's
+/// cluster.
 pub(super) fn checked_value(
     assignment: &str,
     file: &Path,
@@ -246,6 +302,11 @@ pub(super) fn checked_value(
     console: &mut Console,
 ) -> Result<String, Failure> {
     let (name, value) = assignment.split_once('=').unwrap_or((assignment, ""));
-    let question = Question::read(&format!("{VARS}{name}"), Written::Assignment(assignment), Some(file), input_args)?;
+    let question = Question::read(
+        &format!("{VARS}{name}"),
+        Written::Assignment(assignment),
+        Some(file),
+        input_args,
+    )?;
     question.validated(console)?.with_answer(value, console)
 }

@@ -46,16 +46,28 @@ pub(super) fn tree(below: &ListArgs, console: &mut Console) -> Result<Exit, Fail
     let found = at(&roots, &below.path)?;
     let mut lines = Vec::new();
     for node in &found {
-        write_node(node, 0, below.of.file.as_deref(), &below.of.input_args, &mut lines);
+        write_node(
+            node,
+            0,
+            below.of.file.as_deref(),
+            &below.of.input_args,
+            &mut lines,
+        );
     }
     let out = console.out();
     if matches!(below.of.format, Format::Json) {
-        let nodes: Vec<_> =
-            found.iter().map(|node| in_json(node, below.of.file.as_deref(), &below.of.input_args)).collect();
+        let nodes: Vec<_> = found
+            .iter()
+            .map(|node| in_json(node, below.of.file.as_deref(), &below.of.input_args))
+            .collect();
         writeln!(out, "{:#}", serde_json::Value::from(nodes))?;
         return Ok(Exit::Success);
     }
-    let width = lines.iter().map(|(line, _)| line.chars().count()).filter(|width| *width <= MAX_ALIGNED).max();
+    let width = lines
+        .iter()
+        .map(|(line, _)| line.chars().count())
+        .filter(|width| *width <= MAX_ALIGNED)
+        .max();
     for (line, doc) in &lines {
         let width = width.unwrap_or(0);
         match doc {
@@ -66,15 +78,23 @@ pub(super) fn tree(below: &ListArgs, console: &mut Console) -> Result<Exit, Fail
     Ok(Exit::Success)
 }
 
-/// Maximum width of the first column. Longer declarations do not move the documentation of the others.
+/// Maximum width of the first column. Longer declarations do not move the documentation of the
+/// others.
 const MAX_ALIGNED: usize = 60;
 
 /// Returns the data sources of a file, or of the standard library.
-pub(super) fn roots(file: Option<&Path>, console: &mut Console) -> Result<Vec<MetadataNode>, Failure> {
+pub(super) fn roots(
+    file: Option<&Path>,
+    console: &mut Console,
+) -> Result<Vec<MetadataNode>, Failure> {
     let mut findings = Findings::default();
     let root = match file {
         Some(file) => crate::input::load::load_program(file, &mut findings),
-        None => Some(findings.sources.add("the standard library", query::all_modules())),
+        None => Some(
+            findings
+                .sources
+                .add("the standard library", query::all_modules()),
+        ),
     };
     let nodes = root.map(|root| {
         let (nodes, found) = kit_compiler::metadata(&mut findings.sources, root);
@@ -105,7 +125,13 @@ fn at<'n>(roots: &'n [MetadataNode], path: &str) -> Result<Vec<&'n MetadataNode>
                     format!("did you mean {}?", node.path)
                 }
                 Some(_) => {
-                    format!("available: {}", here.iter().map(|node| node.path.as_str()).collect::<Vec<_>>().join(", "))
+                    format!(
+                        "available: {}",
+                        here.iter()
+                            .map(|node| node.path.as_str())
+                            .collect::<Vec<_>>()
+                            .join(", ")
+                    )
                 }
                 None if walked.is_empty() => "the file has no data sources".to_owned(),
                 None => format!("{walked} is a value; print it with `kitc metadata cat {walked}`"),
@@ -134,7 +160,10 @@ fn write_node(
     lines: &mut Vec<(String, Option<String>)>,
 ) {
     let indent = "  ".repeat(depth);
-    let doc = node.doc.as_ref().map(|doc| doc.lines().collect::<Vec<_>>().join(" "));
+    let doc = node
+        .doc
+        .as_ref()
+        .map(|doc| doc.lines().collect::<Vec<_>>().join(" "));
     match &node.kind {
         MetadataKind::Branch(inner) => {
             lines.push((format!("{indent}{}", node.name), doc));
@@ -147,14 +176,19 @@ fn write_node(
                 kit_graph::Value::Null => " = none".to_owned(),
                 value => format!(" = {}", super::json(&value)),
             });
-            lines.push((format!("{indent}{}{}", declaration(node), value.unwrap_or_default()), doc));
+            lines.push((
+                format!("{indent}{}{}", declaration(node), value.unwrap_or_default()),
+                doc,
+            ));
         }
     }
 }
 
 /// Formats the declaration of a leaf.
 fn declaration(node: &MetadataNode) -> String {
-    let MetadataKind::Leaf { ty, params, .. } = &node.kind else { return node.name.clone() };
+    let MetadataKind::Leaf { ty, params, .. } = &node.kind else {
+        return node.name.clone();
+    };
     let params = params.as_ref().map(|params| {
         let params: Vec<String> = params
             .iter()
@@ -168,9 +202,21 @@ fn declaration(node: &MetadataNode) -> String {
     format!("{}{}: {ty}", node.name, params.unwrap_or_default())
 }
 
-/// Returns the value of a leaf, if it needs no network. None for a secret, and if there is no answer.
-fn cheap_value(node: &MetadataNode, file: Option<&Path>, input_args: &InputArgs) -> Option<kit_graph::Value> {
-    let MetadataKind::Leaf { params: None, secret: false, .. } = &node.kind else { return None };
+/// Returns the value of a leaf, if it needs no network. None for a secret, and if there is no
+/// answer.
+fn cheap_value(
+    node: &MetadataNode,
+    file: Option<&Path>,
+    input_args: &InputArgs,
+) -> Option<kit_graph::Value> {
+    let MetadataKind::Leaf {
+        params: None,
+        secret: false,
+        ..
+    } = &node.kind
+    else {
+        return None;
+    };
     if !CHEAP.iter().any(|cheap| node.path.starts_with(cheap)) {
         return None;
     }
@@ -181,9 +227,17 @@ fn in_json(node: &MetadataNode, file: Option<&Path>, input_args: &InputArgs) -> 
     let mut entry = json!({ "name": node.name, "path": node.path, "documentation": node.doc });
     match &node.kind {
         MetadataKind::Branch(inner) => {
-            entry["children"] = inner.iter().map(|node| in_json(node, file, input_args)).collect();
+            entry["children"] = inner
+                .iter()
+                .map(|node| in_json(node, file, input_args))
+                .collect();
         }
-        MetadataKind::Leaf { ty, params, ambient, secret } => {
+        MetadataKind::Leaf {
+            ty,
+            params,
+            ambient,
+            secret,
+        } => {
             entry["type"] = ty.as_str().into();
             entry["ambient"] = (*ambient).into();
             entry["secret"] = (*secret).into();

@@ -1,4 +1,5 @@
-//! Finds the files that `kitc test` runs: the named files, and files with tests in the named directories.
+//! Finds the files that `kitc test` runs: the named files, and files with tests in the named
+//! directories.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -25,7 +26,12 @@ pub(crate) fn units(paths: &[PathBuf]) -> Result<Vec<Unit>, Failure> {
     let mut units: Vec<Unit> = Vec::new();
     for path in paths {
         let found = if path != Path::new(files::STANDARD_INPUT) && path.is_dir() {
-            below(path)?.iter().filter_map(|path| with_tests(path)).collect::<BTreeSet<Unit>>().into_iter().collect()
+            below(path)?
+                .iter()
+                .filter_map(|path| with_tests(path))
+                .collect::<BTreeSet<Unit>>()
+                .into_iter()
+                .collect()
         } else {
             vec![named(path)]
         };
@@ -38,20 +44,34 @@ pub(crate) fn units(paths: &[PathBuf]) -> Result<Vec<Unit>, Failure> {
     Ok(units)
 }
 
-/// Returns the unit of a named file: its own tests and those of its test file. For a test file, only the tests in it.
+/// Returns the unit of a named file: its own tests and those of its test file. For a test file,
+/// only the tests in it.
 fn named(path: &Path) -> Unit {
     if let Some(file) = kit_loader::tested(path) {
-        return Unit { file, tests: Some(path.to_owned()), own: false };
+        return Unit {
+            file,
+            tests: Some(path.to_owned()),
+            own: false,
+        };
     }
     let tests = kit_loader::tests_of(path).filter(|tests| tests.is_file());
-    Unit { file: path.to_owned(), tests, own: true }
+    Unit {
+        file: path.to_owned(),
+        tests,
+        own: true,
+    }
 }
 
-/// Returns the unit of a file in a directory. None if it has no tests, or if the unit of the tested file contains them.
+/// Returns the unit of a file in a directory. None if it has no tests, or if the unit of the tested
+/// file contains them.
 fn with_tests(path: &Path) -> Option<Unit> {
     if let Some(file) = kit_loader::tested(path) {
         // Tests of an existing file are found with that file.
-        return (!file.is_file()).then(|| Unit { file, tests: Some(path.to_owned()), own: false });
+        return (!file.is_file()).then(|| Unit {
+            file,
+            tests: Some(path.to_owned()),
+            own: false,
+        });
     }
     let unit = named(path);
     // An unreadable file is not skipped: running its tests reports the error.
@@ -62,11 +82,16 @@ fn with_tests(path: &Path) -> Option<Unit> {
 /// Reads a file, up to the maximum size of a source.
 fn start_of(path: &Path) -> Option<String> {
     let mut bytes = Vec::new();
-    fs::File::open(path).ok()?.take(kit_lang::MAX_SOURCE_BYTES as u64).read_to_end(&mut bytes).ok()?;
+    fs::File::open(path)
+        .ok()?
+        .take(kit_lang::MAX_SOURCE_BYTES as u64)
+        .read_to_end(&mut bytes)
+        .ok()?;
     Some(String::from_utf8_lossy(&bytes).into_owned())
 }
 
-/// Returns true if a test may begin on this line. Unformatted files are allowed, so the line may be indented.
+/// Returns true if a test may begin on this line. Unformatted files are allowed, so the line may be
+/// indented.
 fn begins_a_test(line: &str) -> bool {
     let line = line.trim_start_matches(['\u{feff}', ' ', '\t']);
     line.starts_with("test ") || line.starts_with("test\t")
@@ -87,9 +112,16 @@ mod tests {
         ] {
             fs::write(directory.path().join(name), text).unwrap();
         }
-        fs::write(directory.path().join("latin.kit"), b"# caf\xe9\ntest \"a\" {}\n").unwrap();
+        fs::write(
+            directory.path().join("latin.kit"),
+            b"# caf\xe9\ntest \"a\" {}\n",
+        )
+        .unwrap();
         let found = units(&[directory.path().to_owned()]).unwrap();
-        let names: Vec<_> = found.iter().filter_map(|unit| unit.file.file_name()?.to_str()).collect();
+        let names: Vec<_> = found
+            .iter()
+            .filter_map(|unit| unit.file.file_name()?.to_str())
+            .collect();
         assert_eq!(names, ["indented.kit", "latin.kit", "marked.kit"]);
     }
 
@@ -98,12 +130,23 @@ mod tests {
         use std::os::unix::fs::symlink;
         let (directory, elsewhere) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
         fs::write(elsewhere.path().join("far.kit"), "test \"a\" {}\n").unwrap();
-        symlink(elsewhere.path().join("far.kit"), directory.path().join("link.kit")).unwrap();
-        symlink(elsewhere.path().join("nothing.kit"), directory.path().join("lost.kit")).unwrap();
+        symlink(
+            elsewhere.path().join("far.kit"),
+            directory.path().join("link.kit"),
+        )
+        .unwrap();
+        symlink(
+            elsewhere.path().join("nothing.kit"),
+            directory.path().join("lost.kit"),
+        )
+        .unwrap();
         symlink(directory.path(), directory.path().join("circle")).unwrap();
         symlink(elsewhere.path(), directory.path().join("directory.kit")).unwrap();
         let found = units(&[directory.path().to_owned()]).unwrap();
-        let names: Vec<_> = found.iter().filter_map(|unit| unit.file.file_name()?.to_str()).collect();
+        let names: Vec<_> = found
+            .iter()
+            .filter_map(|unit| unit.file.file_name()?.to_str())
+            .collect();
         assert_eq!(names, ["link.kit", "lost.kit"]);
     }
 

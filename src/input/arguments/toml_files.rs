@@ -12,17 +12,29 @@ use toml::de::{DeTable, DeValue};
 
 use crate::codes;
 
-/// Reads the parameters of a TOML file with their source positions. Returns all errors; correct parameters are still used.
-pub(super) fn parameters(inputs: &mut Inputs, sources: &Sources, source: SourceId, private: bool) -> Vec<Diagnostic> {
-    let text = sources.get(source).map_or("", |source| source.text.as_str());
+/// Reads the parameters of a TOML file with their source positions. Returns all errors; correct
+/// parameters are still used.
+pub(super) fn parameters(
+    inputs: &mut Inputs,
+    sources: &Sources,
+    source: SourceId,
+    private: bool,
+) -> Vec<Diagnostic> {
+    let text = sources
+        .get(source)
+        .map_or("", |source| source.text.as_str());
     let (table, errors) = DeTable::parse_recoverable(text);
     let mut wrong = Vec::new();
-    // Offsets of lines with an error. Only the first error of a line is reported: the others follow from it.
+    // Offsets of lines with an error. Only the first error of a line is reported: the others follow
+    // from it.
     let mut broken: BTreeSet<usize> = BTreeSet::new();
     for error in &errors {
         let at = error.span().unwrap_or(0..0);
         if broken.insert(start_of_line(text, at.start)) {
-            let message = format!("invalid TOML: {}", error.message().lines().next().unwrap_or_default());
+            let message = format!(
+                "invalid TOML: {}",
+                error.message().lines().next().unwrap_or_default()
+            );
             wrong.push(
                 Diagnostic::error(codes::BAD_PARAMETERS, span_of(source, at), message)
                     .with_help("write a parameter as `name = value`"),
@@ -35,7 +47,9 @@ pub(super) fn parameters(inputs: &mut Inputs, sources: &Sources, source: SourceI
         let is_broken = broken.range(lines).next().is_some();
         let read = to_value(value, source, &mut wrong);
         let input = ParamInput {
-            value: read.filter(|_| !is_broken).map_or(ParamValue::Refused, ParamValue::Data),
+            value: read
+                .filter(|_| !is_broken)
+                .map_or(ParamValue::Refused, ParamValue::Data),
             name: span_of(source, name.span()),
             span: span_of(source, value.span()),
             by: InputSource::File { private },
@@ -49,12 +63,18 @@ pub(super) fn parameters(inputs: &mut Inputs, sources: &Sources, source: SourceI
 
 fn span_of(source: SourceId, range: Range<usize>) -> Span {
     let offset = |at: usize| u32::try_from(at).unwrap_or(u32::MAX);
-    Span { source, start: offset(range.start), end: offset(range.end) }
+    Span {
+        source,
+        start: offset(range.start),
+        end: offset(range.end),
+    }
 }
 
 /// Returns the offset at which the line of `at` begins.
 fn start_of_line(text: &str, at: usize) -> usize {
-    text.get(..at).and_then(|before| before.rfind('\n')).map_or(0, |newline| newline + 1)
+    text.get(..at)
+        .and_then(|before| before.rfind('\n'))
+        .map_or(0, |newline| newline + 1)
 }
 
 /// Returns the source positions of a TOML value and the values in it.
@@ -64,16 +84,25 @@ fn parts(value: &Spanned<DeValue<'_>>, source: SourceId) -> Rc<JsonSpans> {
             let named = |(index, item)| (format!("[{index}]"), parts(item, source));
             items.iter().enumerate().map(named).collect()
         }
-        DeValue::Table(entries) => {
-            entries.iter().map(|(name, value)| (name.get_ref().to_string(), parts(value, source))).collect()
-        }
+        DeValue::Table(entries) => entries
+            .iter()
+            .map(|(name, value)| (name.get_ref().to_string(), parts(value, source)))
+            .collect(),
         _ => Vec::new(),
     };
-    Rc::new(JsonSpans { span: span_of(source, value.span()), inside })
+    Rc::new(JsonSpans {
+        span: span_of(source, value.span()),
+        inside,
+    })
 }
 
-/// Converts a TOML value to a value of the graph. None if it contains an unsupported value; each one adds an error to `errors`.
-fn to_value(value: &Spanned<DeValue<'_>>, source: SourceId, errors: &mut Vec<Diagnostic>) -> Option<Value> {
+/// Converts a TOML value to a value of the graph. None if it contains an unsupported value; each
+/// one adds an error to `errors`.
+fn to_value(
+    value: &Spanned<DeValue<'_>>,
+    source: SourceId,
+    errors: &mut Vec<Diagnostic>,
+) -> Option<Value> {
     let none = match value.get_ref() {
         DeValue::String(text) => return Some(Value::String(text.to_string())),
         DeValue::Boolean(value) => return Some(Value::Bool(*value)),
@@ -83,7 +112,10 @@ fn to_value(value: &Spanned<DeValue<'_>>, source: SourceId, errors: &mut Vec<Dia
         },
         DeValue::Array(items) => {
             // Convert all items, so that each error is reported.
-            let all: Vec<Option<Value>> = items.iter().map(|item| to_value(item, source, errors)).collect();
+            let all: Vec<Option<Value>> = items
+                .iter()
+                .map(|item| to_value(item, source, errors))
+                .collect();
             return all.into_iter().collect::<Option<_>>().map(Value::List);
         }
         DeValue::Table(entries) => {
@@ -91,14 +123,20 @@ fn to_value(value: &Spanned<DeValue<'_>>, source: SourceId, errors: &mut Vec<Dia
                 .iter()
                 .map(|(name, value)| (name.get_ref().to_string(), to_value(value, source, errors)))
                 .collect();
-            let whole: Option<Properties> = all.into_iter().map(|(name, value)| Some((name, value?))).collect();
+            let whole: Option<Properties> = all
+                .into_iter()
+                .map(|(name, value)| Some((name, value?)))
+                .collect();
             return whole.map(Value::Map);
         }
         DeValue::Float(_) => "float",
         DeValue::Datetime(_) => "date",
     };
-    let found =
-        Diagnostic::error(codes::BAD_PARAMETERS, span_of(source, value.span()), format!("unsupported value: {none}"));
+    let found = Diagnostic::error(
+        codes::BAD_PARAMETERS,
+        span_of(source, value.span()),
+        format!("unsupported value: {none}"),
+    );
     errors.push(found.with_help("write it as a string, in the syntax of a `.kit` file"));
     None
 }

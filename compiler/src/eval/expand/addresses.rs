@@ -19,7 +19,9 @@ impl Evaluator<'_> {
         let mut all: Vec<(IpAddr, DefRef, u32)> = Vec::new();
         let groups: Vec<DefRef> = self.groups.keys().copied().collect();
         for def in groups {
-            let Ok(population) = self.population(def) else { continue };
+            let Ok(population) = self.population(def) else {
+                continue;
+            };
             for (index, _) in (0..).zip(&population.entries) {
                 if let Some(member) = self.member_value(def, index)
                     && let Data::Ip(ip) = member.ip.data
@@ -38,24 +40,45 @@ impl Evaluator<'_> {
                 continue;
             }
             let ((ip, group, index), (_, first_group, first_index)) = (all[at], all[first]);
-            self.duplicate_address(ip, (first_group, first_index), (group, index), &mut reported);
+            self.duplicate_address(
+                ip,
+                (first_group, first_index),
+                (group, index),
+                &mut reported,
+            );
         }
     }
 
-    fn duplicate_address(&mut self, ip: IpAddr, first: Member, second: Member, reported: &mut Vec<Span>) {
-        let (Some((first_span, first_name)), Some((span, name))) = (self.ip_location(first), self.ip_location(second))
+    fn duplicate_address(
+        &mut self,
+        ip: IpAddr,
+        first: Member,
+        second: Member,
+        reported: &mut Vec<Span>,
+    ) {
+        let (Some((first_span, first_name)), Some((span, name))) =
+            (self.ip_location(first), self.ip_location(second))
         else {
             return;
         };
-        // A duplicate member is reported already. A `for` or a machine that sets the IP of several members is reported once.
+        // A duplicate member is reported already. A `for` or a machine that sets the IP of several
+        // members is reported once.
         if first_name == name || reported.contains(&span) {
             return;
         }
         reported.push(span);
         // In instances of a component, both members have the same place.
         let mut places = vec![(first_span, &first_name)];
-        places.extend(self.created_within(first.0.module).into_iter().map(|span| (span, &first_name)));
-        places.extend(self.created_within(second.0.module).into_iter().map(|span| (span, &name)));
+        places.extend(
+            self.created_within(first.0.module)
+                .into_iter()
+                .map(|span| (span, &first_name)),
+        );
+        places.extend(
+            self.created_within(second.0.module)
+                .into_iter()
+                .map(|span| (span, &name)),
+        );
         self.report.push(|_| {
             let message = format!("{first_name} and {name} have the same IP address {ip}");
             let mut error = Diagnostic::error(codes::IP_TWICE, span, message);
@@ -76,7 +99,11 @@ impl Evaluator<'_> {
         let population = self.population(def).ok()?;
         let entry = population.entries.get(index as usize)?;
         let written = entry.decl.items.iter().find_map(|item| match item {
-            Item::Field { name: own::IP, value, .. } => Some(self.program.expr_span(def.module, *value)),
+            Item::Field {
+                name: own::IP,
+                value,
+                ..
+            } => Some(self.program.expr_span(def.module, *value)),
             _ => None,
         });
         let span = written.unwrap_or_else(|| self.origin_span(member.ip.origin));

@@ -21,12 +21,20 @@ impl Evaluator<'_> {
             self.missing_cluster();
             return expanded;
         };
-        let keyword = |start: u32| Span { source: module.source, start, end: start + 7 };
+        let keyword = |start: u32| Span {
+            source: module.source,
+            start,
+            end: start + 7,
+        };
         let first = keyword(cluster.span.start);
         for second in module.clusters.iter().skip(1) {
             self.report.push(|_| {
-                Diagnostic::error(codes::CLUSTER_COUNT, keyword(second.span.start), "the file has two `cluster` blocks")
-                    .with_label(first, "first block")
+                Diagnostic::error(
+                    codes::CLUSTER_COUNT,
+                    keyword(second.span.start),
+                    "the file has two `cluster` blocks",
+                )
+                .with_label(first, "first block")
             });
         }
         // An unknown field is probably a missing one with a wrong name.
@@ -40,8 +48,9 @@ impl Evaluator<'_> {
             let found = self.eval(0, *value);
             match program.names.text(*name) {
                 "name" => {
-                    if let Some(Data::Str(text)) =
-                        self.known_early(&found, 0, *value, "the name of the cluster").map(|name| name.data)
+                    if let Some(Data::Str(text)) = self
+                        .known_early(&found, 0, *value, "the name of the cluster")
+                        .map(|name| name.data)
                     {
                         let span = self.origin_span(found.origin);
                         self.check_label(&text, MAX_CLUSTER_NAME, span, "name of a cluster");
@@ -50,7 +59,9 @@ impl Evaluator<'_> {
                 }
                 "provider" => {
                     if let Data::Config(config) = &found.data {
-                        if let Some(field) = config.fields.iter().find(|field| field.has_runtime_field()) {
+                        if let Some(field) =
+                            config.fields.iter().find(|field| field.has_runtime_field())
+                        {
                             let span = self.origin_span(field.origin);
                             self.report.error(codes::NEEDED_EARLIER, span, || {
                                 "the provider cannot depend on a value that is known only at run time".to_owned()
@@ -82,30 +93,47 @@ impl Evaluator<'_> {
         if !has_leader {
             self.leads = LeaderGroup::None;
         }
-        let missing = [("name", expanded.name.is_none()), ("provider", expanded.provider.is_none())];
+        let missing = [
+            ("name", expanded.name.is_none()),
+            ("provider", expanded.provider.is_none()),
+        ];
         for (field, _) in missing.into_iter().filter(|(_, is_missing)| *is_missing) {
             self.report.push(|_| {
-                Diagnostic::error(codes::MISSING_FIELD, first, format!("missing field `{field}` of the cluster"))
+                Diagnostic::error(
+                    codes::MISSING_FIELD,
+                    first,
+                    format!("missing field `{field}` of the cluster"),
+                )
             });
         }
         expanded
     }
 
-    /// Reports a file without a `cluster` block. A module can be checked and tested, but not compiled.
+    /// Reports a file without a `cluster` block. A module can be checked and tested, but not
+    /// compiled.
     fn missing_cluster(&mut self) {
         let module = self.program.module(0);
         let is_module = module.is_for_others();
-        if module.errors.may_declare("cluster") || is_module && (self.in_test || self.mode == Mode::Check) {
+        if module.errors.may_declare("cluster")
+            || is_module && (self.in_test || self.mode == Mode::Check)
+        {
             return;
         }
-        let span = Span { source: module.source, start: 0, end: 0 };
+        let span = Span {
+            source: module.source,
+            start: 0,
+            end: 0,
+        };
         self.report.push(|_| {
-            Diagnostic::error(codes::CLUSTER_COUNT, span, "the file has no `cluster` block").with_help(
-                match is_module {
-                    true => "this is a module; use the file of a cluster that uses it",
-                    false => "add `cluster { name = \"…\", provider = …, leader = … }`",
-                },
+            Diagnostic::error(
+                codes::CLUSTER_COUNT,
+                span,
+                "the file has no `cluster` block",
             )
+            .with_help(match is_module {
+                true => "this is a module; use the file of a cluster that uses it",
+                false => "add `cluster { name = \"…\", provider = …, leader = … }`",
+            })
         });
     }
 }

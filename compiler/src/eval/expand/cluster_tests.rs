@@ -10,7 +10,9 @@ use crate::value::{Data, Value};
 impl<'a> Evaluator<'a> {
     /// Evaluates all declarations with the parameters of a test, and then the test.
     pub(crate) fn expand_with(&mut self, test: Option<&'a TestDecl>) -> Expanded {
-        let Some(test) = test else { return self.expand() };
+        let Some(test) = test else {
+            return self.expand();
+        };
         self.in_test = true;
         let by_name = &self.program.module(0).by_name;
         let param = |item: &Item| match item {
@@ -57,6 +59,11 @@ impl<'a> Evaluator<'a> {
             ..ErrorSite::default()
         };
         let value = self.coerce(value, ty, &site);
-        self.refined(value, refinement.as_ref(), &site, program.names.text(program.def(def).name))
+        self.refined(
+            value,
+            refinement.as_ref(),
+            &site,
+            program.names.text(program.def(def).name),
+        )
     }
 }

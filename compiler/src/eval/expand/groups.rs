@@ -14,7 +14,8 @@ use crate::hir::{DefKind, DefRef, Expr, ExprId, Item, MemberDecl, MemberId};
 use crate::names::{Name, own};
 use crate::value::{Data, Origin, Value};
 
-/// The maximum length of a member's ID or a resource's key, in bytes. With the cluster's name it is part of a host name of at most 63.
+/// The maximum length of a member's ID or a resource's key, in bytes. With the cluster's name it is
+/// part of a host name of at most 63.
 pub(super) const MAX_ID_BYTES: usize = 40;
 
 /// True for a name of lower-case letters, digits, `-` and `_`. Host names have `-` instead of `_`.
@@ -22,7 +23,9 @@ pub(super) fn is_label(text: &str, max_bytes: usize) -> bool {
     text.len() <= max_bytes
         && text.starts_with(|first: char| first.is_ascii_lowercase())
         && !text.ends_with('-')
-        && text.bytes().all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit() || matches!(byte, b'-' | b'_'))
+        && text.bytes().all(|byte| {
+            byte.is_ascii_lowercase() || byte.is_ascii_digit() || matches!(byte, b'-' | b'_')
+        })
 }
 
 /// The maximum `count` of a group: ten times the machines of the largest measured cluster.
@@ -83,7 +86,8 @@ impl<'a> Evaluator<'a> {
         machine
     }
 
-    /// The number of machines of a group. For a range it is the maximum, so that rules hold for the largest cluster.
+    /// The number of machines of a group. For a range it is the maximum, so that rules hold for the
+    /// largest cluster.
     pub(crate) fn group_count(&mut self, def: DefRef) -> Value {
         let origin = Self::def_origin(def);
         if let Some(count) = &self.state(def).count {
@@ -91,9 +95,10 @@ impl<'a> Evaluator<'a> {
         }
         let Some(expr) = self.count_field(def) else {
             return match self.population(def) {
-                Ok(population) => {
-                    Value::new(Data::Int(i64::try_from(population.entries.len()).unwrap_or(i64::MAX)), origin)
-                }
+                Ok(population) => Value::new(
+                    Data::Int(i64::try_from(population.entries.len()).unwrap_or(i64::MAX)),
+                    origin,
+                ),
                 Err(other) => Value::new(other.data, origin),
             };
         };
@@ -107,15 +112,28 @@ impl<'a> Evaluator<'a> {
         self.state(def).population_is_open = false;
         match count.data {
             Data::Runtime(_) => {
-                let message = || "a count cannot depend on a value that is known only at run time".to_owned();
+                let message =
+                    || "a count cannot depend on a value that is known only at run time".to_owned();
                 let help = Some("use a parameter, a constant or a data source");
                 count = self.fail(codes::NEEDED_EARLIER, def.module, expr, message, help);
             }
             Data::Int(number) if !(0..=MAX_COUNT).contains(&number) => {
                 let span = self.program.expr_span(def.module, expr);
-                let code = if number < 0 { codes::NEGATIVE_COUNT } else { codes::TOO_MUCH };
-                let mut error = Diagnostic::error(code, span, format!("count is {number}: expected 0 to {MAX_COUNT}"));
-                for mention in self.mentions(def.module, expr, &[]).into_iter().filter(|mention| mention.span != span) {
+                let code = if number < 0 {
+                    codes::NEGATIVE_COUNT
+                } else {
+                    codes::TOO_MUCH
+                };
+                let mut error = Diagnostic::error(
+                    code,
+                    span,
+                    format!("count is {number}: expected 0 to {MAX_COUNT}"),
+                );
+                for mention in self
+                    .mentions(def.module, expr, &[])
+                    .into_iter()
+                    .filter(|mention| mention.span != span)
+                {
                     error = error.with_label(mention.span, mention.text);
                 }
                 self.report.push(|_| error);
@@ -126,10 +144,18 @@ impl<'a> Evaluator<'a> {
                 count.data = Data::Int(max);
             }
             Data::Range(min, max) => {
-                let code = if min < 0 || min > max { codes::NEGATIVE_COUNT } else { codes::TOO_MUCH };
+                let code = if min < 0 || min > max {
+                    codes::NEGATIVE_COUNT
+                } else {
+                    codes::TOO_MUCH
+                };
                 let message = || match min > max {
-                    true => format!("count is {min}..={max}, which is empty: write the minimum first"),
-                    false => format!("count is {min}..={max}: expected a range within 0..={MAX_COUNT}"),
+                    true => {
+                        format!("count is {min}..={max}, which is empty: write the minimum first")
+                    }
+                    false => {
+                        format!("count is {min}..={max}: expected a range within 0..={MAX_COUNT}")
+                    }
                 };
                 count = self.fail(code, def.module, expr, message, None);
             }
@@ -139,9 +165,12 @@ impl<'a> Evaluator<'a> {
         count
     }
 
-    /// True if the `count` of a group is a range. Without an `if`, that is known before its bounds are.
+    /// True if the `count` of a group is a range. Without an `if`, that is known before its bounds
+    /// are.
     pub(super) fn has_range(&mut self, def: DefRef) -> Value {
-        let Some(expr) = self.count_field(def) else { return Value::new(Data::Bool(false), Self::def_origin(def)) };
+        let Some(expr) = self.count_field(def) else {
+            return Value::new(Data::Bool(false), Self::def_origin(def));
+        };
         let data = match self.group_count(def).data {
             Data::Int(_) => Data::Bool(self.state(def).min_count.is_some()),
             Data::Unknown(_) if !matches!(self.program.expr(def.module, expr), Expr::If { .. }) => {
@@ -174,7 +203,9 @@ impl<'a> Evaluator<'a> {
         self.end();
         self.duplicate_hosts(def, &population);
         let result = flow.map(|()| Rc::new(population));
-        let members = result.as_ref().map_or(0, |population| population.entries.len());
+        let members = result
+            .as_ref()
+            .map_or(0, |population| population.entries.len());
         let state = self.state(def);
         state.population_is_open = false;
         state.members = vec![MemberSlot::New; members];
@@ -182,7 +213,12 @@ impl<'a> Evaluator<'a> {
         result
     }
 
-    fn populate(&mut self, def: DefRef, items: &'a [Item], population: &mut Population<'a>) -> Result<(), Value> {
+    fn populate(
+        &mut self,
+        def: DefRef,
+        items: &'a [Item],
+        population: &mut Population<'a>,
+    ) -> Result<(), Value> {
         let module = def.module;
         for item in items {
             match item {
@@ -191,8 +227,9 @@ impl<'a> Evaluator<'a> {
                 Item::For(_) | Item::If(_) if !is_for_members(item) => {}
                 Item::For(repeated) => {
                     self.members_known(module, repeated.iterated)?;
-                    let flow =
-                        self.repeat(module, repeated, |evaluator| evaluator.populate(def, &repeated.items, population));
+                    let flow = self.repeat(module, repeated, |evaluator| {
+                        evaluator.populate(def, &repeated.items, population)
+                    });
                     if let (Err(unknown), Some(condition)) = (&flow, repeated.condition)
                         && unknown.origin == Origin::expr(module, condition)
                     {
@@ -215,24 +252,36 @@ impl<'a> Evaluator<'a> {
         Ok(())
     }
 
-    fn add_member(&mut self, def: DefRef, decl: &'a MemberDecl, population: &mut Population<'a>) -> Result<(), Value> {
+    fn add_member(
+        &mut self,
+        def: DefRef,
+        decl: &'a MemberDecl,
+        population: &mut Population<'a>,
+    ) -> Result<(), Value> {
         let module = def.module;
         let span = self.program.span(module, decl.span);
         let id = match &decl.id {
             MemberId::Name(name) => self.program.names.shared(*name),
             MemberId::Computed(expr) => {
                 let value = self.eval(module, *expr);
-                match self.known_early(&value, module, *expr, "the ID of a member").map(|known| known.data) {
+                match self
+                    .known_early(&value, module, *expr, "the ID of a member")
+                    .map(|known| known.data)
+                {
                     Some(Data::Str(text)) => text,
                     _ => return Err(value),
                 }
             }
         };
         // An upper-case letter without quotes is a syntax error.
-        let is_syntax_error = span.end as usize == span.start as usize + id.len() && id.starts_with(char::is_uppercase);
-        let is_valid = is_syntax_error || self.check_label(&id, MAX_ID_BYTES, span, "ID of a member");
+        let is_syntax_error = span.end as usize == span.start as usize + id.len()
+            && id.starts_with(char::is_uppercase);
+        let is_valid =
+            is_syntax_error || self.check_label(&id, MAX_ID_BYTES, span, "ID of a member");
         if population.entries.len() >= MAX_ELEMENTS {
-            self.report.error(codes::TOO_MUCH, span, || format!("more than {MAX_ELEMENTS} members"));
+            self.report.error(codes::TOO_MUCH, span, || {
+                format!("more than {MAX_ELEMENTS} members")
+            });
             return Err(Value::new(Data::Error, Self::def_origin(def)));
         }
         let index = u32::try_from(population.entries.len()).unwrap_or(u32::MAX);
@@ -240,9 +289,15 @@ impl<'a> Evaluator<'a> {
             indexmap::map::Entry::Occupied(first) => {
                 let first = population.entries[*first.get() as usize].decl.span;
                 let first = self.program.span(module, first);
-                let error = Diagnostic::error(codes::MEMBER_TWICE, span, format!("duplicate member ID `{id}`"));
+                let error = Diagnostic::error(
+                    codes::MEMBER_TWICE,
+                    span,
+                    format!("duplicate member ID `{id}`"),
+                );
                 let error = match first == span {
-                    true => error.with_help("use a variable of the `for` in the ID: `member \"m${n}\"`"),
+                    true => {
+                        error.with_help("use a variable of the `for` in the ID: `member \"m${n}\"`")
+                    }
                     false => error.with_label(first, "first member"),
                 };
                 if is_valid {
@@ -257,11 +312,16 @@ impl<'a> Evaluator<'a> {
         Ok(())
     }
 
-    /// Reports members that depend on a data source. Values in a collection are checked where they are used.
+    /// Reports members that depend on a data source. Values in a collection are checked where they
+    /// are used.
     fn members_known(&mut self, module: u16, expr: ExprId) -> Result<(), Value> {
         let value = self.eval(module, expr);
         let is_collection = matches!(value.data, Data::List(_) | Data::Map(_) | Data::Record(_));
-        if is_collection || self.known_early(&value, module, expr, "the members of a group").is_some() {
+        if is_collection
+            || self
+                .known_early(&value, module, expr, "the members of a group")
+                .is_some()
+        {
             Ok(())
         } else {
             Err(value)
@@ -270,7 +330,11 @@ impl<'a> Evaluator<'a> {
 
     /// Reports IDs such as `a_1` and `a-1`, which have the same host name.
     fn duplicate_hosts(&mut self, def: DefRef, population: &Population<'a>) {
-        if !population.entries.iter().any(|entry| entry.id.contains('_')) {
+        if !population
+            .entries
+            .iter()
+            .any(|entry| entry.id.contains('_'))
+        {
             return;
         }
         let mut hosts: IndexMap<String, usize> = IndexMap::new();
@@ -284,8 +348,12 @@ impl<'a> Evaluator<'a> {
             let (span, first_span) = (span(entry), span(first));
             self.report.push(|_| {
                 let host = entry.id.replace('_', "-");
-                let message = format!("`{}` and `{}` have the same host name `{host}`", first.id, entry.id);
-                Diagnostic::error(codes::MEMBER_TWICE, span, message).with_label(first_span, "first member")
+                let message = format!(
+                    "`{}` and `{}` have the same host name `{host}`",
+                    first.id, entry.id
+                );
+                Diagnostic::error(codes::MEMBER_TWICE, span, message)
+                    .with_label(first_span, "first member")
             });
         }
     }

@@ -14,22 +14,33 @@ use crate::value::{Data, Origin, Resource, ResourceConfig, ResourceKind, Value};
 
 /// Fields of members and groups, and addresses of resources.
 impl<'a> Evaluator<'a> {
-    /// The machine configuration of a group, without the fields of members. None if its type is unknown.
+    /// The machine configuration of a group, without the fields of members. None if its type is
+    /// unknown.
     pub(crate) fn machine_config(&mut self, def: DefRef) -> Option<Rc<ResourceConfig>> {
         let machine = self.group_machine(def);
         if let Data::Config(config) = &machine.data {
             return Some(Rc::clone(config));
         }
         // The type can be known although the configuration is not.
-        let kind = self.checked.group(self.program.written_def(def)).and_then(|info| info.machine)?;
-        let open = if matches!(machine.data, Data::Unknown(_)) { machine.data } else { Data::Error };
+        let kind = self
+            .checked
+            .group(self.program.written_def(def))
+            .and_then(|info| info.machine)?;
+        let open = if matches!(machine.data, Data::Unknown(_)) {
+            machine.data
+        } else {
+            Data::Error
+        };
         let fields = vec![Value::new(open, machine.origin); self.program.schema(kind).fields.len()];
         Some(Rc::new(ResourceConfig { def: kind, fields }))
     }
 
     /// The fields of a member.
     pub(crate) fn member_value(&mut self, def: DefRef, index: u32) -> Option<Rc<MemberValue>> {
-        if let Some(MemberSlot::Done(value)) = self.groups.get(&def).and_then(|state| state.members.get(index as usize))
+        if let Some(MemberSlot::Done(value)) = self
+            .groups
+            .get(&def)
+            .and_then(|state| state.members.get(index as usize))
         {
             return Some(value.clone());
         }
@@ -66,7 +77,11 @@ impl<'a> Evaluator<'a> {
         let population = self.population(def).ok()?;
         let entry = population.entries.get(index as usize)?;
         let written = entry.decl.items.iter().find_map(|item| match item {
-            Item::Field { name: own::IP, value, .. } => Some(*value),
+            Item::Field {
+                name: own::IP,
+                value,
+                ..
+            } => Some(*value),
             _ => None,
         })?;
         let what = Task::Ip(def, index);
@@ -91,31 +106,53 @@ impl<'a> Evaluator<'a> {
     /// The place of the ID of a member.
     pub(crate) fn member_span(&self, def: DefRef, index: u32) -> Option<Span> {
         let population = self.groups.get(&def)?.population.as_ref()?.as_ref().ok()?;
-        Some(self.program.span(def.module, population.entries.get(index as usize)?.decl.span))
+        Some(self.program.span(
+            def.module,
+            population.entries.get(index as usize)?.decl.span,
+        ))
     }
 
     /// True if all fields of a member are evaluated.
     fn is_done(&self, def: DefRef, index: u32) -> bool {
         let members = self.groups.get(&def).map(|state| &state.members);
-        matches!(members.and_then(|members| members.get(index as usize)), Some(MemberSlot::Done(_)))
+        matches!(
+            members.and_then(|members| members.get(index as usize)),
+            Some(MemberSlot::Done(_))
+        )
     }
 
-    fn member_fields(&mut self, def: DefRef, machine: &Value, (index, entry): (u32, &Entry<'a>)) -> MemberValue {
+    fn member_fields(
+        &mut self,
+        def: DefRef,
+        machine: &Value,
+        (index, entry): (u32, &Entry<'a>),
+    ) -> MemberValue {
         let program = self.program;
         let origin = Self::def_origin(def);
         let described = match &machine.data {
             Data::Config(config) => Some(config.def),
-            _ => self.checked.group(self.program.written_def(def)).and_then(|info| info.machine),
+            _ => self
+                .checked
+                .group(self.program.written_def(def))
+                .and_then(|info| info.machine),
         };
         let Some(kind) = described else {
             let error = Value::new(Data::Error, origin);
             // The IP is needed to find duplicates.
             let ip = entry.decl.items.iter().find_map(|item| match item {
-                Item::Field { name: own::IP, value, .. } => Some(*value),
+                Item::Field {
+                    name: own::IP,
+                    value,
+                    ..
+                } => Some(*value),
                 _ => None,
             });
             let ip = ip.map_or_else(|| error.clone(), |ip| self.eval(def.module, ip));
-            return MemberValue { ip, volume: error, overrides: Vec::new() };
+            return MemberValue {
+                ip,
+                volume: error,
+                overrides: Vec::new(),
+            };
         };
         let schema = program.schema(kind);
         let mut field_values = std::mem::take(&mut self.scratch);
@@ -124,7 +161,9 @@ impl<'a> Evaluator<'a> {
             field_values.clear();
             field_values.resize(schema.fields.len(), Value::new(Data::Missing, origin));
         }
-        let error = self.member_overrides(def, kind, (index, entry), &mut field_values).err();
+        let error = self
+            .member_overrides(def, kind, (index, entry), &mut field_values)
+            .err();
         let mut member = MemberValue {
             ip: Value::new(Data::None, origin),
             volume: Value::new(Data::None, origin),
@@ -143,7 +182,10 @@ impl<'a> Evaluator<'a> {
                     if is_same {
                         own.data = Data::Missing;
                     } else if is_given {
-                        member.overrides.push((position, std::mem::replace(own, Value::new(Data::Missing, origin))));
+                        member.overrides.push((
+                            position,
+                            std::mem::replace(own, Value::new(Data::Missing, origin)),
+                        ));
                     }
                     continue;
                 }
@@ -152,7 +194,9 @@ impl<'a> Evaluator<'a> {
                 _ if is_given => std::mem::replace(own, Value::new(Data::Missing, origin)),
                 (Some(error), _) => error.clone(),
                 (None, Data::Config(config)) => config.fields[position].clone(),
-                (None, Data::Unknown(unknown)) => Value::new(Data::Unknown(*unknown), machine.origin),
+                (None, Data::Unknown(unknown)) => {
+                    Value::new(Data::Unknown(*unknown), machine.origin)
+                }
                 (None, _) => Value::new(Data::Error, machine.origin),
             };
         }
@@ -160,7 +204,8 @@ impl<'a> Evaluator<'a> {
         member
     }
 
-    /// Evaluates the fields that a member sets. Those that are the same in each iteration of a `for` are evaluated once.
+    /// Evaluates the fields that a member sets. Those that are the same in each iteration of a
+    /// `for` are evaluated once.
     fn member_overrides(
         &mut self,
         def: DefRef,
@@ -178,7 +223,12 @@ impl<'a> Evaluator<'a> {
         let outer = entry.env.is_some().then(|| self.begin_member());
         let mut unknown = false;
         for item in items {
-            let Item::Field { name, value: expr, .. } = item else { continue };
+            let Item::Field {
+                name, value: expr, ..
+            } = item
+            else {
+                continue;
+            };
             let Some(position) = schema.position(*name) else {
                 unknown = true;
                 continue;
@@ -192,7 +242,11 @@ impl<'a> Evaluator<'a> {
                 _ => self.cached_field(module, *expr, field),
             };
             if *name == own::IP
-                && let Some(error) = self.state(def).ips.get(&index).filter(|ip| matches!(ip.data, Data::Error))
+                && let Some(error) = self
+                    .state(def)
+                    .ips
+                    .get(&index)
+                    .filter(|ip| matches!(ip.data, Data::Error))
             {
                 // A cycle.
                 overrides[position] = error.clone();
@@ -203,7 +257,10 @@ impl<'a> Evaluator<'a> {
         }
         if unknown {
             // An unknown field is probably a missing one with a wrong name.
-            for field in overrides.iter_mut().filter(|field| matches!(field.data, Data::Missing)) {
+            for field in overrides
+                .iter_mut()
+                .filter(|field| matches!(field.data, Data::Missing))
+            {
                 field.data = Data::Error;
             }
         }
@@ -211,21 +268,38 @@ impl<'a> Evaluator<'a> {
     }
 
     /// A field of a group, a member, or its machine or volume.
-    pub(crate) fn group_resource_field(&mut self, resource: Resource, name: Name, origin: Origin) -> Value {
+    pub(crate) fn group_resource_field(
+        &mut self,
+        resource: Resource,
+        name: Name,
+        origin: Origin,
+    ) -> Value {
         let program = self.program;
         let text = program.names.text(name);
         let def = resource.def;
         match (resource.kind, text) {
             (ResourceKind::Group | ResourceKind::Members, "count") => self.group_count(def),
-            (ResourceKind::Group, "members") => {
-                Value::new(Data::Resource(Resource { kind: ResourceKind::Members, ..resource }), origin)
-            }
-            (ResourceKind::Group, "name") => Value::new(Data::Str(program.names.shared(program.def(def).name)), origin),
+            (ResourceKind::Group, "members") => Value::new(
+                Data::Resource(Resource {
+                    kind: ResourceKind::Members,
+                    ..resource
+                }),
+                origin,
+            ),
+            (ResourceKind::Group, "name") => Value::new(
+                Data::Str(program.names.shared(program.def(def).name)),
+                origin,
+            ),
             (ResourceKind::Group, _) => match self.population(def) {
                 Ok(population) => match population.by_id.get(text) {
-                    Some(index) => {
-                        Value::new(Data::Resource(Resource { kind: ResourceKind::Member, def, index: *index }), origin)
-                    }
+                    Some(index) => Value::new(
+                        Data::Resource(Resource {
+                            kind: ResourceKind::Member,
+                            def,
+                            index: *index,
+                        }),
+                        origin,
+                    ),
                     None => Value::new(Data::Error, origin),
                 },
                 Err(other) => Value::new(other.data, origin),
@@ -237,9 +311,13 @@ impl<'a> Evaluator<'a> {
                 },
                 Err(other) => Value::new(other.data, origin),
             },
-            (ResourceKind::Member, "machine") => {
-                Value::new(Data::Resource(Resource { kind: ResourceKind::Machine, ..resource }), origin)
-            }
+            (ResourceKind::Member, "machine") => Value::new(
+                Data::Resource(Resource {
+                    kind: ResourceKind::Machine,
+                    ..resource
+                }),
+                origin,
+            ),
             (ResourceKind::Member, "ip")
                 if !self.is_done(def, resource.index)
                     && let Some(ip) = self.declared_ip(def, resource.index) =>
@@ -254,21 +332,31 @@ impl<'a> Evaluator<'a> {
                 None => Value::new(Data::Error, origin),
             },
             (ResourceKind::Member, "volume") => match self.member_value(def, resource.index) {
-                Some(member) if self.is_unset_on_member(def, resource.index, name, &member.volume) => {
+                Some(member)
+                    if self.is_unset_on_member(def, resource.index, name, &member.volume) =>
+                {
                     self.missing_identity(name, origin)
                 }
                 Some(member) => match &member.volume.data {
-                    Data::Config(_) => {
-                        Value::new(Data::Resource(Resource { kind: ResourceKind::Volume, ..resource }), origin)
-                    }
+                    Data::Config(_) => Value::new(
+                        Data::Resource(Resource {
+                            kind: ResourceKind::Volume,
+                            ..resource
+                        }),
+                        origin,
+                    ),
                     other => Value::new(other.clone(), origin),
                 },
                 None => Value::new(Data::Error, origin),
             },
             (ResourceKind::Machine, _) => {
-                let Some(config) = self.machine_config(def) else { return Value::new(Data::Error, origin) };
+                let Some(config) = self.machine_config(def) else {
+                    return Value::new(Data::Error, origin);
+                };
                 let schema = program.schema(config.def);
-                let Some(position) = schema.position(name) else { return Value::new(Data::Error, origin) };
+                let Some(position) = schema.position(name) else {
+                    return Value::new(Data::Error, origin);
+                };
                 if schema.fields[position].is_runtime {
                     return self.runtime_field(resource, name, origin);
                 }
@@ -288,10 +376,14 @@ impl<'a> Evaluator<'a> {
                 let Some(member) = self.member_value(def, resource.index) else {
                     return Value::new(Data::Error, origin);
                 };
-                let Data::Config(volume) = &member.volume.data else { return Value::new(Data::Error, origin) };
+                let Data::Config(volume) = &member.volume.data else {
+                    return Value::new(Data::Error, origin);
+                };
                 let schema = program.schema(volume.def);
                 match schema.position(name) {
-                    Some(position) if schema.fields[position].is_runtime => self.runtime_field(resource, name, origin),
+                    Some(position) if schema.fields[position].is_runtime => {
+                        self.runtime_field(resource, name, origin)
+                    }
                     Some(position) => volume.fields[position].clone(),
                     None => Value::new(Data::Error, origin),
                 }
@@ -300,34 +392,54 @@ impl<'a> Evaluator<'a> {
         }
     }
 
-    /// True if a member lacks an IP or volume that it sets according to its type: the value is `none`.
+    /// True if a member lacks an IP or volume that it sets according to its type: the value is
+    /// `none`.
     fn is_unset_on_member(&mut self, def: DefRef, index: u32, field: Name, value: &Value) -> bool {
         if self.is_presence_test || !matches!(value.data, Data::None) {
             return false;
         }
         let population = self.population(def).ok();
-        let id =
-            population.as_ref().and_then(|population| population.entries.get(index as usize)).map(|entry| &entry.id);
+        let id = population
+            .as_ref()
+            .and_then(|population| population.entries.get(index as usize))
+            .map(|entry| &entry.id);
         let id = id.and_then(|id| self.program.names.find(id));
-        self.checked.group(self.program.written_def(def)).is_some_and(|info| info.owns(id, field))
+        self.checked
+            .group(self.program.written_def(def))
+            .is_some_and(|info| info.owns(id, field))
     }
 
     fn missing_identity(&mut self, field: Name, origin: Origin) -> Value {
         let (span, field) = (self.origin_span(origin), self.program.names.text(field));
-        self.report.error(codes::MAY_BE_NONE, span, || format!("the `{field}` of this member is `none`"));
+        self.report.error(codes::MAY_BE_NONE, span, || {
+            format!("the `{field}` of this member is `none`")
+        });
         Value::new(Data::Error, origin)
     }
 
     /// `managers.members["m1"]`
-    pub(crate) fn member_by_id(&mut self, module: u16, at: ExprId, def: DefRef, id: &str, origin: Origin) -> Value {
+    pub(crate) fn member_by_id(
+        &mut self,
+        module: u16,
+        at: ExprId,
+        def: DefRef,
+        id: &str,
+        origin: Origin,
+    ) -> Value {
         match self.population(def) {
             Ok(population) => match population.by_id.get(id) {
-                Some(index) => {
-                    Value::new(Data::Resource(Resource { kind: ResourceKind::Member, def, index: *index }), origin)
-                }
+                Some(index) => Value::new(
+                    Data::Resource(Resource {
+                        kind: ResourceKind::Member,
+                        def,
+                        index: *index,
+                    }),
+                    origin,
+                ),
                 None => {
                     let keys = population.by_id.keys().map(|key| &**key);
-                    let message = format!("the group `{}` has no member", self.program.path_of(def));
+                    let message =
+                        format!("the group `{}` has no member", self.program.path_of(def));
                     self.unknown_key(module, at, id, keys, &message)
                 }
             },
@@ -354,8 +466,15 @@ impl<'a> Evaluator<'a> {
         let population = self.population(resource.def)?;
         let all = population.entries.iter().enumerate().map(|(index, entry)| {
             let index = u32::try_from(index).unwrap_or(u32::MAX);
-            let member = Data::Resource(Resource { kind: ResourceKind::Member, def: resource.def, index });
-            (Value::new(Data::Str(entry.id.clone()), origin), Value::new(member, origin))
+            let member = Data::Resource(Resource {
+                kind: ResourceKind::Member,
+                def: resource.def,
+                index,
+            });
+            (
+                Value::new(Data::Str(entry.id.clone()), origin),
+                Value::new(member, origin),
+            )
         });
         Ok(all.collect())
     }
@@ -364,7 +483,10 @@ impl<'a> Evaluator<'a> {
     pub(crate) fn address(&self, resource: Resource) -> String {
         let name = self.program.path_of(resource.def);
         let member = || {
-            let population = self.groups.get(&resource.def).and_then(|state| state.population.as_ref());
+            let population = self
+                .groups
+                .get(&resource.def)
+                .and_then(|state| state.population.as_ref());
             let id = population
                 .and_then(|known| known.as_ref().ok())
                 .and_then(|known| known.entries.get(resource.index as usize));
@@ -373,12 +495,16 @@ impl<'a> Evaluator<'a> {
         match resource.kind {
             ResourceKind::Resource | ResourceKind::Group | ResourceKind::Members => name,
             ResourceKind::Entry => {
-                let described = match &self.slots[resource.def.module as usize][resource.def.index as usize] {
-                    Slot::Done(Value { data: Data::Map(entries), .. }) => {
-                        entries.get_index(resource.index as usize).map(|(key, _)| key.clone())
-                    }
-                    _ => None,
-                };
+                let described =
+                    match &self.slots[resource.def.module as usize][resource.def.index as usize] {
+                        Slot::Done(Value {
+                            data: Data::Map(entries),
+                            ..
+                        }) => entries
+                            .get_index(resource.index as usize)
+                            .map(|(key, _)| key.clone()),
+                        _ => None,
+                    };
                 format!("{name}[\"{}\"]", described.unwrap_or_else(|| "".into()))
             }
             ResourceKind::Member => member(),

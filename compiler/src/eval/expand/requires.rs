@@ -22,7 +22,13 @@ pub(crate) struct Mention {
 
 impl<'a> Evaluator<'a> {
     /// Checks a resource: no field is missing, and the rules of its type are met.
-    pub(crate) fn complete(&mut self, fields: &[Value], def: DefRef, origin: Origin, used: Option<Span>) {
+    pub(crate) fn complete(
+        &mut self,
+        fields: &[Value],
+        def: DefRef,
+        origin: Origin,
+        used: Option<Span>,
+    ) {
         self.missing_fields(fields, def, origin, used);
         let outer = std::mem::replace(&mut self.base, self.stack.len());
         self.stack.extend_from_slice(fields);
@@ -44,17 +50,37 @@ impl<'a> Evaluator<'a> {
             _ => return (&[], Vec::new()),
         };
         let variables = variables.iter().filter_map(|text| program.names.find(text));
-        (requires, variables.chain(schema.fields.iter().map(|field| field.name)).collect())
+        (
+            requires,
+            variables
+                .chain(schema.fields.iter().map(|field| field.name))
+                .collect(),
+        )
     }
 
-    /// Reports missing fields at the configuration that lacks them. `used` is the place that makes a resource of it.
-    pub(crate) fn missing_fields(&mut self, fields: &[Value], def: DefRef, origin: Origin, used: Option<Span>) {
+    /// Reports missing fields at the configuration that lacks them. `used` is the place that makes
+    /// a resource of it.
+    pub(crate) fn missing_fields(
+        &mut self,
+        fields: &[Value],
+        def: DefRef,
+        origin: Origin,
+        used: Option<Span>,
+    ) {
         let program = self.program;
         let is_missing = |(field, value): &(&FieldTy, &Value)| {
             !field.is_runtime && !field.may_be_absent() && matches!(value.data, Data::Missing)
         };
-        let mut missing = program.schema(def).fields.iter().zip(fields).filter(is_missing).peekable();
-        let Some((_, first)) = missing.peek() else { return };
+        let mut missing = program
+            .schema(def)
+            .fields
+            .iter()
+            .zip(fields)
+            .filter(is_missing)
+            .peekable();
+        let Some((_, first)) = missing.peek() else {
+            return;
+        };
         // Without `with`, this is the origin of the resource.
         let span = self.origin_span(first.origin);
         let used = used.unwrap_or_else(|| self.origin_span(origin));
@@ -62,12 +88,23 @@ impl<'a> Evaluator<'a> {
         let missing = missing.map(|(field, _)| field);
         self.report.push(|_| {
             let error = diagnostics::missing_fields(program, span, &kind, missing);
-            if used == span { error } else { error.with_label(used, "used here") }
+            if used == span {
+                error
+            } else {
+                error.with_label(used, "used here")
+            }
         });
     }
 
-    /// Checks rules, with their variables on the stack. Rules with unknown values are checked when these are known.
-    pub(crate) fn requires(&mut self, module: u16, items: &'a [Item], names: &[Name], fallback: Option<Origin>) {
+    /// Checks rules, with their variables on the stack. Rules with unknown values are checked when
+    /// these are known.
+    pub(crate) fn requires(
+        &mut self,
+        module: u16,
+        items: &'a [Item],
+        names: &[Name],
+        fallback: Option<Origin>,
+    ) {
         for item in items {
             match item {
                 Item::Require(require) => self.require(module, require, names, fallback),
@@ -87,43 +124,71 @@ impl<'a> Evaluator<'a> {
         }
     }
 
-    fn require(&mut self, module: u16, require: &RequireDecl, names: &[Name], fallback: Option<Origin>) {
+    fn require(
+        &mut self,
+        module: u16,
+        require: &RequireDecl,
+        names: &[Name],
+        fallback: Option<Origin>,
+    ) {
         if !matches!(self.eval(module, require.condition).data, Data::Bool(false)) {
             return;
         }
-        let message = match require.message.map(|message| self.eval(module, message).data) {
+        let message = match require
+            .message
+            .map(|message| self.eval(module, message).data)
+        {
             Some(Data::Str(text)) => text.to_string(),
             _ => "the requirement is not met".to_owned(),
         };
         let condition = self.program.expr_span(module, require.condition);
         let mut mentions = self.mentions(module, require.condition, names);
-        // The error is at the user's own condition, or at a value that does not meet the rule: a value that the user sets rather than a default.
+        // The error is at the user's own condition, or at a value that does not meet the rule: a
+        // value that the user sets rather than a default.
         let is_own = !self.program.module(module).is_std;
         let instance = self.created_at(module);
         let span = if is_own && instance.is_none() {
             condition
         } else {
             let is_outside = |mention: &Mention| instance.is_none() || mention.module != module;
-            let index = mentions.iter().position(|mention| is_outside(mention) && !mention.is_default);
+            let index = mentions
+                .iter()
+                .position(|mention| is_outside(mention) && !mention.is_default);
             match index.or_else(|| mentions.iter().position(is_outside)) {
                 Some(index) => mentions.remove(index).span,
-                None => instance.or(fallback.map(|origin| self.origin_span(origin))).unwrap_or(condition),
+                None => instance
+                    .or(fallback.map(|origin| self.origin_span(origin)))
+                    .unwrap_or(condition),
             }
         };
         let cause = self.cause(module, require.condition);
-        // A value that breaks one rule of the standard library often breaks others, alone or with other values.
-        if mentions.iter().any(|mention| mention.span != span && self.rejected.contains_key(&mention.span)) {
+        // A value that breaks one rule of the standard library often breaks others, alone or with
+        // other values.
+        if mentions
+            .iter()
+            .any(|mention| mention.span != span && self.rejected.contains_key(&mention.span))
+        {
             return;
         }
-        if span != condition && !require.is_advice && *self.rejected.entry(span).or_insert(cause) != cause && !is_own {
+        if span != condition
+            && !require.is_advice
+            && *self.rejected.entry(span).or_insert(cause) != cause
+            && !is_own
+        {
             return;
         }
-        let code = if require.is_advice { codes::ADVICE } else { codes::REQUIRE_FAILED };
-        let rule = (!is_own).then(|| format!("required by std/{}", self.program.module(module).name));
+        let code = if require.is_advice {
+            codes::ADVICE
+        } else {
+            codes::REQUIRE_FAILED
+        };
+        let rule =
+            (!is_own).then(|| format!("required by std/{}", self.program.module(module).name));
         self.report.push_of(cause, code, span, |_| {
             let mut diagnostic = match require.is_advice {
-                true => Diagnostic::warning(code, span, message)
-                    .with_help(format!("if this is intended, add a comment above: `# allow {code}: reason`")),
+                true => Diagnostic::warning(code, span, message).with_help(format!(
+                    "if this is intended, add a comment above: `# allow {code}: reason`"
+                )),
                 false => Diagnostic::error(code, span, message).maybe_help(rule),
             };
             if is_own && span != condition {
@@ -142,7 +207,9 @@ impl<'a> Evaluator<'a> {
         collect_paths(self.program, module, expr, &mut paths);
         let mut found: Vec<Mention> = Vec::new();
         for path in paths {
-            let Some((value, at)) = self.own_value(module, path) else { continue };
+            let Some((value, at)) = self.own_value(module, path) else {
+                continue;
+            };
             let span = self.origin_span(value.origin);
             if found.iter().any(|known| known.span == span) {
                 continue;
@@ -153,7 +220,12 @@ impl<'a> Evaluator<'a> {
                 None => format!("this is {value_text}"),
             };
             let is_default = value.origin.kind == OriginKind::Default;
-            found.push(Mention { span, text, is_default, module: value.origin.module });
+            found.push(Mention {
+                span,
+                text,
+                is_default,
+                module: value.origin.module,
+            });
         }
         found
     }
@@ -178,16 +250,23 @@ impl<'a> Evaluator<'a> {
         }
     }
 
-    /// The fields that each rule of a type uses, as bits. All bits if there are more fields than bits.
+    /// The fields that each rule of a type uses, as bits. All bits if there are more fields than
+    /// bits.
     pub(crate) fn fields_of_requires(&self, def: DefRef) -> Vec<u64> {
         let program = self.program;
         let (requires, _) = self.requires_of(def);
         let fields = |item: &Item| {
-            let Item::Require(require) = item else { return u64::MAX };
+            let Item::Require(require) = item else {
+                return u64::MAX;
+            };
             let mut paths = Vec::new();
             collect_paths(program, def.module, require.condition, &mut paths);
-            let slots = paths.into_iter().filter_map(|path| root_slot(program, def.module, path));
-            slots.fold(0, |mask, slot| mask | 1u64.checked_shl(slot).unwrap_or(u64::MAX))
+            let slots = paths
+                .into_iter()
+                .filter_map(|path| root_slot(program, def.module, path));
+            slots.fold(0, |mask, slot| {
+                mask | 1u64.checked_shl(slot).unwrap_or(u64::MAX)
+            })
         };
         requires.iter().map(fields).collect()
     }
@@ -210,7 +289,10 @@ fn collect_paths(program: &Program, module: u16, expr: ExprId, paths: &mut Vec<E
     while let Expr::Field { base, .. } = program.expr(module, root) {
         root = *base;
     }
-    if matches!(program.expr(module, root), Expr::Local(_) | Expr::Def(_) | Expr::Meta(..)) {
+    if matches!(
+        program.expr(module, root),
+        Expr::Local(_) | Expr::Def(_) | Expr::Meta(..)
+    ) {
         paths.push(expr);
         return;
     }
@@ -224,7 +306,9 @@ fn collect_paths(program: &Program, module: u16, expr: ExprId, paths: &mut Vec<E
 /// A path as the user writes it. None for a variable of a `for`.
 fn path_name(program: &Program, module: u16, path: ExprId, names: &[Name]) -> Option<String> {
     match program.expr(module, path) {
-        Expr::Local(slot) => names.get(*slot as usize).map(|name| program.names.text(*name).to_owned()),
+        Expr::Local(slot) => names
+            .get(*slot as usize)
+            .map(|name| program.names.text(*name).to_owned()),
         Expr::Def(def) => Some(program.path_of(*def)),
         Expr::Meta(meta, _) => Some(format!("meta.{}", program.meta_name(meta))),
         Expr::Field { base, name, .. } => {

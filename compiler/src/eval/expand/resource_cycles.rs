@@ -20,28 +20,54 @@ impl Evaluator<'_> {
         let Some(cycle) = cycle(&needs) else { return };
         let steps: Vec<Step> = cycle
             .iter()
-            .map(|(resource, used)| Step { name: self.address(*resource), used: Some(self.origin_span(*used)) })
+            .map(|(resource, used)| Step {
+                name: self.address(*resource),
+                used: Some(self.origin_span(*used)),
+            })
             .collect();
-        let Some((first, _)) = cycle.first() else { return };
-        let message = format!("`{}` needs a value that is known only after its creation", self.address(*first));
+        let Some((first, _)) = cycle.first() else {
+            return;
+        };
+        let message = format!(
+            "`{}` needs a value that is known only after its creation",
+            self.address(*first)
+        );
         let declared = self.program.def_span(first.def);
-        self.report.push(|_| cycles::error(&message, declared, &steps));
+        self.report
+            .push(|_| cycles::error(&message, declared, &steps));
     }
 
     fn needs(&self) -> Needs {
         let mut needs = Needs::new();
         for (def, group) in &self.groups {
-            let found = needs.entry(Resource { kind: ResourceKind::Group, def: *def, index: 0 }).or_default();
+            let found = needs
+                .entry(Resource {
+                    kind: ResourceKind::Group,
+                    def: *def,
+                    index: 0,
+                })
+                .or_default();
             let members = group.members.iter().filter_map(|member| member.value());
-            let own = members.clone().flat_map(|member| [&member.ip, &member.volume]);
-            let overrides = members.flat_map(|member| member.overrides.iter().map(|(_, value)| value));
-            for value in group.role.iter().chain(&group.machine).chain(own).chain(overrides) {
+            let own = members
+                .clone()
+                .flat_map(|member| [&member.ip, &member.volume]);
+            let overrides =
+                members.flat_map(|member| member.overrides.iter().map(|(_, value)| value));
+            for value in group
+                .role
+                .iter()
+                .chain(&group.machine)
+                .chain(own)
+                .chain(overrides)
+            {
                 collect(value, found);
             }
         }
         for (module, slots) in self.slots.iter().enumerate() {
             for (index, slot) in slots.iter().enumerate() {
-                let (Ok(module), Ok(index)) = (u16::try_from(module), u32::try_from(index)) else { continue };
+                let (Ok(module), Ok(index)) = (u16::try_from(module), u32::try_from(index)) else {
+                    continue;
+                };
                 let def = DefRef { module, index };
                 let Slot::Done(value) = slot else { continue };
                 if !matches!(self.program.def(def).kind, DefKind::Resource { .. }) {
@@ -52,13 +78,25 @@ impl Evaluator<'_> {
                         for (index, value) in (0..).zip(entries.values()) {
                             collect(
                                 value,
-                                needs.entry(Resource { kind: ResourceKind::Entry, def, index }).or_default(),
+                                needs
+                                    .entry(Resource {
+                                        kind: ResourceKind::Entry,
+                                        def,
+                                        index,
+                                    })
+                                    .or_default(),
                             );
                         }
                     }
                     _ => collect(
                         value,
-                        needs.entry(Resource { kind: ResourceKind::Resource, def, index: 0 }).or_default(),
+                        needs
+                            .entry(Resource {
+                                kind: ResourceKind::Resource,
+                                def,
+                                index: 0,
+                            })
+                            .or_default(),
                     ),
                 }
             }
@@ -73,7 +111,11 @@ fn collect(value: &Value, found: &mut Vec<(Resource, Origin)>) {
         // A group and its members are one node.
         let whole = match resource.kind {
             ResourceKind::Resource | ResourceKind::Entry => resource,
-            _ => Resource { kind: ResourceKind::Group, index: 0, ..resource },
+            _ => Resource {
+                kind: ResourceKind::Group,
+                index: 0,
+                ..resource
+            },
         };
         if !found.iter().any(|(known, _)| *known == whole) {
             found.push((whole, value.origin));
@@ -90,7 +132,10 @@ fn collect(value: &Value, found: &mut Vec<(Resource, Origin)>) {
         Data::Map(entries) => entries.values().for_each(|value| collect(value, found)),
         Data::Record(fields) => fields.iter().for_each(|(_, value)| collect(value, found)),
         Data::Config(config) => config.fields.iter().for_each(|value| collect(value, found)),
-        Data::Script(script) => script.variables.values().for_each(|value| collect(value, found)),
+        Data::Script(script) => script
+            .variables
+            .values()
+            .for_each(|value| collect(value, found)),
         _ => {}
     }
 }
@@ -99,12 +144,15 @@ fn collect(value: &Value, found: &mut Vec<(Resource, Origin)>) {
 fn cycle(needs: &Needs) -> Option<Vec<(Resource, Origin)>> {
     let mut done = BTreeSet::new();
     for start in needs.keys() {
-        // The path from `start`, each resource with the number of visited dependencies. Each resource is visited once.
+        // The path from `start`, each resource with the number of visited dependencies. Each
+        // resource is visited once.
         let mut path = vec![(*start, Evaluator::def_origin(start.def), 0)];
         let mut on_path = BTreeSet::from([*start]);
         while let Some((resource, _, followed)) = path.last_mut() {
-            let next =
-                needs.get(resource).filter(|_| !done.contains(resource)).and_then(|needed| needed.get(*followed));
+            let next = needs
+                .get(resource)
+                .filter(|_| !done.contains(resource))
+                .and_then(|needed| needed.get(*followed));
             *followed += 1;
             match next {
                 None => {
@@ -113,9 +161,13 @@ fn cycle(needs: &Needs) -> Option<Vec<(Resource, Origin)>> {
                     path.pop();
                 }
                 Some((needed, used)) if on_path.contains(needed) => {
-                    let begins = path.iter().position(|(resource, _, _)| resource == needed)?;
-                    let mut cycle: Vec<_> =
-                        path[begins..].iter().map(|(resource, used, _)| (*resource, *used)).collect();
+                    let begins = path
+                        .iter()
+                        .position(|(resource, _, _)| resource == needed)?;
+                    let mut cycle: Vec<_> = path[begins..]
+                        .iter()
+                        .map(|(resource, used, _)| (*resource, *used))
+                        .collect();
                     cycle[0].1 = *used;
                     return Some(cycle);
                 }

@@ -38,10 +38,14 @@ impl<'a> Evaluator<'a> {
         let span = program.def_span(def);
         let machine = self.group_machine(def);
         let has_errors = matches!(program.def(def).kind, DefKind::Group { role: None, .. })
-            || self.checked.group(program.written_def(def)).is_some_and(|info| info.has_errors);
+            || self
+                .checked
+                .group(program.written_def(def))
+                .is_some_and(|info| info.has_errors);
         if self.group_field_expr(def, own::MACHINE).is_none() && !has_errors {
-            self.report
-                .error(codes::MISSING_FIELD, span, || format!("missing field `machine` of `{}`", program.path_of(def)));
+            self.report.error(codes::MISSING_FIELD, span, || {
+                format!("missing field `machine` of `{}`", program.path_of(def))
+            });
         }
         if let Data::Config(config) = &machine.data {
             self.same_provider(config.def, machine.origin, provider);
@@ -52,14 +56,23 @@ impl<'a> Evaluator<'a> {
             (Some(count), true) => {
                 let count = program.expr_span(def.module, count);
                 self.report.push(|_| {
-                    Diagnostic::error(codes::POPULATION, count, "a group has either members or a count, not both")
-                        .with_label(span, "this group has members")
+                    Diagnostic::error(
+                        codes::POPULATION,
+                        count,
+                        "a group has either members or a count, not both",
+                    )
+                    .with_label(span, "this group has members")
                 });
             }
             (Some(_), false) => self.counted_machines(def, &machine),
             (None, false) => {
                 if !has_errors {
-                    let message = || format!("the group `{}` has neither members nor a count", program.path_of(def));
+                    let message = || {
+                        format!(
+                            "the group `{}` has neither members nor a count",
+                            program.path_of(def)
+                        )
+                    };
                     self.report.error(codes::POPULATION, span, message);
                 }
                 return;
@@ -70,24 +83,43 @@ impl<'a> Evaluator<'a> {
                 }
             }
         }
-        for item in self.group_items(def).iter().filter(|item| item.has(Item::is_require)) {
+        for item in self
+            .group_items(def)
+            .iter()
+            .filter(|item| item.has(Item::is_require))
+        {
             self.requires(def.module, std::slice::from_ref(item), &[], None);
         }
-        if let DefKind::Group { role: Some(role), .. } = &program.def(def).kind {
+        if let DefKind::Group {
+            role: Some(role), ..
+        } = &program.def(def).kind
+        {
             self.role(def, *role);
         }
     }
 
-    /// Checks the machine of a group with a count. Its machines have no names, and so no IP and no volume.
+    /// Checks the machine of a group with a count. Its machines have no names, and so no IP and no
+    /// volume.
     fn counted_machines(&mut self, def: DefRef, machine: &Value) {
         self.group_count(def);
-        let Data::Config(config) = &machine.data else { return };
+        let Data::Config(config) = &machine.data else {
+            return;
+        };
         // Many groups can share a valid configuration.
-        if self.counted.as_ref().is_some_and(|valid| Rc::ptr_eq(valid, config)) {
+        if self
+            .counted
+            .as_ref()
+            .is_some_and(|valid| Rc::ptr_eq(valid, config))
+        {
             return;
         }
         let before = self.report.count();
-        self.complete(&config.fields, config.def, machine.origin, self.machine_span(def));
+        self.complete(
+            &config.fields,
+            config.def,
+            machine.origin,
+            self.machine_span(def),
+        );
         let program = self.program;
         for (field, value) in program.schema(config.def).fields.iter().zip(&config.fields) {
             // A host has a volume by default. Its rule about the IP reports the count.
@@ -113,12 +145,15 @@ impl<'a> Evaluator<'a> {
     }
 
     fn machine_span(&self, def: DefRef) -> Option<Span> {
-        self.group_field_expr(def, own::MACHINE).map(|expr| self.program.expr_span(def.module, expr))
+        self.group_field_expr(def, own::MACHINE)
+            .map(|expr| self.program.expr_span(def.module, expr))
     }
 
     /// Checks the machine of each member.
     pub(super) fn members(&mut self, def: DefRef, count: usize) {
-        let Some(config) = self.machine_config(def) else { return };
+        let Some(config) = self.machine_config(def) else {
+            return;
+        };
         let (kind, base) = (config.def, &config.fields);
         let machine = self.group_machine(def);
         let program = self.program;
@@ -128,35 +163,62 @@ impl<'a> Evaluator<'a> {
         let fields_of_requires = self.fields_of_requires(kind);
         // Rules that use no field of a member are checked once.
         let mut is_checked = vec![false; requires.len()];
-        let bit = |position: usize| if position < 64 { 1u64 << position } else { u64::MAX };
+        let bit = |position: usize| {
+            if position < 64 {
+                1u64 << position
+            } else {
+                u64::MAX
+            }
+        };
         let pinned = ip_at.map_or(0, bit) | volume_at.map_or(0, bit);
-        let power = program.names.find("power").and_then(|name| Some((name, schema.position(name)?)));
+        let power = program
+            .names
+            .find("power")
+            .and_then(|name| Some((name, schema.position(name)?)));
         if let Some((name, position)) = power {
             self.check_script_variables(name, &base[position]);
         }
-        let login_fields = sent_fields(&program.path_of(kind)).iter().filter_map(|name| program.names.find(name));
-        let login_fields: Vec<_> = login_fields.filter_map(|name| Some((name, schema.position(name)?))).collect();
+        let login_fields = sent_fields(&program.path_of(kind))
+            .iter()
+            .filter_map(|name| program.names.find(name));
+        let login_fields: Vec<_> = login_fields
+            .filter_map(|name| Some((name, schema.position(name)?)))
+            .collect();
         // The stack has the fields of the group; those of each member replace them in turn.
         let bottom = self.stack.len();
         self.stack.extend_from_slice(base);
-        let invariants = Invariants::before(u32::try_from(base.len()).unwrap_or(u32::MAX)).without(pinned);
+        let invariants =
+            Invariants::before(u32::try_from(base.len()).unwrap_or(u32::MAX)).without(pinned);
         let outer_loop = self.begin_loop(bottom, invariants);
         let mut changed_before = pinned;
-        let named = self.checked.group(program.written_def(def)).and_then(|info| info.machine_named.as_ref());
+        let named = self
+            .checked
+            .group(program.written_def(def))
+            .and_then(|info| info.machine_named.as_ref());
         let is_quiet = self.is_quiet || base.iter().any(Value::has_runtime_value);
         let outer_quiet = std::mem::replace(&mut self.is_quiet, is_quiet);
         for index in 0..count {
             let index = u32::try_from(index).unwrap_or(u32::MAX);
-            let Some(member) = self.member_value(def, index) else { continue };
+            let Some(member) = self.member_value(def, index) else {
+                continue;
+            };
             self.check_identity_is_known(def, index, own::IP, &member.ip);
             self.check_identity_is_known(def, index, own::VOLUME, &member.volume);
             for (name, position) in &login_fields {
-                let own = member.overrides.iter().find(|(at, _)| at == position).map(|(_, value)| value);
+                let own = member
+                    .overrides
+                    .iter()
+                    .find(|(at, _)| at == position)
+                    .map(|(_, value)| value);
                 self.check_identity_is_known(def, index, *name, own.unwrap_or(&base[*position]));
             }
             let outer = std::mem::replace(&mut self.base, bottom);
             let mut changed = pinned;
-            self.is_quiet = is_quiet || member.overrides.iter().any(|(_, value)| value.has_runtime_value());
+            self.is_quiet = is_quiet
+                || member
+                    .overrides
+                    .iter()
+                    .any(|(_, value)| value.has_runtime_value());
             for (position, value) in &member.overrides {
                 self.stack[self.base + position] = value.clone();
                 changed |= bit(*position);
@@ -174,7 +236,10 @@ impl<'a> Evaluator<'a> {
                 }
             }
             let fields = schema.fields.iter().zip(&self.stack[self.base..]);
-            if fields.into_iter().any(|(field, value)| !field.is_runtime && matches!(value.data, Data::Missing)) {
+            if fields
+                .into_iter()
+                .any(|(field, value)| !field.is_runtime && matches!(value.data, Data::Missing))
+            {
                 let fields = self.stack[self.base..].to_vec();
                 self.missing_fields(&fields, kind, machine.origin, self.machine_span(def));
             }
@@ -182,9 +247,16 @@ impl<'a> Evaluator<'a> {
                 self.check_named_machine(def, index, kind, named);
             }
             for (at, item) in requires.iter().enumerate() {
-                let is_shared = fields_of_requires.get(at).is_some_and(|fields| fields & changed == 0);
+                let is_shared = fields_of_requires
+                    .get(at)
+                    .is_some_and(|fields| fields & changed == 0);
                 if !is_shared || !std::mem::replace(&mut is_checked[at], true) {
-                    self.requires(kind.module, std::slice::from_ref(item), &names, Some(machine.origin));
+                    self.requires(
+                        kind.module,
+                        std::slice::from_ref(item),
+                        &names,
+                        Some(machine.origin),
+                    );
                 }
             }
             for (position, _) in &member.overrides {
@@ -199,11 +271,16 @@ impl<'a> Evaluator<'a> {
 
     /// Checks the conditions of a named machine type with the fields of a member.
     fn check_named_machine(&mut self, def: DefRef, index: u32, kind: DefRef, mut named: &'a Ty) {
-        let Some(span) = self.member_span(def, index) else { return };
+        let Some(span) = self.member_span(def, index) else {
+            return;
+        };
         let fields = self.stack[self.base..].to_vec();
         let machine = Data::Config(Rc::new(ResourceConfig { def: kind, fields }));
         let mut machine = Value::new(machine, self.span_origin(span));
-        let site = ErrorSite { span: Some(span), ..ErrorSite::default() };
+        let site = ErrorSite {
+            span: Some(span),
+            ..ErrorSite::default()
+        };
         // The resolver excludes cycles of type names.
         while let Ty::Alias(alias) = named
             && let DefKind::Type { ty, refinement } = &self.program.def(*alias).kind
@@ -215,11 +292,18 @@ impl<'a> Evaluator<'a> {
 
     /// Reports an IP, a volume or a login of a member that depends on a data source.
     fn check_identity_is_known(&mut self, def: DefRef, index: u32, field: Name, value: &Value) {
-        if !matches!(value.data, Data::Unknown(Unknown::Lookup(..)) | Data::Runtime(_)) {
+        if !matches!(
+            value.data,
+            Data::Unknown(Unknown::Lookup(..)) | Data::Runtime(_)
+        ) {
             return;
         }
-        let Ok(population) = self.population(def) else { return };
-        let Some(entry) = population.entries.get(index as usize) else { return };
+        let Ok(population) = self.population(def) else {
+            return;
+        };
+        let Some(entry) = population.entries.get(index as usize) else {
+            return;
+        };
         let expr = entry.decl.items.iter().find_map(|item| match item {
             Item::Field { name, value, .. } if *name == field => Some(*value),
             _ => None,
@@ -237,8 +321,12 @@ impl<'a> Evaluator<'a> {
         let origin = Self::def_origin(def);
         let mut fields = vec![Value::new(Data::Missing, origin); schema.fields.len()];
         for item in self.group_items(def) {
-            let Item::Field { name, value, .. } = item else { continue };
-            let Some(position) = schema.position(*name) else { continue };
+            let Item::Field { name, value, .. } = item else {
+                continue;
+            };
+            let Some(position) = schema.position(*name) else {
+                continue;
+            };
             let value = self.eval(def.module, *value);
             self.check_script_variables(*name, &value);
             fields[position] = self.field_value(value, &schema.fields[position]);
@@ -248,7 +336,10 @@ impl<'a> Evaluator<'a> {
         }
         let outer = std::mem::replace(&mut self.base, self.stack.len());
         let (requires, names) = self.requires_of(role);
-        let used = *self.used_by_role.entry(role).or_insert_with(|| used_variables(program, role, requires));
+        let used = *self
+            .used_by_role
+            .entry(role)
+            .or_insert_with(|| used_variables(program, role, requires));
         let variables = self.role_variables(def, used);
         self.stack.extend(variables);
         self.role_defaults(role, &mut fields, origin);
@@ -262,14 +353,20 @@ impl<'a> Evaluator<'a> {
         }
     }
 
-    /// Reports secrets and runtime fields in `autoscale`. Controllers read it from the revision, which has neither.
+    /// Reports secrets and runtime fields in `autoscale`. Controllers read it from the revision,
+    /// which has neither.
     fn check_hook(&mut self, hook: &mut Value) {
-        let Data::Record(fields) = &hook.data else { return };
+        let Data::Record(fields) = &hook.data else {
+            return;
+        };
         for (field, value) in fields.iter() {
             if matches!(value.data, Data::Script(_)) {
                 self.check_script_variables(*field, value);
             } else if value.has_runtime_field() {
-                let (span, field) = (self.origin_span(value.origin), self.program.names.text(*field));
+                let (span, field) = (
+                    self.origin_span(value.origin),
+                    self.program.names.text(*field),
+                );
                 let message = || format!("`{field}` of `autoscale` is known only at run time");
                 self.report.error(codes::RUNTIME_VALUE_USED, span, message);
             }
@@ -282,7 +379,9 @@ impl<'a> Evaluator<'a> {
 
     /// Reports variables of a script that only the `setup` of a machine can have.
     fn check_script_variables(&mut self, field: Name, value: &Value) {
-        let Data::Script(script) = &value.data else { return };
+        let Data::Script(script) = &value.data else {
+            return;
+        };
         let program = self.program;
         let (span, field) = (self.origin_span(value.origin), program.names.text(field));
         for (name, variable) in &script.variables {
@@ -295,17 +394,22 @@ impl<'a> Evaluator<'a> {
             };
             let message = format!("the variable {name} of the script `{field}` {problem}");
             let help = "only `setup` can use it: write it to a file there, and read that file";
-            self.report.push(|_| Diagnostic::error(code, span, message).with_help(help));
+            self.report
+                .push(|_| Diagnostic::error(code, span, message).with_help(help));
         }
     }
 
-    /// The values of [`crate::hir::ROLE_VARIABLES`] for a group. Those without a bit in `used` are missing.
+    /// The values of [`crate::hir::ROLE_VARIABLES`] for a group. Those without a bit in `used` are
+    /// missing.
     fn role_variables(&mut self, def: DefRef, used: u64) -> [Value; ROLE_VARIABLES.len()] {
         let origin = Self::def_origin(def);
         let missing = Value::new(Data::Missing, origin);
         let is_used = |slot: u32| used & (1 << slot) != 0;
         // With a duplicate ID, the number of members is not certain.
-        let unknown = self.state(def).has_duplicate.then(|| Value::new(Data::Error, origin));
+        let unknown = self
+            .state(def)
+            .has_duplicate
+            .then(|| Value::new(Data::Error, origin));
         let count = unknown.clone().unwrap_or_else(|| self.group_count(def));
         let members = match unknown {
             Some(unknown) => unknown,
@@ -313,26 +417,48 @@ impl<'a> Evaluator<'a> {
             None => missing.clone(),
         };
         let leads = match self.leads {
-            LeaderGroup::Group(leader, origin) if leader == def => Value::new(Data::Bool(true), origin),
+            LeaderGroup::Group(leader, origin) if leader == def => {
+                Value::new(Data::Bool(true), origin)
+            }
             LeaderGroup::Group(..) | LeaderGroup::None => Value::new(Data::Bool(false), origin),
             LeaderGroup::Unknown => Value::new(Data::Error, origin),
         };
-        let machines = if is_used(MACHINES) { self.machine_records(def) } else { missing.clone() };
+        let machines = if is_used(MACHINES) {
+            self.machine_records(def)
+        } else {
+            missing.clone()
+        };
         let leader = match self.leads {
             _ if !is_used(LEADER) => missing.clone(),
             LeaderGroup::Group(leader, _) => self.first_machine(leader),
             LeaderGroup::None | LeaderGroup::Unknown => self.first_machine(def),
         };
-        let reads_secrets = if is_used(READS_SECRETS) { self.reads_secrets(def) } else { missing.clone() };
+        let reads_secrets = if is_used(READS_SECRETS) {
+            self.reads_secrets(def)
+        } else {
+            missing.clone()
+        };
         let sets_role = match is_used(SETS_ROLE) {
             true => self.any_machine(def, "role", |role| matches!(role.data, Data::Str(_))),
             false => missing.clone(),
         };
         let has_data_volume = match is_used(HAS_DATA_VOLUME) {
-            true => self.any_machine(def, "data_volume", |volume| matches!(volume.data, Data::Config(_))),
+            true => self.any_machine(def, "data_volume", |volume| {
+                matches!(volume.data, Data::Config(_))
+            }),
             false => missing,
         };
-        [count, members, leads, machines, leader, reads_secrets, sets_role, has_data_volume, self.has_range(def)]
+        [
+            count,
+            members,
+            leads,
+            machines,
+            leader,
+            reads_secrets,
+            sets_role,
+            has_data_volume,
+            self.has_range(def),
+        ]
     }
 
     /// The record of the first machine of a group, for the rules of roles.
@@ -342,7 +468,10 @@ impl<'a> Evaluator<'a> {
         }
         let machines = self.machine_records(def);
         let first = match &machines.data {
-            Data::List(records) => records.first().cloned().unwrap_or_else(|| Value::new(Data::Error, machines.origin)),
+            Data::List(records) => records
+                .first()
+                .cloned()
+                .unwrap_or_else(|| Value::new(Data::Error, machines.origin)),
             _ => machines,
         };
         self.state(def).first_machine = Some(first.clone());
@@ -355,15 +484,27 @@ impl<'a> Evaluator<'a> {
         self.any_machine(def, "setup", |setup| setup.has_secret(program))
     }
 
-    /// True if a field of the machine of a group, or of one of its members, meets a condition. The origin is that field.
+    /// True if a field of the machine of a group, or of one of its members, meets a condition. The
+    /// origin is that field.
     fn any_machine(&mut self, def: DefRef, field: &str, meets: impl Fn(&Value) -> bool) -> Value {
         let no = Value::new(Data::Bool(false), Self::def_origin(def));
-        let Some((config, field)) = self.machine_config(def).zip(self.program.names.find(field)) else { return no };
-        let Some(position) = self.program.schema(config.def).position(field) else { return no };
-        let members = self.population(def).map_or(0, |population| population.entries.len());
+        let Some((config, field)) = self.machine_config(def).zip(self.program.names.find(field))
+        else {
+            return no;
+        };
+        let Some(position) = self.program.schema(config.def).position(field) else {
+            return no;
+        };
+        let members = self
+            .population(def)
+            .map_or(0, |population| population.entries.len());
         let own = (0..members).filter_map(|index| {
             let member = self.member_value(def, u32::try_from(index).ok()?)?;
-            member.overrides.iter().find(|(at, _)| *at == position).map(|(_, value)| value.clone())
+            member
+                .overrides
+                .iter()
+                .find(|(at, _)| *at == position)
+                .map(|(_, value)| value.clone())
         });
         let values: Vec<Value> = own.chain(config.fields.get(position).cloned()).collect();
         match values.iter().find(|value| meets(value)) {
@@ -372,7 +513,8 @@ impl<'a> Evaluator<'a> {
         }
     }
 
-    /// Sets missing fields of a role to their default values, which can use the variables on the stack.
+    /// Sets missing fields of a role to their default values, which can use the variables on the
+    /// stack.
     fn role_defaults(&mut self, role: DefRef, fields: &mut [Value], origin: Origin) {
         for (field, value) in self.program.schema(role).fields.iter().zip(fields) {
             match field.default {
@@ -395,20 +537,39 @@ impl<'a> Evaluator<'a> {
         let program = self.program;
         let error = || Value::new(Data::Error, origin);
         let names = ["id", "network", "cidr"].map(|text| program.names.find(text));
-        let [Some(id), Some(network), Some(cidr)] = names else { return error() };
-        let Some(config) = self.machine_config(def) else { return error() };
+        let [Some(id), Some(network), Some(cidr)] = names else {
+            return error();
+        };
+        let Some(config) = self.machine_config(def) else {
+            return error();
+        };
         let group = program.path_of(def);
         let Some(position) = program.schema(config.def).position(network) else {
-            // Hosts that exist already have no declared network. The address of the first one represents it.
+            // Hosts that exist already have no declared network. The address of the first one
+            // represents it.
             let first = self.member_value(def, 0).map(|member| member.ip.clone());
             let addresses = match first {
-                Some(Value { data: Data::Ip(ip), origin }) => Value::new(Data::Cidr(ip.into()), origin),
-                Some(unknown @ Value { data: Data::Unknown(_), .. }) => unknown,
+                Some(Value {
+                    data: Data::Ip(ip),
+                    origin,
+                }) => Value::new(Data::Cidr(ip.into()), origin),
+                Some(
+                    unknown @ Value {
+                        data: Data::Unknown(_),
+                        ..
+                    },
+                ) => unknown,
                 _ => return error(),
             };
             let text = |text: &str| Value::new(Data::Str(text.into()), origin);
             let fields = vec![(id, text(&group)), (network, text("")), (cidr, addresses)];
-            return Value::new(Data::List(Rc::new(vec![Value::new(Data::Record(Rc::new(fields)), origin)])), origin);
+            return Value::new(
+                Data::List(Rc::new(vec![Value::new(
+                    Data::Record(Rc::new(fields)),
+                    origin,
+                )])),
+                origin,
+            );
         };
         let mut machines = Vec::new();
         if self.count_field(def).is_some() {
@@ -420,8 +581,14 @@ impl<'a> Evaluator<'a> {
             };
             let mut known = BTreeSet::new();
             for (index, entry) in (0..).zip(&population.entries) {
-                let Some(member) = self.member_value(def, index) else { return error() };
-                let own = member.overrides.iter().find(|(at, _)| *at == position).map(|(_, value)| value);
+                let Some(member) = self.member_value(def, index) else {
+                    return error();
+                };
+                let own = member
+                    .overrides
+                    .iter()
+                    .find(|(at, _)| *at == position)
+                    .map(|(_, value)| value);
                 let mut place = own.unwrap_or(&config.fields[position]).clone();
                 if matches!(place.data, Data::Resource(resource) if !known.insert(resource)) {
                     continue;
@@ -431,17 +598,23 @@ impl<'a> Evaluator<'a> {
                     Item::Field { name, value, .. } if *name == network => Some(*value),
                     _ => None,
                 });
-                place.origin = written.map_or(place.origin, |written| Origin::expr(def.module, written));
+                place.origin =
+                    written.map_or(place.origin, |written| Origin::expr(def.module, written));
                 machines.push((format!("{group}.{}", entry.id), place));
             }
         }
         let mut records = Vec::with_capacity(machines.len());
         for (machine, place) in machines {
-            let Data::Resource(resource) = place.data else { return Value::new(place.data, origin) };
+            let Data::Resource(resource) = place.data else {
+                return Value::new(place.data, origin);
+            };
             let addresses = self.resource_field(resource, cidr, place.origin);
             let fields = vec![
                 (id, Value::new(Data::Str(machine.into()), origin)),
-                (network, Value::new(Data::Str(self.address(resource).into()), place.origin)),
+                (
+                    network,
+                    Value::new(Data::Str(self.address(resource).into()), place.origin),
+                ),
                 (cidr, addresses),
             ];
             records.push(Value::new(Data::Record(Rc::new(fields)), place.origin));
@@ -458,10 +631,15 @@ impl<'a> Evaluator<'a> {
         };
         let program = self.program;
         let names = ["id", "ip", "volume"].map(|text| program.names.find(text));
-        let [Some(id), Some(ip), Some(volume)] = names else { return Value::new(Data::Error, origin) };
+        let [Some(id), Some(ip), Some(volume)] = names else {
+            return Value::new(Data::Error, origin);
+        };
         let mut records = Vec::with_capacity(population.entries.len());
         for (index, entry) in population.entries.iter().enumerate() {
-            let Some(member) = self.member_value(def, u32::try_from(index).unwrap_or(u32::MAX)) else { continue };
+            let Some(member) = self.member_value(def, u32::try_from(index).unwrap_or(u32::MAX))
+            else {
+                continue;
+            };
             let here = self.span_origin(program.span(def.module, entry.decl.span));
             // The origin of a missing IP or volume is the member.
             let own = |value: &Value| match value.data {
@@ -483,7 +661,13 @@ impl<'a> Evaluator<'a> {
 fn used_variables(program: &Program, role: DefRef, requires: &[Item]) -> u64 {
     let mut left = Vec::new();
     roots_of(requires, &mut left);
-    left.extend(program.schema(role).fields.iter().filter_map(|field| Some(field.default.as_ref()?.expr)));
+    left.extend(
+        program
+            .schema(role)
+            .fields
+            .iter()
+            .filter_map(|field| Some(field.default.as_ref()?.expr)),
+    );
     let mut used = 0;
     while let Some(expr) = left.pop() {
         match program.expr(role.module, expr) {
@@ -498,7 +682,9 @@ fn used_variables(program: &Program, role: DefRef, requires: &[Item]) -> u64 {
 fn roots_of(items: &[Item], roots: &mut Vec<ExprId>) {
     for item in items {
         match item {
-            Item::Require(require) => roots.extend(require.message.into_iter().chain([require.condition])),
+            Item::Require(require) => {
+                roots.extend(require.message.into_iter().chain([require.condition]))
+            }
             Item::For(repeated) => {
                 roots.extend(repeated.condition.into_iter().chain([repeated.iterated]));
                 roots_of(&repeated.items, roots);

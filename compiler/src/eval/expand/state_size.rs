@@ -1,4 +1,5 @@
-//! The limit on autoscaled groups and stateful services: the cluster state has a record for each, and a fixed size. Other groups need none.
+//! The limit on autoscaled groups and stateful services: the cluster state has a record for each,
+//! and a fixed size. Other groups need none.
 
 use kit_lang::{Diagnostic, Span};
 
@@ -6,7 +7,8 @@ use super::super::Evaluator;
 use crate::codes;
 use crate::hir::{DefKind, DefRef};
 
-/// Space for the records of groups, of the cluster state's 16 KiB. The rest is for revisions, operations and failures.
+/// Space for the records of groups, of the cluster state's 16 KiB. The rest is for revisions,
+/// operations and failures.
 const MAX_BYTES: usize = 5 << 10;
 /// Size of the current count of a group with a range, without the group's name.
 const RANGE_BYTES: usize = 50;
@@ -14,7 +16,8 @@ const RANGE_BYTES: usize = 50;
 const SERVICE_MEMBER_BYTES: usize = 62;
 
 impl Evaluator<'_> {
-    /// Reports groups whose records do not fit into the cluster state, at the first one that exceeds the space.
+    /// Reports groups whose records do not fit into the cluster state, at the first one that
+    /// exceeds the space.
     pub(super) fn check_state_size(&mut self) {
         let groups: Vec<DefRef> = self.groups.keys().copied().collect();
         let (mut bytes, mut first_too_many) = (0, None);
@@ -24,28 +27,51 @@ impl Evaluator<'_> {
                 first_too_many.get_or_insert((index, *def));
             }
         }
-        let Some((fitting, def)) = first_too_many else { return };
+        let Some((fitting, def)) = first_too_many else {
+            return;
+        };
         let name = self.program.def(def).name_span;
-        let span = Span { source: self.program.module(def.module).source, start: name.start, end: name.end };
+        let span = Span {
+            source: self.program.module(def.module).source,
+            start: name.start,
+            end: name.end,
+        };
         let message = format!(
             "groups with a range and stateful services need {bytes} bytes of the cluster state, and the limit is {MAX_BYTES}: only the first {fitting} groups fit"
         );
         self.report.push(|_| {
-            Diagnostic::error(codes::TOO_MUCH, span, message)
-                .with_help("use fewer such groups or shorter names, or fewer members of stateful services")
+            Diagnostic::error(codes::TOO_MUCH, span, message).with_help(
+                "use fewer such groups or shorter names, or fewer members of stateful services",
+            )
         });
     }
 
     fn record_bytes(&mut self, def: DefRef) -> usize {
         let name_bytes = self.program.path_of(def).len() + r#""","#.len();
-        if self.groups.get(&def).is_some_and(|group| group.min_count.is_some()) {
+        if self
+            .groups
+            .get(&def)
+            .is_some_and(|group| group.min_count.is_some())
+        {
             return name_bytes + RANGE_BYTES;
         }
-        let DefKind::Group { role: Some(role), .. } = self.program.def(def).kind else { return 0 };
+        let DefKind::Group {
+            role: Some(role), ..
+        } = self.program.def(def).kind
+        else {
+            return 0;
+        };
         if self.program.path_of(role) != "stateful.Member" {
             return 0;
         }
-        let Ok(population) = self.population(def) else { return name_bytes };
-        name_bytes + population.entries.iter().map(|member| member.id.len() + SERVICE_MEMBER_BYTES).sum::<usize>()
+        let Ok(population) = self.population(def) else {
+            return name_bytes;
+        };
+        name_bytes
+            + population
+                .entries
+                .iter()
+                .map(|member| member.id.len() + SERVICE_MEMBER_BYTES)
+                .sum::<usize>()
     }
 }

@@ -11,7 +11,8 @@ use crate::codes;
 use crate::hir::DefRef;
 use crate::value::{Data, Origin, Resource, ResourceConfig, Value};
 
-/// Addresses that EC2 reserves in each subnet: the first four and the last. Source: "Subnet CIDR blocks" in the VPC User Guide.
+/// Addresses that EC2 reserves in each subnet: the first four and the last. Source: "Subnet CIDR
+/// blocks" in the VPC User Guide.
 const RESERVED_ADDRESSES: i64 = 5;
 
 /// A declared subnet.
@@ -24,28 +25,48 @@ pub(crate) struct Subnet {
 
 impl Evaluator<'_> {
     /// Records a declared resource if it is a subnet.
-    pub(super) fn note_subnet(&mut self, resource: Resource, config: &Rc<ResourceConfig>, origin: Origin) {
+    pub(super) fn note_subnet(
+        &mut self,
+        resource: Resource,
+        config: &Rc<ResourceConfig>,
+        origin: Origin,
+    ) {
         if self.program.path_of(config.def) == "aws.Subnet" && !self.is_in_unused() {
-            self.subnets.push(Subnet { resource, config: Rc::clone(config), origin });
+            self.subnets.push(Subnet {
+                resource,
+                config: Rc::clone(config),
+                origin,
+            });
         }
     }
 
     /// Checks the zones, overlaps and sizes of all subnets.
     pub(super) fn check_subnets(&mut self, provider: Option<&Value>) {
-        let Some(Value { data: Data::Config(provider), .. }) = provider else { return };
+        let Some(Value {
+            data: Data::Config(provider),
+            ..
+        }) = provider
+        else {
+            return;
+        };
         if self.program.path_of(provider.def) != "aws.Provider" {
             return;
         }
         let subnets = std::mem::take(&mut self.subnets);
         if let Some(Data::Str(region)) = self.config_field(provider, "region") {
-            subnets.iter().for_each(|subnet| self.check_zone(subnet, &region));
+            subnets
+                .iter()
+                .for_each(|subnet| self.check_zone(subnet, &region));
         }
         self.check_overlaps(&subnets);
         self.check_capacity(&subnets);
     }
 
     fn config_field(&self, config: &ResourceConfig, name: &str) -> Option<Data> {
-        let position = self.program.schema(config.def).position(self.program.names.find(name)?)?;
+        let position = self
+            .program
+            .schema(config.def)
+            .position(self.program.names.find(name)?)?;
         Some(config.fields.get(position)?.data.clone())
     }
 
@@ -59,25 +80,38 @@ impl Evaluator<'_> {
     /// Returns the place of a subnet in the user's files. That of an `aws.Network` is the network.
     fn subnet_span(&self, subnet: &Subnet) -> Span {
         let is_std = self.program.module(subnet.origin.module).is_std;
-        self.created_at(subnet.origin.module).filter(|_| is_std).unwrap_or_else(|| self.origin_span(subnet.origin))
+        self.created_at(subnet.origin.module)
+            .filter(|_| is_std)
+            .unwrap_or_else(|| self.origin_span(subnet.origin))
     }
 
     fn check_zone(&mut self, subnet: &Subnet, region: &str) {
-        let Some(Data::Str(zone)) = self.config_field(&subnet.config, "zone") else { return };
-        if !zone.strip_prefix(region).is_some_and(|rest| rest.starts_with(|first: char| !first.is_ascii_digit())) {
+        let Some(Data::Str(zone)) = self.config_field(&subnet.config, "zone") else {
+            return;
+        };
+        if !zone
+            .strip_prefix(region)
+            .is_some_and(|rest| rest.starts_with(|first: char| !first.is_ascii_digit()))
+        {
             let message = format!("the zone {zone} is not in the provider's region, {region}");
             let error = Diagnostic::error(codes::REQUIRE_FAILED, self.subnet_span(subnet), message);
-            self.report.push(|_| error.with_help(format!("use a zone such as {region}a, or another `region`")));
+            self.report.push(|_| {
+                error.with_help(format!("use a zone such as {region}a, or another `region`"))
+            });
         }
     }
 
     fn check_overlaps(&mut self, subnets: &[Subnet]) {
         let mut by_vpc: BTreeMap<Resource, Vec<(IpNet, &Subnet)>> = BTreeMap::new();
         // `aws.Network` checks its own subnets.
-        for subnet in subnets.iter().filter(|subnet| !self.program.module(subnet.resource.def.module).is_std) {
-            if let (Some(Data::Resource(vpc)), Some(cidr)) =
-                (self.config_field(&subnet.config, "vpc"), self.cidr_of(subnet))
-            {
+        for subnet in subnets
+            .iter()
+            .filter(|subnet| !self.program.module(subnet.resource.def.module).is_std)
+        {
+            if let (Some(Data::Resource(vpc)), Some(cidr)) = (
+                self.config_field(&subnet.config, "vpc"),
+                self.cidr_of(subnet),
+            ) {
                 by_vpc.entry(vpc).or_default().push((cidr, subnet));
             }
         }
@@ -86,10 +120,13 @@ impl Evaluator<'_> {
             subnets.sort_by_key(|(cidr, _)| (cidr.network(), cidr.prefix_len()));
             for ((outer, first), (inner, second)) in subnets.iter().zip(&subnets[1..]) {
                 if outer.contains(inner) {
-                    let (first_name, name) = (self.address(first.resource), self.address(second.resource));
-                    let message =
-                        format!("subnets of a VPC must not overlap: {first_name} has {outer}, and {name} has {inner}");
-                    let error = Diagnostic::error(codes::REQUIRE_FAILED, self.subnet_span(second), message);
+                    let (first_name, name) =
+                        (self.address(first.resource), self.address(second.resource));
+                    let message = format!(
+                        "subnets of a VPC must not overlap: {first_name} has {outer}, and {name} has {inner}"
+                    );
+                    let error =
+                        Diagnostic::error(codes::REQUIRE_FAILED, self.subnet_span(second), message);
                     self.report.push(|_| error);
                 }
             }
@@ -100,49 +137,90 @@ impl Evaluator<'_> {
     fn check_capacity(&mut self, subnets: &[Subnet]) {
         let mut networks: BTreeMap<Resource, Vec<(DefRef, i64)>> = BTreeMap::new();
         for def in Vec::from_iter(self.groups.keys().copied()) {
-            let network = self.machine_config(def).and_then(|machine| self.config_field(&machine, "network"));
-            if let (Some(Data::Resource(network)), Data::Int(count)) = (network, self.group_count(def).data) {
+            let network = self
+                .machine_config(def)
+                .and_then(|machine| self.config_field(&machine, "network"));
+            if let (Some(Data::Resource(network)), Data::Int(count)) =
+                (network, self.group_count(def).data)
+            {
                 networks.entry(network).or_default().push((def, count));
             }
         }
         for (network, groups) in networks {
-            let Some(addresses) = self.machine_addresses(network, subnets) else { continue };
+            let Some(addresses) = self.machine_addresses(network, subnets) else {
+                continue;
+            };
             let mut machines = 0;
             let first_too_many = groups.iter().find(|(_, count)| {
                 machines += count;
                 machines > addresses
             });
-            let Some((def, _)) = first_too_many else { continue };
+            let Some((def, _)) = first_too_many else {
+                continue;
+            };
             let machines: i64 = groups.iter().map(|(_, count)| count).sum();
             let name = self.address(network);
-            let message =
-                format!("{machines} machines do not fit into the subnets of {name}, which have {addresses} addresses");
-            let span = self.program.span(def.module, self.program.def(*def).name_span);
-            let help =
-                "use fewer machines, a larger `subnet`, or more `zones`; EC2 reserves five addresses of each subnet";
-            self.report.push(|_| Diagnostic::error(codes::REQUIRE_FAILED, span, message).with_help(help));
+            let message = format!(
+                "{machines} machines do not fit into the subnets of {name}, which have {addresses} addresses"
+            );
+            let span = self
+                .program
+                .span(def.module, self.program.def(*def).name_span);
+            let help = "use fewer machines, a larger `subnet`, or more `zones`; EC2 reserves five addresses of each subnet";
+            self.report
+                .push(|_| Diagnostic::error(codes::REQUIRE_FAILED, span, message).with_help(help));
         }
     }
 
-    /// Returns the number of addresses for machines in the subnets of an `aws.Network`. None if a subnet is not known.
+    /// Returns the number of addresses for machines in the subnets of an `aws.Network`. None if a
+    /// subnet is not known.
     fn machine_addresses(&mut self, network: Resource, subnets: &[Subnet]) -> Option<i64> {
         let declared = self.config_of(network);
-        let Data::Config(config) = &declared.data else { return None };
+        let Data::Config(config) = &declared.data else {
+            return None;
+        };
         let instance = self.instance(network, config, declared.origin)?;
-        let Data::Record(outputs) = self.outputs_of(network)?.data else { return None };
-        let existing = outputs.iter().find(|(name, _)| self.program.names.text(*name) == "subnets");
+        let Data::Record(outputs) = self.outputs_of(network)?.data else {
+            return None;
+        };
+        let existing = outputs
+            .iter()
+            .find(|(name, _)| self.program.names.text(*name) == "subnets");
         let cidrs: Vec<Option<IpNet>> = match &existing?.1.data {
-            Data::Map(existing) => {
-                existing.values().map(|cidr| if let Data::Cidr(cidr) = cidr.data { Some(cidr) } else { None }).collect()
-            }
-            Data::None if !self.config_field(config, "zones").is_some_and(|it| matches!(it, Data::Unknown(_))) => {
-                let has_machines = |it: &&Subnet| self.config_field(&it.config, "machines") != Some(Data::Bool(false));
-                let own = subnets.iter().filter(|subnet| subnet.resource.def.module == instance);
-                own.filter(has_machines).map(|subnet| self.cidr_of(subnet)).collect()
+            Data::Map(existing) => existing
+                .values()
+                .map(|cidr| {
+                    if let Data::Cidr(cidr) = cidr.data {
+                        Some(cidr)
+                    } else {
+                        None
+                    }
+                })
+                .collect(),
+            Data::None
+                if !self
+                    .config_field(config, "zones")
+                    .is_some_and(|it| matches!(it, Data::Unknown(_))) =>
+            {
+                let has_machines = |it: &&Subnet| {
+                    self.config_field(&it.config, "machines") != Some(Data::Bool(false))
+                };
+                let own = subnets
+                    .iter()
+                    .filter(|subnet| subnet.resource.def.module == instance);
+                own.filter(has_machines)
+                    .map(|subnet| self.cidr_of(subnet))
+                    .collect()
             }
             _ => return None,
         };
-        let usable = |cidr: Option<IpNet>| Some((1 << 32_u8.checked_sub(cidr?.prefix_len())?) - RESERVED_ADDRESSES);
-        cidrs.into_iter().map(usable).sum::<Option<i64>>().filter(|addresses| *addresses > 0)
+        let usable = |cidr: Option<IpNet>| {
+            Some((1 << 32_u8.checked_sub(cidr?.prefix_len())?) - RESERVED_ADDRESSES)
+        };
+        cidrs
+            .into_iter()
+            .map(usable)
+            .sum::<Option<i64>>()
+            .filter(|addresses| *addresses > 0)
     }
 }

@@ -14,7 +14,10 @@ use crate::view::View;
 pub(super) fn constant(view: &View, start: u32, end: u32) -> Option<Action> {
     let selected = view.slice(start, end);
     let lead = u32::try_from(selected.len() - selected.trim_start().len()).ok()?;
-    let (start, end) = (start + lead, start + u32::try_from(selected.trim_end().len()).ok()?);
+    let (start, end) = (
+        start + lead,
+        start + u32::try_from(selected.trim_end().len()).ok()?,
+    );
     // Test files cannot declare constants.
     if start >= end || view.document.parsed.has_errors() || view.program.joined.is_some() {
         return None;
@@ -25,14 +28,26 @@ pub(super) fn constant(view: &View, start: u32, end: u32) -> Option<Action> {
         kit_lang::NodeOrToken::Token(token) => token.parent()?,
     };
     // Several nodes can have the same range: take the outermost expression.
-    let node = node.ancestors().take_while(|node| node.text_range() == place).filter(is_value).last()?;
+    let node = node
+        .ancestors()
+        .take_while(|node| node.text_range() == place)
+        .filter(is_value)
+        .last()?;
     let top = node.ancestors().find(|node| {
-        node.parent().is_some_and(|parent| matches!(parent.kind(), SyntaxKind::FILE | SyntaxKind::DECL_BLOCK))
+        node.parent().is_some_and(|parent| {
+            matches!(parent.kind(), SyntaxKind::FILE | SyntaxKind::DECL_BLOCK)
+        })
     })?;
     // `for` variables and function parameters are not in scope at the new constant.
     let index = view.index()?;
-    let uses = index.uses(view.source()).iter().filter(|name| start <= name.span.start && name.span.end <= end);
-    if uses.clone().any(|name| index.named(&name.symbol).kind == SymbolKind::Variable && !name.declares) {
+    let uses = index
+        .uses(view.source())
+        .iter()
+        .filter(|name| start <= name.span.start && name.span.end <= end);
+    if uses
+        .clone()
+        .any(|name| index.named(&name.symbol).kind == SymbolKind::Variable && !name.declares)
+    {
         return None;
     }
     // The expression is already the complete value of a `let`.
@@ -81,9 +96,13 @@ fn documented_start(node: &SyntaxNode) -> kit_lang::TextSize {
     start
 }
 
-/// The name of the field that the expression is assigned to, or `value`. Adds a number if the name is taken.
+/// The name of the field that the expression is assigned to, or `value`. Adds a number if the name
+/// is taken.
 fn free_name(view: &View, node: &SyntaxNode) -> String {
-    let field = node.parent().and_then(ast::Field::cast).and_then(|field| field.key()?.plain_text());
+    let field = node
+        .parent()
+        .and_then(ast::Field::cast)
+        .and_then(|field| field.key()?.plain_text());
     let base = field
         .filter(|name| name.starts_with(|first: char| first.is_ascii_lowercase()))
         .unwrap_or_else(|| "value".to_owned());
@@ -92,10 +111,17 @@ fn free_name(view: &View, node: &SyntaxNode) -> String {
         .descendants_with_tokens()
         .filter_map(kit_lang::NodeOrToken::into_token)
         .filter(|token| token.kind() == SyntaxKind::IDENT)
-        .filter(|token| token.parent().is_none_or(|parent| parent.kind() != SyntaxKind::FIELD))
+        .filter(|token| {
+            token
+                .parent()
+                .is_none_or(|parent| parent.kind() != SyntaxKind::FIELD)
+        })
         .map(|token| token.text().to_owned())
         .collect();
     let is_free = |name: &String| !taken.contains(name) && SyntaxKind::from_keyword(name).is_none();
     let numbered = (2..).map(|number| format!("{base}_{number}"));
-    std::iter::once(base.clone()).chain(numbered).find(is_free).unwrap_or(base)
+    std::iter::once(base.clone())
+        .chain(numbered)
+        .find(is_free)
+        .unwrap_or(base)
 }

@@ -14,15 +14,20 @@ use crate::patched::with_edit;
 use crate::state::State;
 use crate::view::View;
 
-/// Maximum number of candidate addresses to check. Providers reserve a few addresses in each network.
+/// Maximum number of candidate addresses to check. Providers reserve a few addresses in each
+/// network.
 const MAX_TRIES: usize = 8;
 
 /// Maximum number of hosts to scan for a free address.
 const MAX_HOSTS: usize = 4096;
 
 pub(super) fn actions(state: &mut State, view: &View, at: u32) -> Vec<Action> {
-    let Some(member) = member_at(view, at) else { return Vec::new() };
-    let Some(group) = group_of(view, &member) else { return Vec::new() };
+    let Some(member) = member_at(view, at) else {
+        return Vec::new();
+    };
+    let Some(group) = group_of(view, &member) else {
+        return Vec::new();
+    };
     let mut all = Vec::new();
     all.extend(next_ip(state, view, &member, &group));
     all.extend(volume(state, view, &member, &group));
@@ -30,7 +35,9 @@ pub(super) fn actions(state: &mut State, view: &View, at: u32) -> Vec<Action> {
 }
 
 fn member_at(view: &View, at: u32) -> Option<ast::Member> {
-    view.token_at(at)?.parent_ancestors().find_map(ast::Member::cast)
+    view.token_at(at)?
+        .parent_ancestors()
+        .find_map(ast::Member::cast)
 }
 
 fn group_of(view: &View, member: &ast::Member) -> Option<GroupDescription> {
@@ -41,20 +48,41 @@ fn group_of(view: &View, member: &ast::Member) -> Option<GroupDescription> {
 }
 
 fn field(member: &ast::Member, name: &str) -> Option<ast::Field> {
-    member.block()?.fields().find(|field| field.key().and_then(|key| key.plain_text()).as_deref() == Some(name))
+    member
+        .block()?
+        .fields()
+        .find(|field| field.key().and_then(|key| key.plain_text()).as_deref() == Some(name))
 }
 
-/// Assigns the next free IP of the group's network. Each candidate is checked by the compiler, which knows the reserved
-/// addresses.
-fn next_ip(state: &mut State, view: &View, member: &ast::Member, group: &GroupDescription) -> Option<Action> {
+/// Assigns the next free IP of the group's network. Each candidate is checked by the compiler,
+/// which knows the reserved addresses.
+fn next_ip(
+    state: &mut State,
+    view: &View,
+    member: &ast::Member,
+    group: &GroupDescription,
+) -> Option<Action> {
     let network = group.networks.first()?;
     let groups = view.index()?.groups();
-    let used: BTreeSet<IpAddr> =
-        groups.iter().flat_map(|group| &group.members).filter_map(|member| member.ip).collect();
-    let last = group.members.iter().filter_map(|member| member.ip).filter(|ip| network.contains(ip)).max();
+    let used: BTreeSet<IpAddr> = groups
+        .iter()
+        .flat_map(|group| &group.members)
+        .filter_map(|member| member.ip)
+        .collect();
+    let last = group
+        .members
+        .iter()
+        .filter_map(|member| member.ip)
+        .filter(|ip| network.contains(ip))
+        .max();
     let hosts = || network.hosts().take(MAX_HOSTS);
     let behind = hosts_behind(network, last);
-    let free: Vec<IpAddr> = behind.into_iter().chain(hosts()).filter(|ip| !used.contains(ip)).take(MAX_TRIES).collect();
+    let free: Vec<IpAddr> = behind
+        .into_iter()
+        .chain(hosts())
+        .filter(|ip| !used.contains(ip))
+        .take(MAX_TRIES)
+        .collect();
     let block = member.block()?;
     for ip in free {
         let text = ip.to_string();
@@ -67,7 +95,12 @@ fn next_ip(state: &mut State, view: &View, member: &ast::Member, group: &GroupDe
         };
         if adds_no_errors(state, view, &edit) {
             let title = format!("use next free IP of {network}: {text}");
-            return Some(Action::in_document(view, title, CodeActionKind::REFACTOR_REWRITE, vec![edit]));
+            return Some(Action::in_document(
+                view,
+                title,
+                CodeActionKind::REFACTOR_REWRITE,
+                vec![edit],
+            ));
         }
     }
     None
@@ -76,15 +109,26 @@ fn next_ip(state: &mut State, view: &View, member: &ast::Member, group: &GroupDe
 /// The addresses of a network after the last used one.
 fn hosts_behind(network: &IpNet, last: Option<IpAddr>) -> Vec<IpAddr> {
     let next = |ip: IpAddr| match ip {
-        IpAddr::V4(ip) => u32::from(ip).checked_add(1).map(|next| IpAddr::V4(next.into())),
-        IpAddr::V6(ip) => u128::from(ip).checked_add(1).map(|next| IpAddr::V6(next.into())),
+        IpAddr::V4(ip) => u32::from(ip)
+            .checked_add(1)
+            .map(|next| IpAddr::V4(next.into())),
+        IpAddr::V6(ip) => u128::from(ip)
+            .checked_add(1)
+            .map(|next| IpAddr::V6(next.into())),
     };
     let from = std::iter::successors(last.and_then(next), |ip| next(*ip));
-    from.take_while(|ip| network.contains(ip)).take(MAX_HOSTS).collect()
+    from.take_while(|ip| network.contains(ip))
+        .take(MAX_HOSTS)
+        .collect()
 }
 
 /// Adds a volume to a member without one, copied from another member of the group if possible.
-fn volume(state: &mut State, view: &View, member: &ast::Member, group: &GroupDescription) -> Option<Action> {
+fn volume(
+    state: &mut State,
+    view: &View,
+    member: &ast::Member,
+    group: &GroupDescription,
+) -> Option<Action> {
     if field(member, "volume").is_some() {
         return None;
     }
@@ -92,18 +136,39 @@ fn volume(state: &mut State, view: &View, member: &ast::Member, group: &GroupDes
     offered.iter().find(|field| field.name == "volume")?;
     let around = member.syntax().ancestors().find_map(ast::Group::cast)?;
     let others = around.syntax().descendants().filter_map(ast::Member::cast);
-    let like = others.filter_map(|other| Some(field(&other, "volume")?.value()?.syntax().text().to_string())).next();
+    let like = others
+        .filter_map(|other| {
+            Some(
+                field(&other, "volume")?
+                    .value()?
+                    .syntax()
+                    .text()
+                    .to_string(),
+            )
+        })
+        .next();
     let text = like.unwrap_or_else(|| "{ size = 20GiB }".to_owned());
     let edit = insertion(view, &member.block()?, &[format!("volume = {text}")])?;
-    adds_no_errors(state, view, &edit)
-        .then(|| Action::in_document(view, format!("add volume {text}"), CodeActionKind::REFACTOR_REWRITE, vec![edit]))
+    adds_no_errors(state, view, &edit).then(|| {
+        Action::in_document(
+            view,
+            format!("add volume {text}"),
+            CodeActionKind::REFACTOR_REWRITE,
+            vec![edit],
+        )
+    })
 }
 
 /// Returns true if the edit adds no errors to the document.
 fn adds_no_errors(state: &mut State, view: &View, edit: &(u32, u32, String)) -> bool {
     let errors = |view: &View| {
         let found = &view.program.found;
-        found.omitted + found.diagnostics.iter().filter(|found| found.severity == Severity::Error).count()
+        found.omitted
+            + found
+                .diagnostics
+                .iter()
+                .filter(|found| found.severity == Severity::Error)
+                .count()
     };
     errors(&with_edit(state, view, edit)) <= errors(view)
 }

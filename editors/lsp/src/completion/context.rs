@@ -60,9 +60,12 @@ impl Context {
     }
 }
 
-/// Completions inside a string, comment or script: `None` if the position is outside of these, `Some(None)` if there is
-/// nothing to offer.
-#[allow(clippy::option_option, reason = "`Some(None)` stops completion, `None` continues with the syntax tree")]
+/// Completions inside a string, comment or script: `None` if the position is outside of these,
+/// `Some(None)` if there is nothing to offer.
+#[allow(
+    clippy::option_option,
+    reason = "`Some(None)` stops completion, `None` continues with the syntax tree"
+)]
 pub(crate) fn in_text(view: &View, offset: u32) -> Option<Option<(Range, Vec<String>)>> {
     let token = view.root().token_at_offset(offset.into()).left_biased()?;
     let inside = u32::from(token.text_range().start()) < offset;
@@ -70,19 +73,32 @@ pub(crate) fn in_text(view: &View, offset: u32) -> Option<Option<(Range, Vec<Str
         kind if kind.is_comment() && inside => Some(None),
         SyntaxKind::SCRIPT_TEXT | SyntaxKind::SCRIPT_START if inside => Some(None),
         SyntaxKind::STRING_TEXT | SyntaxKind::QUOTE if inside => {
-            let text = token.parent().filter(|node| node.kind() == SyntaxKind::STRING)?;
+            let text = token
+                .parent()
+                .filter(|node| node.kind() == SyntaxKind::STRING)?;
             let place = text.text_range();
             // After the closing quote.
-            let closed = text.last_token().is_some_and(|last| last.kind() == SyntaxKind::QUOTE)
+            let closed = text
+                .last_token()
+                .is_some_and(|last| last.kind() == SyntaxKind::QUOTE)
                 && text.first_token() != text.last_token();
             if closed && u32::from(place.end()) == offset {
                 return None;
             }
-            if text.parent().is_some_and(|parent| parent.kind() == SyntaxKind::USE) {
+            if text
+                .parent()
+                .is_some_and(|parent| parent.kind() == SyntaxKind::USE)
+            {
                 return Some(Some((view.range_of(&text), sibling_files(view))));
             }
-            let wanted = view.index().map(|index| index.values_wanted(view.span_of(&text))).unwrap_or_default();
-            let texts: Vec<String> = wanted.into_iter().filter(|text| text.starts_with('"')).collect();
+            let wanted = view
+                .index()
+                .map(|index| index.values_wanted(view.span_of(&text)))
+                .unwrap_or_default();
+            let texts: Vec<String> = wanted
+                .into_iter()
+                .filter(|text| text.starts_with('"'))
+                .collect();
             Some((!texts.is_empty()).then(|| (view.range_of(&text), texts)))
         }
         _ => None,
@@ -91,10 +107,18 @@ pub(crate) fn in_text(view: &View, offset: u32) -> Option<Option<(Range, Vec<Str
 
 /// The other `.kit` files in the document's directory, as relative `use` paths.
 fn sibling_files(view: &View) -> Vec<String> {
-    let Some(path) = view.document.path.as_deref() else { return Vec::new() };
-    let Some(directory) = path.parent() else { return Vec::new() };
+    let Some(path) = view.document.path.as_deref() else {
+        return Vec::new();
+    };
+    let Some(directory) = path.parent() else {
+        return Vec::new();
+    };
     let names = kit_loader::Files::names_in(&kit_loader::Disk, directory);
-    let own = path.file_name().and_then(|name| name.to_str()).unwrap_or_default().to_owned();
+    let own = path
+        .file_name()
+        .and_then(|name| name.to_str())
+        .unwrap_or_default()
+        .to_owned();
     let mut all: Vec<String> = names
         .into_iter()
         .filter(|name| name.ends_with(".kit") && !name.ends_with(".test.kit") && *name != own)
@@ -114,7 +138,9 @@ pub(crate) fn at(view: &View, end: u32) -> Option<Context> {
         SyntaxKind::FIELD_EXPR => access(view, &ast::FieldExpr::cast(parent.clone())?, &token),
         SyntaxKind::NAME_EXPR => value(view, &parent),
         SyntaxKind::TYPE_PATH | SyntaxKind::NAMED_TYPE => named_type(&parent, &token),
-        SyntaxKind::ERROR | SyntaxKind::FILE if token.kind() == SyntaxKind::MODULE_PATH => Context::new(Wanted::Module),
+        SyntaxKind::ERROR | SyntaxKind::FILE if token.kind() == SyntaxKind::MODULE_PATH => {
+            Context::new(Wanted::Module)
+        }
         SyntaxKind::FILE | SyntaxKind::DECL_BLOCK => Context::new(Wanted::Declaration),
         SyntaxKind::ERROR => match parent.parent()?.kind() {
             SyntaxKind::FILE | SyntaxKind::DECL_BLOCK => Context::new(Wanted::Declaration),
@@ -162,7 +188,10 @@ fn block(view: &View, block: &SyntaxNode) -> Option<Context> {
                 }
                 let name = ast::Group::cast(owner.clone())?.name()?;
                 let place = name.token().text_range();
-                Some(index.fields_of_group(view.span(place.start().into(), place.end().into()), in_member))
+                Some(index.fields_of_group(
+                    view.span(place.start().into(), place.end().into()),
+                    in_member,
+                ))
             }
             SyntaxKind::CLUSTER => Some(of_cluster(&owner)),
             // `for` and `if` blocks contain fields of the enclosing block.
@@ -177,8 +206,12 @@ fn block(view: &View, block: &SyntaxNode) -> Option<Context> {
     if in_member {
         // Offer only fields that the member itself has not set.
         let member = block.ancestors().find_map(ast::Member::cast)?;
-        let written: Vec<String> =
-            member.block().into_iter().flat_map(|block| block.fields()).filter_map(name_of).collect();
+        let written: Vec<String> = member
+            .block()
+            .into_iter()
+            .flat_map(|block| block.fields())
+            .filter_map(name_of)
+            .collect();
         for field in context.fields.iter_mut().flatten() {
             field.is_given = written.contains(&field.name);
             field.is_required = false;
@@ -193,26 +226,40 @@ fn name_of(field: ast::Field) -> Option<String> {
 
 fn of_cluster(cluster: &SyntaxNode) -> Vec<Field> {
     let block = ast::Cluster::cast(cluster.clone()).and_then(|cluster| cluster.block());
-    let written: Vec<String> = block.into_iter().flat_map(|block| block.fields()).filter_map(name_of).collect();
-    [("name", "string"), ("provider", "a provider"), ("leader", "a group")]
+    let written: Vec<String> = block
         .into_iter()
-        .map(|(name, ty)| Field {
-            name: name.to_owned(),
-            ty: ty.to_owned(),
-            kind: kit_compiler::SymbolKind::BuiltInField,
-            is_required: name != "leader",
-            declared: None,
-            example: String::new(),
-            is_given: written.iter().any(|written| written == name),
-        })
-        .collect()
+        .flat_map(|block| block.fields())
+        .filter_map(name_of)
+        .collect();
+    [
+        ("name", "string"),
+        ("provider", "a provider"),
+        ("leader", "a group"),
+    ]
+    .into_iter()
+    .map(|(name, ty)| Field {
+        name: name.to_owned(),
+        ty: ty.to_owned(),
+        kind: kit_compiler::SymbolKind::BuiltInField,
+        is_required: name != "leader",
+        declared: None,
+        example: String::new(),
+        is_given: written.iter().any(|written| written == name),
+    })
+    .collect()
 }
 
 fn access(view: &View, field: &ast::FieldExpr, token: &SyntaxToken) -> Context {
     let mut context = Context::new(Wanted::Access);
-    let Some(base) = field.base() else { return context };
+    let Some(base) = field.base() else {
+        return context;
+    };
     // The cursor is in the name before the dot.
-    if base.syntax().text_range().contains_range(token.text_range()) {
+    if base
+        .syntax()
+        .text_range()
+        .contains_range(token.text_range())
+    {
         return value(view, base.syntax());
     }
     let mut path: Vec<String> = Vec::new();
@@ -226,7 +273,10 @@ fn access(view: &View, field: &ast::FieldExpr, token: &SyntaxToken) -> Context {
                 at = next;
             }
             ast::Expr::Name(name) => {
-                let root = name.name().map(|name| name.text().to_owned()).unwrap_or_default();
+                let root = name
+                    .name()
+                    .map(|name| name.text().to_owned())
+                    .unwrap_or_default();
                 if root == "meta" {
                     path.reverse();
                     context.metadata = Some(path);
@@ -252,7 +302,9 @@ fn value(view: &View, name: &SyntaxNode) -> Context {
 }
 
 fn named_type(path: &SyntaxNode, token: &SyntaxToken) -> Context {
-    let is_construct = path.parent().is_some_and(|parent| parent.kind() == SyntaxKind::CONSTRUCT_EXPR);
+    let is_construct = path
+        .parent()
+        .is_some_and(|parent| parent.kind() == SyntaxKind::CONSTRUCT_EXPR);
     let words: Vec<SyntaxToken> = path
         .children_with_tokens()
         .filter_map(kit_lang::NodeOrToken::into_token)
@@ -275,13 +327,22 @@ fn named_type(path: &SyntaxNode, token: &SyntaxToken) -> Context {
 fn add_variables(node: &SyntaxNode, context: &mut Context) {
     for node in node.ancestors() {
         if let Some(repeated) = ast::For::cast(node.clone()) {
-            context.variables.extend(repeated.names().map(|name| name.text().to_owned()));
+            context
+                .variables
+                .extend(repeated.names().map(|name| name.text().to_owned()));
         } else if let Some(function) = ast::Fn::cast(node.clone()) {
-            context.variables.extend(function.params().filter_map(|param| Some(param.name()?.text().to_owned())));
+            context.variables.extend(
+                function
+                    .params()
+                    .filter_map(|param| Some(param.name()?.text().to_owned())),
+            );
             context.in_function = true;
         } else if node.kind() == SyntaxKind::REFINEMENT {
             context.variables.push("it".to_owned());
-        } else if matches!(node.kind(), SyntaxKind::EXTERN_RESOURCE | SyntaxKind::EXTERN_ROLE) {
+        } else if matches!(
+            node.kind(),
+            SyntaxKind::EXTERN_RESOURCE | SyntaxKind::EXTERN_ROLE
+        ) {
             break;
         }
     }

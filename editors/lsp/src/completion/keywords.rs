@@ -2,7 +2,8 @@
 
 use super::context::Wanted;
 
-/// The keywords valid in a context, each with its snippet. An empty snippet inserts the keyword alone.
+/// The keywords valid in a context, each with its snippet. An empty snippet inserts the keyword
+/// alone.
 pub(crate) fn of(wanted: Wanted) -> &'static [(&'static str, &'static str)] {
     match wanted {
         Wanted::Declaration => &[
@@ -16,7 +17,10 @@ pub(crate) fn of(wanted: Wanted) -> &'static [(&'static str, &'static str)] {
                 "cluster {\n  name     = ${1:\"demo\"}\n  provider = ${2:sim.Provider {\\}}\n  leader   = ${3:managers}\n}",
             ),
             ("resource", "resource ${1:name} = $0"),
-            ("group", "group ${1:name}: ${2:swarm.Worker} {\n  machine = $3\n  $0\n}"),
+            (
+                "group",
+                "group ${1:name}: ${2:swarm.Worker} {\n  machine = $3\n  $0\n}",
+            ),
             ("component", "component ${1:Name} {\n  $0\n}"),
             ("metadata", "metadata ${1:env} {\n  $0\n}"),
             ("require", "require ${1:condition} else \"${2:why}\""),
@@ -25,11 +29,15 @@ pub(crate) fn of(wanted: Wanted) -> &'static [(&'static str, &'static str)] {
             ("for", "for ${1:x} in ${2:xs} {\n  require $0\n}"),
             ("if", "if ${1:condition} {\n  require $0\n}"),
         ],
-        Wanted::Field => {
-            &[("for", "for ${1:key}, ${2:value} in ${3:map} {\n  $0\n}"), ("if", "if ${1:condition} {\n  $0\n}")]
-        }
+        Wanted::Field => &[
+            ("for", "for ${1:key}, ${2:value} in ${3:map} {\n  $0\n}"),
+            ("if", "if ${1:condition} {\n  $0\n}"),
+        ],
         Wanted::Item => &[
-            ("member", "member ${1:m1} { ip = $2, volume = { size = ${3:20GiB} } }"),
+            (
+                "member",
+                "member ${1:m1} { ip = $2, volume = { size = ${3:20GiB} } }",
+            ),
             ("require", "require ${1:condition} else \"${2:why}\""),
             ("for", "for ${1:n} in ${2:1..=3} {\n  $0\n}"),
             ("if", "if ${1:condition} {\n  $0\n}"),

@@ -44,8 +44,10 @@ impl Client {
             shown: Vec::new(),
             early: BTreeMap::new(),
         };
-        let folders: Vec<Value> =
-            folders.iter().map(|folder| json!({ "uri": url(folder), "name": "folder" })).collect();
+        let folders: Vec<Value> = folders
+            .iter()
+            .map(|folder| json!({ "uri": url(folder), "name": "folder" }))
+            .collect();
         client.initialized = client
             .request(
                 "initialize",
@@ -65,16 +67,29 @@ impl Client {
     }
 
     pub(crate) fn notify(&mut self, method: &str, params: Value) {
-        let sent = Notification { method: method.to_owned(), params };
-        self.connection.sender.send(Message::Notification(sent)).expect("the server reads");
+        let sent = Notification {
+            method: method.to_owned(),
+            params,
+        };
+        self.connection
+            .sender
+            .send(Message::Notification(sent))
+            .expect("the server reads");
     }
 
     /// Sends a request without waiting for its answer.
     pub(crate) fn ask(&mut self, method: &str, params: Value) -> RequestId {
         self.next += 1;
         let id = RequestId::from(self.next);
-        let request = Request { id: id.clone(), method: method.to_owned(), params };
-        self.connection.sender.send(Message::Request(request)).expect("the server reads");
+        let request = Request {
+            id: id.clone(),
+            method: method.to_owned(),
+            params,
+        };
+        self.connection
+            .sender
+            .send(Message::Request(request))
+            .expect("the server reads");
         id
     }
 
@@ -92,7 +107,10 @@ impl Client {
                 Message::Notification(notification) => self.handle_notification(notification),
                 Message::Request(request) => {
                     let answer = Response::new_ok(request.id, ());
-                    self.connection.sender.send(Message::Response(answer)).expect("the server reads");
+                    self.connection
+                        .sender
+                        .send(Message::Response(answer))
+                        .expect("the server reads");
                 }
             }
         }
@@ -110,14 +128,20 @@ impl Client {
 
     /// Waits until the server has processed all messages.
     pub(crate) fn settle(&mut self) {
-        // The error response to this unknown request comes after the diagnostics of all earlier messages.
+        // The error response to this unknown request comes after the diagnostics of all earlier
+        // messages.
         let _ = self.request("kit/settle", Value::Null);
     }
 
     /// Waits for the next diagnostics of a file.
     pub(crate) fn next_diagnostics(&mut self, uri: &str) {
         loop {
-            match self.connection.receiver.recv().expect("the server says something") {
+            match self
+                .connection
+                .receiver
+                .recv()
+                .expect("the server says something")
+            {
                 Message::Notification(notification) => {
                     let is_meant = notification.method == "textDocument/publishDiagnostics"
                         && notification.params["uri"].as_str() == Some(uri);
@@ -128,7 +152,10 @@ impl Client {
                 }
                 Message::Request(request) => {
                     let answer = Response::new_ok(request.id, ());
-                    self.connection.sender.send(Message::Response(answer)).expect("the server reads");
+                    self.connection
+                        .sender
+                        .send(Message::Response(answer))
+                        .expect("the server reads");
                 }
                 Message::Response(_) => {}
             }
@@ -138,15 +165,31 @@ impl Client {
     fn handle_notification(&mut self, notification: Notification) {
         match notification.method.as_str() {
             "textDocument/publishDiagnostics" => {
-                let uri = notification.params["uri"].as_str().unwrap_or_default().to_owned();
-                let found = notification.params["diagnostics"].as_array().cloned().unwrap_or_default();
+                let uri = notification.params["uri"]
+                    .as_str()
+                    .unwrap_or_default()
+                    .to_owned();
+                let found = notification.params["diagnostics"]
+                    .as_array()
+                    .cloned()
+                    .unwrap_or_default();
                 self.diagnostics.insert(uri, found);
             }
             "window/logMessage" => {
-                self.logged.push(notification.params["message"].as_str().unwrap_or_default().to_owned());
+                self.logged.push(
+                    notification.params["message"]
+                        .as_str()
+                        .unwrap_or_default()
+                        .to_owned(),
+                );
             }
             "window/showMessage" => {
-                self.shown.push(notification.params["message"].as_str().unwrap_or_default().to_owned());
+                self.shown.push(
+                    notification.params["message"]
+                        .as_str()
+                        .unwrap_or_default()
+                        .to_owned(),
+                );
             }
             _ => {}
         }
@@ -159,18 +202,29 @@ impl Client {
 
     pub(crate) fn change(&mut self, path: &Path, version: i32, changes: Value) {
         let document = json!({ "uri": url(path), "version": version });
-        self.notify("textDocument/didChange", json!({ "textDocument": document, "contentChanges": changes }));
+        self.notify(
+            "textDocument/didChange",
+            json!({ "textDocument": document, "contentChanges": changes }),
+        );
     }
 
     pub(crate) fn close(&mut self, path: &Path) {
-        self.notify("textDocument/didClose", json!({ "textDocument": { "uri": url(path) } }));
+        self.notify(
+            "textDocument/didClose",
+            json!({ "textDocument": { "uri": url(path) } }),
+        );
     }
 
     /// Ends the session with `shutdown` and `exit`.
     pub(crate) fn end(mut self) -> Ended {
-        self.request("shutdown", Value::Null).expect("shutdown is answered");
+        self.request("shutdown", Value::Null)
+            .expect("shutdown is answered");
         self.notify("exit", Value::Null);
-        self.server.take().expect("it runs").join().expect("the server ends without a panic")
+        self.server
+            .take()
+            .expect("it runs")
+            .join()
+            .expect("the server ends without a panic")
     }
 
     /// Disconnects without `shutdown`.
@@ -183,5 +237,7 @@ impl Client {
 
 /// The file URL of a path.
 pub(crate) fn url(path: &Path) -> String {
-    url::Url::from_file_path(path).expect("an absolute path").to_string()
+    url::Url::from_file_path(path)
+        .expect("an absolute path")
+        .to_string()
 }

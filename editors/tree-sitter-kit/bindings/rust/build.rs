@@ -5,7 +5,11 @@ use std::path::Path;
 fn main() {
     let source = Path::new("src");
     let mut build = cc::Build::new();
-    build.std("c11").include(source).file(source.join("parser.c")).file(source.join("scanner.c"));
+    build
+        .std("c11")
+        .include(source)
+        .file(source.join("parser.c"))
+        .file(source.join("scanner.c"));
     // Generated code has warnings. The tests build the scanner with all warnings enabled.
     build.warnings(false);
     build.compile("tree-sitter-kit");

@@ -10,8 +10,13 @@ use tree_sitter_generate::{OptLevel, generate_parser_in_directory};
 const ABI: usize = 14;
 
 /// Generated files in `src/`.
-const GENERATED: [&str; 5] =
-    ["parser.c", "node-types.json", "tree_sitter/alloc.h", "tree_sitter/array.h", "tree_sitter/parser.h"];
+const GENERATED: [&str; 5] = [
+    "parser.c",
+    "node-types.json",
+    "tree_sitter/alloc.h",
+    "tree_sitter/array.h",
+    "tree_sitter/parser.h",
+];
 
 fn generate(grammar: &str) -> tempfile::TempDir {
     let directory = tempfile::tempdir().expect("a directory");
@@ -34,9 +39,13 @@ fn generate(grammar: &str) -> tempfile::TempDir {
 }
 
 fn assert_same(name: &str, directory: &Path) {
-    let there = fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("src").join(name)).expect("a file");
+    let there = fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("src").join(name))
+        .expect("a file");
     let again = fs::read_to_string(directory.join(name)).expect("a generated file");
-    assert!(there == again, "src/{name} is stale: KIT_UPDATE=1 writes it from grammar.js");
+    assert!(
+        there == again,
+        "src/{name} is stale: KIT_UPDATE=1 writes it from grammar.js"
+    );
 }
 
 /// Regenerates the files if `KIT_UPDATE` is set.
@@ -47,7 +56,8 @@ fn regenerate() -> bool {
     let directory = generate("grammar.js");
     let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
     for name in GENERATED.into_iter().chain(["grammar.json"]) {
-        fs::copy(directory.path().join(name), source.join(name)).expect("a file that can be written");
+        fs::copy(directory.path().join(name), source.join(name))
+            .expect("a file that can be written");
     }
     true
 }
@@ -67,7 +77,10 @@ fn parser_matches_grammar_json() {
 #[allow(clippy::print_stderr)]
 fn grammar_json_matches_grammar_js() {
     if Command::new("node").arg("--version").output().is_err() {
-        assert!(std::env::var_os("KIT_EDITORS_REQUIRED").is_none(), "node not found, but KIT_EDITORS_REQUIRED is set");
+        assert!(
+            std::env::var_os("KIT_EDITORS_REQUIRED").is_none(),
+            "node not found, but KIT_EDITORS_REQUIRED is set"
+        );
         eprintln!("SKIPPED: grammar.js (node not found)");
         return;
     }

@@ -1,4 +1,5 @@
-//! Consistency tests: the tree-sitter grammar and the keyword lists of all editors against the compiler.
+//! Consistency tests: the tree-sitter grammar and the keyword lists of all editors against the
+//! compiler.
 
 mod corpus;
 mod generated;

@@ -1,5 +1,5 @@
-//! Tests of the tree-sitter queries, and golden files with the highlighting of each example. `KIT_UPDATE=1` updates
-//! them.
+//! Tests of the tree-sitter queries, and golden files with the highlighting of each example.
+//! `KIT_UPDATE=1` updates them.
 
 use std::fmt::Write as _;
 
@@ -27,7 +27,9 @@ fn language() -> tree_sitter::Language {
 fn captures(query: &str, text: &str) -> Vec<(String, String)> {
     let query = Query::new(&language(), query).expect("a query");
     let mut parser = Parser::new();
-    parser.set_language(&language()).expect("a grammar of a version that is known");
+    parser
+        .set_language(&language())
+        .expect("a grammar of a version that is known");
     let tree = parser.parse(text, None).expect("no time limit was set");
     let mut cursor = QueryCursor::new();
     let mut found = Vec::new();
@@ -60,10 +62,16 @@ fn shown(text: &str) -> String {
         tree_sitter_kit::LOCALS_QUERY,
     )
     .expect("queries");
-    let names: Vec<String> = configuration.names().iter().map(|name| (*name).to_owned()).collect();
+    let names: Vec<String> = configuration
+        .names()
+        .iter()
+        .map(|name| (*name).to_owned())
+        .collect();
     configuration.configure(&names);
     let mut highlighter = Highlighter::new();
-    let events = highlighter.highlight(&configuration, text.as_bytes(), None, None, |_| None).expect("a text");
+    let events = highlighter
+        .highlight(&configuration, text.as_bytes(), None, None, |_| None)
+        .expect("a text");
     let mut out = String::new();
     let mut open: Vec<&str> = Vec::new();
     for event in events {
@@ -89,7 +97,11 @@ fn example_highlights() {
     let goldens = texts::root().join("editors/tree-sitter-kit/tests/editors/goldens");
     let mut stale = Vec::new();
     for text in texts::all() {
-        let Some(name) = text.name.strip_prefix("examples/").and_then(|name| name.strip_suffix(".kit")) else {
+        let Some(name) = text
+            .name
+            .strip_prefix("examples/")
+            .and_then(|name| name.strip_suffix(".kit"))
+        else {
             continue;
         };
         let path = goldens.join(format!("{}.txt", name.replace('/', "-")));
@@ -136,7 +148,10 @@ fn member_name_ip_and_volume_highlights() {
         ("property", "size"),
         ("string.special", "10.0.0.1"),
     ] {
-        assert!(found.contains(&(name.to_owned(), text.to_owned())), "{text} is no {name}: {found:?}");
+        assert!(
+            found.contains(&(name.to_owned(), text.to_owned())),
+            "{text} is no {name}: {found:?}"
+        );
     }
 }
 
@@ -145,7 +160,10 @@ fn script_is_injected_as_bash() {
     let text = "let a = sh\"\"\"\n  echo \"$A\"\n\"\"\" with { A = 1 }\n";
     assert_eq!(
         captures(tree_sitter_kit::INJECTIONS_QUERY, text),
-        [("injection.content".to_owned(), "\n  echo \"$A\"\n".to_owned())]
+        [(
+            "injection.content".to_owned(),
+            "\n  echo \"$A\"\n".to_owned()
+        )]
     );
 }
 
@@ -154,7 +172,15 @@ fn locals_query_captures() {
     let text = "param a: int\n\nlet b = [for a in [1] { a }]\n\nlet c = a\n";
     let found = captures(tree_sitter_kit::LOCALS_QUERY, text);
     let of = |wanted: &str| found.iter().filter(|(name, _)| name == wanted).count();
-    assert_eq!((of("local.definition"), of("local.reference"), of("local.scope")), (4, 2, 2), "{found:?}");
+    assert_eq!(
+        (
+            of("local.definition"),
+            of("local.reference"),
+            of("local.scope")
+        ),
+        (4, 2, 2),
+        "{found:?}"
+    );
 }
 
 #[test]
@@ -163,6 +189,20 @@ fn folds_and_indents_queries() {
     let folds = captures(tree_sitter_kit::FOLDS_QUERY, text);
     assert_eq!(folds.len(), 2, "{folds:?}");
     let indents = captures(tree_sitter_kit::INDENTS_QUERY, text);
-    assert_eq!(indents.iter().filter(|(name, _)| name == "indent.begin").count(), 2, "{indents:?}");
-    assert_eq!(indents.iter().filter(|(name, _)| name == "indent.end").count(), 2, "{indents:?}");
+    assert_eq!(
+        indents
+            .iter()
+            .filter(|(name, _)| name == "indent.begin")
+            .count(),
+        2,
+        "{indents:?}"
+    );
+    assert_eq!(
+        indents
+            .iter()
+            .filter(|(name, _)| name == "indent.end")
+            .count(),
+        2,
+        "{indents:?}"
+    );
 }

@@ -1,5 +1,5 @@
-//! Compares the tree-sitter grammar with the compiler's parser: the same tree for every valid text in the repository,
-//! and an error for every text with a syntax error.
+//! Compares the tree-sitter grammar with the compiler's parser: the same tree for every valid text
+//! in the repository, and an error for every text with a syntax error.
 
 use crate::texts::{self, Text};
 use kit_lang::{NodeOrToken, SyntaxKind, SyntaxNode};
@@ -9,19 +9,22 @@ type Piece = (String, usize, usize);
 
 fn parse(text: &str) -> tree_sitter::Tree {
     let mut parser = tree_sitter::Parser::new();
-    parser.set_language(&tree_sitter_kit::LANGUAGE.into()).expect("a grammar of a version that is known");
+    parser
+        .set_language(&tree_sitter_kit::LANGUAGE.into())
+        .expect("a grammar of a version that is known");
     parser.parse(text, None).expect("no time limit was set")
 }
 
-/// The tree-sitter name of a compiler node. `None` if tree-sitter has no such node, because it would contain only one
-/// token.
+/// The tree-sitter name of a compiler node. `None` if tree-sitter has no such node, because it
+/// would contain only one token.
 fn node_name(kind: SyntaxKind) -> Option<String> {
     use SyntaxKind::*;
     let name = format!("{kind:?}").to_lowercase();
     Some(match kind {
         LITERAL_EXPR => return None,
         TYPE_DECL => "type_declaration".to_owned(),
-        USE | PARAM | LET | FN | CLUSTER | RESOURCE | GROUP | COMPONENT | METADATA | OUTPUT | TEST => {
+        USE | PARAM | LET | FN | CLUSTER | RESOURCE | GROUP | COMPONENT | METADATA | OUTPUT
+        | TEST => {
             format!("{name}_declaration")
         }
         _ => name,
@@ -36,9 +39,8 @@ fn token_name(kind: SyntaxKind, text: &str) -> String {
         IDENT => "identifier".to_owned(),
         TYPE_IDENT => "type_identifier".to_owned(),
         INT => "integer".to_owned(),
-        MODULE_PATH | IP | CIDR | BYTES | DURATION | PERCENT | STRING_TEXT | SCRIPT_TEXT | COMMENT | DOC_COMMENT => {
-            format!("{kind:?}").to_lowercase()
-        }
+        MODULE_PATH | IP | CIDR | BYTES | DURATION | PERCENT | STRING_TEXT | SCRIPT_TEXT
+        | COMMENT | DOC_COMMENT => format!("{kind:?}").to_lowercase(),
         _ => text.to_owned(),
     }
 }
@@ -55,7 +57,11 @@ fn pieces_of_compiler(node: &SyntaxNode, into: &mut Vec<Piece>) {
             NodeOrToken::Token(token) => {
                 if !matches!(token.kind(), SyntaxKind::WHITESPACE | SyntaxKind::NEWLINE) {
                     let range = token.text_range();
-                    into.push((token_name(token.kind(), token.text()), range.start().into(), range.end().into()));
+                    into.push((
+                        token_name(token.kind(), token.text()),
+                        range.start().into(),
+                        range.end().into(),
+                    ));
                 }
             }
         }
@@ -79,10 +85,13 @@ fn pieces_of_editor(node: tree_sitter::Node<'_>, into: &mut Vec<Piece>) {
     }
 }
 
-/// Separates comments from the other nodes. The two grammars may attach a comment at the edge of a node differently.
+/// Separates comments from the other nodes. The two grammars may attach a comment at the edge of a
+/// node differently.
 fn rows(mut pieces: Vec<Piece>) -> (Vec<Piece>, Vec<Piece>) {
     pieces.retain(|(_, start, end)| start < end);
-    pieces.into_iter().partition(|(name, ..)| !name.ends_with("comment"))
+    pieces
+        .into_iter()
+        .partition(|(name, ..)| !name.ends_with("comment"))
 }
 
 /// The start of a text, for messages.
@@ -98,13 +107,20 @@ fn compare(text: &Text) -> Result<(), String> {
         return Err("the compiler finds an error in it".to_owned());
     }
     if root.has_error() {
-        return Err(format!("the editors' grammar finds an error where the compiler finds none: {}", root.to_sexp()));
+        return Err(format!(
+            "the editors' grammar finds an error where the compiler finds none: {}",
+            root.to_sexp()
+        ));
     }
     let (mut ours, mut theirs) = (Vec::new(), Vec::new());
     pieces_of_compiler(&parsed.syntax(), &mut ours);
     pieces_of_editor(root, &mut theirs);
     let ((ours, our_comments), (theirs, their_comments)) = (rows(ours), rows(theirs));
-    for (our, their) in ours.iter().zip(&theirs).chain(our_comments.iter().zip(&their_comments)) {
+    for (our, their) in ours
+        .iter()
+        .zip(&theirs)
+        .chain(our_comments.iter().zip(&their_comments))
+    {
         if our != their {
             return Err(format!(
                 "the compiler has {our:?} {:?}, the editors' grammar {their:?} {:?}",
@@ -122,11 +138,25 @@ fn compare(text: &Text) -> Result<(), String> {
 #[test]
 fn valid_texts_have_equal_trees() {
     let texts = texts::all();
-    let (right, _): (Vec<_>, Vec<_>) = texts.iter().partition(|text| !kit_lang::parse(&text.text).has_errors());
+    let (right, _): (Vec<_>, Vec<_>) = texts
+        .iter()
+        .partition(|text| !kit_lang::parse(&text.text).has_errors());
     assert!(right.len() > 300, "only {} right texts", right.len());
-    let wrong: Vec<String> =
-        right.iter().filter_map(|text| compare(text).err().map(|why| format!("{}: {why}", text.name))).collect();
-    assert!(wrong.is_empty(), "{} of {}:\n{}", wrong.len(), right.len(), wrong.join("\n"));
+    let wrong: Vec<String> = right
+        .iter()
+        .filter_map(|text| {
+            compare(text)
+                .err()
+                .map(|why| format!("{}: {why}", text.name))
+        })
+        .collect();
+    assert!(
+        wrong.is_empty(),
+        "{} of {}:\n{}",
+        wrong.len(),
+        right.len(),
+        wrong.join("\n")
+    );
 }
 
 /// Errors that tree-sitter does not detect: the compiler finds them after parsing.
@@ -145,7 +175,10 @@ const ACCEPTED: &[(&str, &str)] = &[
         "tests/wrong/syntax-keyword-as-name.kit",
         "`let for = 4`: without reserved words, `for` is a name where no keyword is valid",
     ),
-    ("group workers: swarm.Worker\n{\n", "a `{` on its own line: the compiler checks this after parsing"),
+    (
+        "group workers: swarm.Worker\n{\n",
+        "a `{` on its own line: the compiler checks this after parsing",
+    ),
 ];
 
 #[test]
@@ -153,7 +186,9 @@ fn syntax_errors_are_errors_in_tree_sitter() {
     let (mut seen, mut taken) = (0, Vec::new());
     for text in texts::all() {
         let parsed = kit_lang::parse(&text.text);
-        let taken_anyway = ACCEPTED.iter().any(|(which, _)| *which == text.name || text.text.contains(which));
+        let taken_anyway = ACCEPTED
+            .iter()
+            .any(|(which, _)| *which == text.name || text.text.contains(which));
         let codes: Vec<String> = parsed
             .diagnostics(kit_lang::SourceId::default())
             .iter()
@@ -169,16 +204,30 @@ fn syntax_errors_are_errors_in_tree_sitter() {
         }
     }
     assert!(seen > 50, "only {seen} wrong texts");
-    assert!(taken.is_empty(), "{} of {seen}:\n{}", taken.len(), taken.join("\n"));
+    assert!(
+        taken.is_empty(),
+        "{} of {seen}:\n{}",
+        taken.len(),
+        taken.join("\n")
+    );
 }
 
 #[test]
 fn syntax_error_keeps_other_declarations() {
-    let text = "param a: int\n\nlet b = = 3\n\ngroup g: swarm.Worker {\n  count = 3\n}\n\noutput c = a\n";
+    let text =
+        "param a: int\n\nlet b = = 3\n\ngroup g: swarm.Worker {\n  count = 3\n}\n\noutput c = a\n";
     let tree = parse(text);
     let mut pieces = Vec::new();
     pieces_of_editor(tree.root_node(), &mut pieces);
-    for name in ["param_declaration", "group_declaration", "output_declaration"] {
-        assert!(pieces.iter().any(|(kind, ..)| kind == name), "{name}: {}", tree.root_node().to_sexp());
+    for name in [
+        "param_declaration",
+        "group_declaration",
+        "output_declaration",
+    ] {
+        assert!(
+            pieces.iter().any(|(kind, ..)| kind == name),
+            "{name}: {}",
+            tree.root_node().to_sexp()
+        );
     }
 }

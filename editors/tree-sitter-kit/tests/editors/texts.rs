@@ -19,8 +19,10 @@ pub(crate) fn root() -> PathBuf {
 const SKIPPED_DIRECTORIES: &[&str] = &["target", "node_modules", ".git"];
 
 fn walk(directory: &Path, each: &mut impl FnMut(&Path)) {
-    let mut entries: Vec<PathBuf> =
-        fs::read_dir(directory).expect("a directory").map(|entry| entry.expect("an entry").path()).collect();
+    let mut entries: Vec<PathBuf> = fs::read_dir(directory)
+        .expect("a directory")
+        .map(|entry| entry.expect("an entry").path())
+        .collect();
     entries.sort();
     for path in entries {
         let name = path.file_name().unwrap_or_default().to_string_lossy();
@@ -42,7 +44,10 @@ fn fenced(name: &str, document: &str, into: &mut Vec<Text>) {
         match &mut open {
             Some((start, text)) => {
                 if line.trim_start().starts_with("```") {
-                    into.push(Text { name: format!("{name}:{start}"), text: std::mem::take(text) });
+                    into.push(Text {
+                        name: format!("{name}:{start}"),
+                        text: std::mem::take(text),
+                    });
                     open = None;
                 } else {
                     text.push_str(line);
@@ -64,10 +69,16 @@ pub(crate) fn all() -> Vec<Text> {
     let mut texts = Vec::new();
     let root = root();
     walk(&root, &mut |path| {
-        let name = path.strip_prefix(&root).unwrap_or(path).display().to_string();
+        let name = path
+            .strip_prefix(&root)
+            .unwrap_or(path)
+            .display()
+            .to_string();
         let end = path.extension().and_then(|end| end.to_str());
         // Some test files are intentionally not UTF-8.
-        let (Some("kit" | "md"), Ok(text)) = (end, fs::read_to_string(path)) else { return };
+        let (Some("kit" | "md"), Ok(text)) = (end, fs::read_to_string(path)) else {
+            return;
+        };
         if end == Some("kit") {
             texts.push(Text { name, text });
         } else {

@@ -1,5 +1,5 @@
-//! Compares the keyword lists of all editors with `kit_lang::KEYWORDS`, and their types, units and built-in names with
-//! the compiler.
+//! Compares the keyword lists of all editors with `kit_lang::KEYWORDS`, and their types, units and
+//! built-in names with the compiler.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -10,11 +10,15 @@ use serde_json::Value;
 use crate::texts;
 
 fn words() -> BTreeSet<String> {
-    KEYWORDS.iter().map(|keyword| keyword.word.to_owned()).collect()
+    KEYWORDS
+        .iter()
+        .map(|keyword| keyword.word.to_owned())
+        .collect()
 }
 
 fn file(path: &str) -> String {
-    fs::read_to_string(texts::root().join("editors").join(path)).unwrap_or_else(|why| panic!("{path}: {why}"))
+    fs::read_to_string(texts::root().join("editors").join(path))
+        .unwrap_or_else(|why| panic!("{path}: {why}"))
 }
 
 fn is_word(text: &str) -> bool {
@@ -25,12 +29,20 @@ fn is_word(text: &str) -> bool {
 fn assert_same(list: &str, found: &BTreeSet<String>, wanted: &BTreeSet<String>) {
     let lacks: Vec<_> = wanted.difference(found).collect();
     let surplus: Vec<_> = found.difference(wanted).collect();
-    assert!(lacks.is_empty() && surplus.is_empty(), "{list} lacks {lacks:?}, and has {surplus:?} too many");
+    assert!(
+        lacks.is_empty() && surplus.is_empty(),
+        "{list} lacks {lacks:?}, and has {surplus:?} too many"
+    );
 }
 
 /// All quoted strings in a text that are words.
 fn quoted_words(text: &str) -> BTreeSet<String> {
-    text.split('"').skip(1).step_by(2).filter(|word| is_word(word)).map(str::to_owned).collect()
+    text.split('"')
+        .skip(1)
+        .step_by(2)
+        .filter(|word| is_word(word))
+        .map(str::to_owned)
+        .collect()
 }
 
 #[test]
@@ -45,7 +57,10 @@ fn tree_sitter_grammar_keywords() {
             Value::Object(map) => {
                 if map.get("type").and_then(Value::as_str) == Some("STRING") {
                     into.extend(
-                        map.get("value").and_then(Value::as_str).filter(|word| is_word(word)).map(str::to_owned),
+                        map.get("value")
+                            .and_then(Value::as_str)
+                            .filter(|word| is_word(word))
+                            .map(str::to_owned),
                     );
                 }
                 map.values().for_each(|value| strings(value, into));
@@ -54,7 +69,8 @@ fn tree_sitter_grammar_keywords() {
             _ => {}
         }
     }
-    let grammar: Value = serde_json::from_str(&file("tree-sitter-kit/src/grammar.json")).expect("JSON");
+    let grammar: Value =
+        serde_json::from_str(&file("tree-sitter-kit/src/grammar.json")).expect("JSON");
     let mut found = BTreeSet::new();
     strings(&grammar["rules"], &mut found);
     assert_same("grammar.js", &found, &words());
@@ -63,12 +79,19 @@ fn tree_sitter_grammar_keywords() {
 #[test]
 fn tree_sitter_highlight_keywords() {
     let query = file("tree-sitter-kit/queries/highlights.scm");
-    let from = query.find("; ---- Keywords").expect("a section with keywords");
-    let to = query.find("; ---- Declarations").expect("a section with declarations");
+    let from = query
+        .find("; ---- Keywords")
+        .expect("a section with keywords");
+    let to = query
+        .find("; ---- Declarations")
+        .expect("a section with declarations");
     let mut found = quoted_words(&query[from..to]);
     // These keywords are nodes.
     found.extend(
-        ["true", "false", "none"].into_iter().filter(|word| query.contains(&format!("({word})"))).map(str::to_owned),
+        ["true", "false", "none"]
+            .into_iter()
+            .filter(|word| query.contains(&format!("({word})")))
+            .map(str::to_owned),
     );
     assert_same("queries/highlights.scm", &found, &words());
 }
@@ -76,16 +99,24 @@ fn tree_sitter_highlight_keywords() {
 #[test]
 fn tree_sitter_highlight_built_in_names() {
     let query = file("tree-sitter-kit/queries/highlights.scm");
-    let names: Vec<String> = kit_compiler::BUILT_IN_NAMES.iter().map(|name| format!("\"{name}\"")).collect();
-    assert!(query.contains(&format!("(#any-of? @variable.builtin {})", names.join(" "))), "{names:?}");
+    let names: Vec<String> = kit_compiler::BUILT_IN_NAMES
+        .iter()
+        .map(|name| format!("\"{name}\""))
+        .collect();
+    assert!(
+        query.contains(&format!("(#any-of? @variable.builtin {})", names.join(" "))),
+        "{names:?}"
+    );
 }
 
 #[test]
 fn tree_sitter_grammar_units() {
     let grammar = file("tree-sitter-kit/grammar.js");
     let line = |rule: &str| {
-        let line =
-            grammar.lines().find(|line| line.trim_start().starts_with(rule)).unwrap_or_else(|| panic!("no {rule}"));
+        let line = grammar
+            .lines()
+            .find(|line| line.trim_start().starts_with(rule))
+            .unwrap_or_else(|| panic!("no {rule}"));
         let units = line.split(['(', ')']).nth(3).unwrap_or_default();
         units.split('|').map(str::to_owned).collect::<BTreeSet<_>>()
     };
@@ -94,26 +125,37 @@ fn tree_sitter_grammar_units() {
     assert_same(
         "grammar.js",
         &found,
-        &kit_lang::literal::units().filter(|unit| *unit != "%").map(str::to_owned).collect(),
+        &kit_lang::literal::units()
+            .filter(|unit| *unit != "%")
+            .map(str::to_owned)
+            .collect(),
     );
 }
 
 /// The text between two markers.
 fn between<'t>(text: &'t str, from: &str, to: &str) -> &'t str {
     let start = text.find(from).unwrap_or_else(|| panic!("no `{from}`")) + from.len();
-    let length = text[start..].find(to).unwrap_or_else(|| panic!("no `{to}` behind `{from}`"));
+    let length = text[start..]
+        .find(to)
+        .unwrap_or_else(|| panic!("no `{to}` behind `{from}`"));
     &text[start..start + length]
 }
 
 /// The alternatives of the first group in a regular expression.
 fn alternatives(expression: &str) -> BTreeSet<String> {
-    let inner =
-        expression.split(['(', ')']).find(|part| part.contains('|') && !part.starts_with('?')).unwrap_or_default();
+    let inner = expression
+        .split(['(', ')'])
+        .find(|part| part.contains('|') && !part.starts_with('?'))
+        .unwrap_or_default();
     inner.split('|').map(str::to_owned).collect()
 }
 
 fn of_class(class: KeywordClass) -> BTreeSet<String> {
-    KEYWORDS.iter().filter(|keyword| keyword.class == class).map(|keyword| keyword.word.to_owned()).collect()
+    KEYWORDS
+        .iter()
+        .filter(|keyword| keyword.class == class)
+        .map(|keyword| keyword.word.to_owned())
+        .collect()
 }
 
 fn names(list: &[&str]) -> BTreeSet<String> {
@@ -122,20 +164,51 @@ fn names(list: &[&str]) -> BTreeSet<String> {
 
 #[test]
 fn vscode_grammar_keywords() {
-    let grammar: Value = serde_json::from_str(&file("vscode/syntaxes/kit.tmLanguage.json")).expect("JSON");
-    let rule =
-        |name: &str| grammar["repository"][name]["match"].as_str().unwrap_or_else(|| panic!("no {name}")).to_owned();
+    let grammar: Value =
+        serde_json::from_str(&file("vscode/syntaxes/kit.tmLanguage.json")).expect("JSON");
+    let rule = |name: &str| {
+        grammar["repository"][name]["match"]
+            .as_str()
+            .unwrap_or_else(|| panic!("no {name}"))
+            .to_owned()
+    };
     let words_of = |name: &str| {
         // Skip the group that matches the start of the line.
         alternatives(rule(name).trim_start_matches(r"(?:^\s*|(?<=\{)\s*)"))
     };
-    assert_same("kit.tmLanguage.json", &words_of("declaration-words"), &of_class(KeywordClass::Declaration));
-    assert_same("kit.tmLanguage.json", &words_of("part-words"), &of_class(KeywordClass::Part));
-    assert_same("kit.tmLanguage.json", &words_of("control-words"), &of_class(KeywordClass::Control));
-    assert_same("kit.tmLanguage.json", &words_of("constant-words"), &of_class(KeywordClass::Constant));
-    assert_same("kit.tmLanguage.json", &words_of("built-in-types"), &names(kit_compiler::BUILT_IN_TYPES));
-    assert_same("kit.tmLanguage.json", &words_of("built-in-names"), &names(&kit_compiler::BUILT_IN_NAMES));
-    let quantities = grammar["repository"]["quantities"]["patterns"][0]["match"].as_str().expect("an expression");
+    assert_same(
+        "kit.tmLanguage.json",
+        &words_of("declaration-words"),
+        &of_class(KeywordClass::Declaration),
+    );
+    assert_same(
+        "kit.tmLanguage.json",
+        &words_of("part-words"),
+        &of_class(KeywordClass::Part),
+    );
+    assert_same(
+        "kit.tmLanguage.json",
+        &words_of("control-words"),
+        &of_class(KeywordClass::Control),
+    );
+    assert_same(
+        "kit.tmLanguage.json",
+        &words_of("constant-words"),
+        &of_class(KeywordClass::Constant),
+    );
+    assert_same(
+        "kit.tmLanguage.json",
+        &words_of("built-in-types"),
+        &names(kit_compiler::BUILT_IN_TYPES),
+    );
+    assert_same(
+        "kit.tmLanguage.json",
+        &words_of("built-in-names"),
+        &names(&kit_compiler::BUILT_IN_NAMES),
+    );
+    let quantities = grammar["repository"]["quantities"]["patterns"][0]["match"]
+        .as_str()
+        .expect("an expression");
     assert_same(
         "kit.tmLanguage.json",
         &alternatives(quantities),
@@ -148,31 +221,66 @@ fn vim_syntax_keywords() {
     let syntax = file("vim/syntax/kit.vim");
     let words_of = |group: &str| {
         let line = between(&syntax, &format!("syn match {group} "), "\n");
-        between(line, r"\%(", r"\)").split(r"\|").map(str::to_owned).collect::<BTreeSet<_>>()
+        between(line, r"\%(", r"\)")
+            .split(r"\|")
+            .map(str::to_owned)
+            .collect::<BTreeSet<_>>()
     };
-    assert_same("syntax/kit.vim", &words_of("kitDeclaration"), &of_class(KeywordClass::Declaration));
-    assert_same("syntax/kit.vim", &words_of("kitPart"), &of_class(KeywordClass::Part));
-    assert_same("syntax/kit.vim", &words_of("kitControl"), &of_class(KeywordClass::Control));
-    assert_same("syntax/kit.vim", &words_of("kitConstant"), &of_class(KeywordClass::Constant));
-    assert_same("syntax/kit.vim", &words_of("kitBuiltIn"), &names(&kit_compiler::BUILT_IN_NAMES));
+    assert_same(
+        "syntax/kit.vim",
+        &words_of("kitDeclaration"),
+        &of_class(KeywordClass::Declaration),
+    );
+    assert_same(
+        "syntax/kit.vim",
+        &words_of("kitPart"),
+        &of_class(KeywordClass::Part),
+    );
+    assert_same(
+        "syntax/kit.vim",
+        &words_of("kitControl"),
+        &of_class(KeywordClass::Control),
+    );
+    assert_same(
+        "syntax/kit.vim",
+        &words_of("kitConstant"),
+        &of_class(KeywordClass::Constant),
+    );
+    assert_same(
+        "syntax/kit.vim",
+        &words_of("kitBuiltIn"),
+        &names(&kit_compiler::BUILT_IN_NAMES),
+    );
     let types = kit_compiler::BUILT_IN_TYPES.join(r"\|");
-    let lines = syntax.lines().filter(|line| line.starts_with("syn match kitBuiltInType "));
+    let lines = syntax
+        .lines()
+        .filter(|line| line.starts_with("syn match kitBuiltInType "));
     assert!(
         lines.clone().count() > 0 && lines.clone().all(|line| line.contains(&types)),
         "syntax/kit.vim lacks {types}"
     );
     let units: BTreeSet<String> = kit_lang::literal::units().map(str::to_owned).collect();
-    let mut found: BTreeSet<String> = between(&syntax, r"syn match kitQuantity /\%(\w\|\.\)\@1<!\d\+\%(", r"\)")
-        .split(r"\|")
-        .map(str::to_owned)
-        .collect();
+    let mut found: BTreeSet<String> = between(
+        &syntax,
+        r"syn match kitQuantity /\%(\w\|\.\)\@1<!\d\+\%(",
+        r"\)",
+    )
+    .split(r"\|")
+    .map(str::to_owned)
+    .collect();
     found.extend(syntax.contains(r"\d\+%/").then(|| "%".to_owned()));
     assert_same("syntax/kit.vim", &found, &units);
 }
 
 #[test]
 fn helix_queries_are_valid() {
-    let queries = ["highlights", "locals", "injections", "indents", "textobjects"];
+    let queries = [
+        "highlights",
+        "locals",
+        "injections",
+        "indents",
+        "textobjects",
+    ];
     let mut highlighting = String::new();
     for name in queries {
         let query = file(&format!("helix/queries/kit/{name}.scm"));
@@ -188,7 +296,10 @@ fn helix_queries_are_valid() {
     let query = file("helix/queries/kit/highlights.scm");
     let mut found = quoted_words(between(&query, "; ---- Keywords", "; ---- Declarations"));
     found.extend(
-        ["true", "false", "none"].into_iter().filter(|word| query.contains(&format!("({word})"))).map(str::to_owned),
+        ["true", "false", "none"]
+            .into_iter()
+            .filter(|word| query.contains(&format!("({word})")))
+            .map(str::to_owned),
     );
     assert_same("helix/queries/kit/highlights.scm", &found, &words());
 }
@@ -197,7 +308,9 @@ fn helix_queries_are_valid() {
 #[test]
 fn helix_highlights_match_tree_sitter() {
     fn nodes(query: &str) -> Vec<String> {
-        let lines = query.lines().filter(|line| !line.trim_start().starts_with(';') && !line.trim().is_empty());
+        let lines = query
+            .lines()
+            .filter(|line| !line.trim_start().starts_with(';') && !line.trim().is_empty());
         let without_names = |line: &str| {
             line.split_whitespace()
                 .map(|part| part.split('@').next().unwrap_or_default().to_owned())
@@ -233,7 +346,11 @@ fn filled(body: &str) -> String {
                     }
                 }
                 if is_choice {
-                    value = value.split([',', '|']).next().unwrap_or_default().to_owned();
+                    value = value
+                        .split([',', '|'])
+                        .next()
+                        .unwrap_or_default()
+                        .to_owned();
                 }
                 out.push_str(&value);
                 values.insert(number, value);
@@ -255,20 +372,31 @@ fn vscode_snippets_are_valid_and_formatted() {
     assert!(snippets.len() > 10);
     for (name, snippet) in snippets {
         let body = match &snippet["body"] {
-            Value::Array(lines) => lines.iter().filter_map(Value::as_str).collect::<Vec<_>>().join("\n"),
+            Value::Array(lines) => lines
+                .iter()
+                .filter_map(Value::as_str)
+                .collect::<Vec<_>>()
+                .join("\n"),
             line => line.as_str().expect("a line").to_owned(),
         };
         let text = filled(&body);
         // Group items need a group around them.
         let in_group = text.starts_with("member") || text.starts_with("for ");
         let text = if in_group {
-            format!("group g: swarm.Worker {{\n  {}\n}}\n", text.replace('\n', "\n  "))
+            format!(
+                "group g: swarm.Worker {{\n  {}\n}}\n",
+                text.replace('\n', "\n  ")
+            )
         } else {
             format!("{text}\n")
         };
         assert!(!kit_lang::parse(&text).has_errors(), "{name}:\n{text}");
         if name != "Resource" {
-            assert_eq!(kit_lang::format(&text).ok().as_deref(), Some(text.as_str()), "{name}");
+            assert_eq!(
+                kit_lang::format(&text).ok().as_deref(),
+                Some(text.as_str()),
+                "{name}"
+            );
         }
     }
 }

@@ -1,5 +1,5 @@
-//! The disk of a member's volume, if the provider only attaches it. It is found independently of its device name, formatted once while it is new and
-//! blank, and mounted.
+//! The disk of a member's volume, if the provider only attaches it. It is found independently of
+//! its device name, formatted once while it is new and blank, and mounted.
 
 mod content;
 mod find;
@@ -28,10 +28,12 @@ use watch::{SEARCH_INTERVAL, Watch};
 
 use super::steps::Steps;
 
-/// Timeout for the disk to appear. A cloud attaches it once the machine runs, which may take minutes.
+/// Timeout for the disk to appear. A cloud attaches it once the machine runs, which may take
+/// minutes.
 const TIME_LIMIT: Duration = Duration::from_secs(300);
 
-/// File that records which disk was mounted, in the directory of the boot document, on the root disk.
+/// File that records which disk was mounted, in the directory of the boot document, on the root
+/// disk.
 const MOUNTED: &str = "disk.json";
 
 /// Maximum size of this file, in bytes.
@@ -77,7 +79,10 @@ impl MountedDisk {
         match self.how {
             Outcome::AlreadyMounted => steps.is("boot-disk", format!("{label} is mounted")),
             Outcome::Mounted => steps.did("boot-disk", format!("mounted {label}")),
-            Outcome::Formatted => steps.did("boot-disk", format!("formatted and mounted the new {label}")),
+            Outcome::Formatted => steps.did(
+                "boot-disk",
+                format!("formatted and mounted the new {label}"),
+            ),
         }
     }
 }
@@ -102,11 +107,25 @@ struct Mounted {
 
 impl<'a> Disk<'a> {
     /// Returns the disk of the machine with the boot document `document` at `path`.
-    pub(super) fn of(document: &BootDocument, path: &Path, disk: &'a BootDisk, place: &'a Path) -> Self {
+    pub(super) fn of(
+        document: &BootDocument,
+        path: &Path,
+        disk: &'a BootDisk,
+        place: &'a Path,
+    ) -> Self {
         let name = DiskName::of(&document.uid, &document.address);
         let memory = path.with_file_name(MOUNTED);
-        let (shown, time_limit, search_interval) = (DevicePaths::of_linux(), TIME_LIMIT, SEARCH_INTERVAL);
-        Self { disk, name, place, memory, shown, time_limit, search_interval }
+        let (shown, time_limit, search_interval) =
+            (DevicePaths::of_linux(), TIME_LIMIT, SEARCH_INTERVAL);
+        Self {
+            disk,
+            name,
+            place,
+            memory,
+            shown,
+            time_limit,
+            search_interval,
+        }
     }
 
     /// Returns the disk of the member's data volume.
@@ -118,27 +137,46 @@ impl<'a> Disk<'a> {
         }
     }
 
-    /// Mounts the disk. `mounted` is true if something is mounted there already, which is then only checked.
+    /// Mounts the disk. `mounted` is true if something is mounted there already, which is then only
+    /// checked.
     pub(super) async fn mount(&self, mounted: bool) -> Result<MountedDisk, OperatorError> {
         let mut unresponsive = UnresponsiveDisks::default();
         let (at, copies) = self.wait_for_disk(&mut unresponsive).await?;
         let device_name = at.device.display().to_string();
         let failed = |why: String| {
-            OperatorError::new(codes::NO_VOLUME, format!("disk {} ({device_name}): {why}", self.disk.serial))
+            OperatorError::new(
+                codes::NO_VOLUME,
+                format!("disk {} ({device_name}): {why}", self.disk.serial),
+            )
         };
         let copies = copies.iter().map(|copy| {
-            format!("{} also has the label {}: it is a copy, and is ignored", copy.display_name(), self.name.label)
+            format!(
+                "{} also has the label {}: it is a copy, and is ignored",
+                copy.display_name(),
+                self.name.label
+            )
         });
-        let silent = unresponsive.silent().filter(|disk| disk.number != at.number).map(|disk| {
-            let seconds = superblock::READ_TIMEOUT.as_secs();
-            format!("{} did not answer within {seconds} s, and is ignored; it may be defective", disk.display_name())
-        });
+        let silent = unresponsive
+            .silent()
+            .filter(|disk| disk.number != at.number)
+            .map(|disk| {
+                let seconds = superblock::READ_TIMEOUT.as_secs();
+                format!(
+                    "{} did not answer within {seconds} s, and is ignored; it may be defective",
+                    disk.display_name()
+                )
+            });
         let mut warnings: Vec<String> = copies.chain(silent).collect();
         if mounted {
             self.check_mounted(&at)?;
             let grown = grow(&device_name, &mut warnings).await;
             warnings.extend(self.low_space_warning());
-            return Ok(MountedDisk { how: Outcome::AlreadyMounted, device: device_name, grown, warnings });
+            return Ok(MountedDisk {
+                how: Outcome::AlreadyMounted,
+                device: device_name,
+                grown,
+                warnings,
+            });
         }
         if is_read_only(&at) {
             let why = "it is read-only; the provider attached it that way, or it failed: check the kernel's log";
@@ -146,35 +184,58 @@ impl<'a> Disk<'a> {
         }
         let content = content::observe(&at.device).await.map_err(failed)?;
         let was_mounted = self.was_mounted()?;
-        let how = match decide(self.disk, &self.name, &content.found, content.bytes, was_mounted) {
+        let how = match decide(
+            self.disk,
+            &self.name,
+            &content.found,
+            content.bytes,
+            was_mounted,
+        ) {
             DiskStep::Format => Outcome::Formatted,
             DiskStep::Mount => Outcome::Mounted,
             DiskStep::Refuse(why) => return Err(self.refused(&device_name, &why, &content)),
         };
-        if let Some(whole) = content.file_system_bytes.filter(|whole| *whole > content.bytes) {
-            let why = format!("it is truncated: its file system has {whole} bytes, the disk only {}", content.bytes);
-            return Err(
-                failed(why).with_help("nothing was changed; check that the provider attached the complete volume")
+        if let Some(whole) = content
+            .file_system_bytes
+            .filter(|whole| *whole > content.bytes)
+        {
+            let why = format!(
+                "it is truncated: its file system has {whole} bytes, the disk only {}",
+                content.bytes
             );
+            return Err(failed(why).with_help(
+                "nothing was changed; check that the provider attached the complete volume",
+            ));
         }
         if how == Outcome::Formatted {
-            tools::make(&device_name, &self.name.label, &self.name.uuid).await.map_err(failed)?;
+            tools::make(&device_name, &self.name.label, &self.name.uuid)
+                .await
+                .map_err(failed)?;
         }
         match tools::check(&device_name).await.map_err(failed)? {
             Check::Intact => {}
             Check::Damaged(why) => {
-                let error = failed(format!("its file system is damaged, and was not changed: {why}"));
+                let error = failed(format!(
+                    "its file system is damaged, and was not changed: {why}"
+                ));
                 return Err(error.with_help(format!(
                     "make a snapshot first; then repair it with `e2fsck -f {device_name}`, and run `kitc boot`"
                 )));
             }
         }
         fs::create_dir_all(self.place).map_err(|error| failed(error.to_string()))?;
-        tools::mount(&device_name, &self.place.display().to_string()).await.map_err(failed)?;
+        tools::mount(&device_name, &self.place.display().to_string())
+            .await
+            .map_err(failed)?;
         self.record_mount()?;
         let grown = how == Outcome::Mounted && grow(&device_name, &mut warnings).await;
         warnings.extend(self.low_space_warning());
-        Ok(MountedDisk { how, device: device_name, grown, warnings })
+        Ok(MountedDisk {
+            how,
+            device: device_name,
+            grown,
+            warnings,
+        })
     }
 
     /// Waits for the disk. Returns it with its copies.
@@ -190,16 +251,29 @@ impl<'a> Disk<'a> {
                 SearchResult::One { disk, copies } => return Ok((disk, copies)),
                 SearchResult::Many { by, disks } => {
                     let shown = list(&disks);
-                    let why = format!("several disks match {} by {by}: {shown}; none is used", self.disk.serial);
+                    let why = format!(
+                        "several disks match {} by {by}: {shown}; none is used",
+                        self.disk.serial
+                    );
                     return Err(OperatorError::new(codes::WRONG_VOLUME, why)
                         .with_help("nothing was changed; detach the copies"));
                 }
                 SearchResult::None(others) => others,
             };
-            let Some(left) = self.time_limit.checked_sub(begun.elapsed()).filter(|left| !left.is_zero()) else {
+            let Some(left) = self
+                .time_limit
+                .checked_sub(begun.elapsed())
+                .filter(|left| !left.is_zero())
+            else {
                 let (serial, seconds) = (&self.disk.serial, self.time_limit.as_secs());
-                let shown = if others.is_empty() { "none".to_owned() } else { list(&others) };
-                let why = format!("disk {serial} is not attached after {seconds} s; Docker is not started");
+                let shown = if others.is_empty() {
+                    "none".to_owned()
+                } else {
+                    list(&others)
+                };
+                let why = format!(
+                    "disk {serial} is not attached after {seconds} s; Docker is not started"
+                );
                 return Err(OperatorError::new(codes::NO_VOLUME, why).with_help(format!(
                     "check that the provider attached {serial} to this machine; its disks: {shown}"
                 )));
@@ -218,7 +292,8 @@ impl<'a> Disk<'a> {
         }
         let serial = &self.disk.serial;
         let number = format!("{}:{}", major(mounted.dev()), minor(mounted.dev()));
-        let why = format!("the file system at {place} (device {number}) is not disk {serial} ({device})");
+        let why =
+            format!("the file system at {place} (device {number}) is not disk {serial} ({device})");
         Err(OperatorError::new(codes::WRONG_VOLUME, why)
             .with_help(format!("check /etc/fstab, unmount {place}, and run `kitc boot`, which mounts the disk itself")))
     }
@@ -239,8 +314,10 @@ impl<'a> Disk<'a> {
     fn low_space_warning(&self) -> Option<String> {
         const MIB: u64 = 1 << 20;
         let space = statvfs(self.place).ok()?;
-        let (all, free) =
-            (space.f_blocks.saturating_mul(space.f_frsize), space.f_bavail.saturating_mul(space.f_frsize));
+        let (all, free) = (
+            space.f_blocks.saturating_mul(space.f_frsize),
+            space.f_bavail.saturating_mul(space.f_frsize),
+        );
         (free < all / 100 * LOW_SPACE_PERCENT).then(|| {
             let (serial, free, all) = (&self.disk.serial, free / MIB, all / MIB);
             format!("disk {serial} is nearly full: {free} MiB of {all} MiB free; Docker fails without space")
@@ -249,10 +326,11 @@ impl<'a> Disk<'a> {
 
     /// True if this machine mounted this disk in an earlier boot.
     fn was_mounted(&self) -> Result<bool, OperatorError> {
-        let record_path =
-            atomic_file::read_limited(&self.memory, MAX_MOUNTED_BYTES).map_err(|error| self.record_error(&error))?;
+        let record_path = atomic_file::read_limited(&self.memory, MAX_MOUNTED_BYTES)
+            .map_err(|error| self.record_error(&error))?;
         // An unreadable record was never completed, so the disk was not mounted.
-        let record_path = record_path.and_then(|bytes| serde_json::from_slice::<Mounted>(&bytes).ok());
+        let record_path =
+            record_path.and_then(|bytes| serde_json::from_slice::<Mounted>(&bytes).ok());
         Ok(record_path.is_some_and(|record_path| record_path == self.mounted()))
     }
 
@@ -260,32 +338,53 @@ impl<'a> Disk<'a> {
         if self.was_mounted()? {
             return Ok(());
         }
-        let bytes = serde_json::to_vec(&self.mounted()).map_err(|error| self.record_error(&error.into()))?;
+        let bytes = serde_json::to_vec(&self.mounted())
+            .map_err(|error| self.record_error(&error.into()))?;
         atomic_file::replace(&self.memory, &bytes).map_err(|error| self.record_error(&error))
     }
 
     fn mounted(&self) -> Mounted {
-        Mounted { serial: self.disk.serial.clone(), uuid: self.name.uuid.clone() }
+        Mounted {
+            serial: self.disk.serial.clone(),
+            uuid: self.name.uuid.clone(),
+        }
     }
 
     fn record_error(&self, error: &std::io::Error) -> OperatorError {
-        OperatorError::new(codes::STATE_UNREADABLE, format!("{}: {error}", self.memory.display()))
+        OperatorError::new(
+            codes::STATE_UNREADABLE,
+            format!("{}: {error}", self.memory.display()),
+        )
     }
 }
 
-/// Grows a mounted file system to the size of its device. An error is only a warning: the member works with the former size.
+/// Grows a mounted file system to the size of its device. An error is only a warning: the member
+/// works with the former size.
 async fn grow(device: &str, warnings: &mut Vec<String>) -> bool {
     let grown = tools::grow(device).await;
-    warnings.extend(grown.as_ref().err().map(|why| format!("the file system on {device} cannot grow: {why}")));
+    warnings.extend(
+        grown
+            .as_ref()
+            .err()
+            .map(|why| format!("the file system on {device} cannot grow: {why}")),
+    );
     grown.unwrap_or_default()
 }
 
 /// True if the kernel reports the disk as read-only.
 fn is_read_only(at: &AttachedDisk) -> bool {
-    let path = format!("/sys/dev/block/{}:{}/ro", major(at.number), minor(at.number));
+    let path = format!(
+        "/sys/dev/block/{}:{}/ro",
+        major(at.number),
+        minor(at.number)
+    );
     fs::read_to_string(path).is_ok_and(|printed| printed.trim() == "1")
 }
 
 fn list(disks: &[AttachedDisk]) -> String {
-    disks.iter().map(AttachedDisk::display_name).collect::<Vec<_>>().join(", ")
+    disks
+        .iter()
+        .map(AttachedDisk::display_name)
+        .collect::<Vec<_>>()
+        .join(", ")
 }

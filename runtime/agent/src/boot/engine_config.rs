@@ -18,7 +18,9 @@ pub(super) struct EngineConfig {
 
 impl EngineConfig {
     pub(super) fn at(path: &Path) -> Self {
-        Self { path: path.to_owned() }
+        Self {
+            path: path.to_owned(),
+        }
     }
 
     /// Returns true if the labels of this machine are in it: Docker was started here before.
@@ -31,27 +33,34 @@ impl EngineConfig {
         self.write(Some(document))
     }
 
-    /// Removes Kit's labels. An empty list stays, because Docker keeps its labels when it reloads a file without that setting. Returns false if
-    /// there are none.
+    /// Removes Kit's labels. An empty list stays, because Docker keeps its labels when it reloads a
+    /// file without that setting. Returns false if there are none.
     pub(super) fn remove_labels(&self) -> Result<bool, OperatorError> {
         self.write(None)
     }
 
     fn write(&self, document: Option<&BootDocument>) -> Result<bool, OperatorError> {
-        let Some(text) = self.labelled(document)? else { return Ok(false) };
-        atomic_file::replace_config(&self.path, &text).map_err(|error| self.failed(&error.to_string()))?;
+        let Some(text) = self.labelled(document)? else {
+            return Ok(false);
+        };
+        atomic_file::replace_config(&self.path, &text)
+            .map_err(|error| self.failed(&error.to_string()))?;
         Ok(true)
     }
 
     fn failed(&self, why: &str) -> OperatorError {
-        OperatorError::new(codes::ENGINE_NOT_STARTED, format!("{}: {why}", self.path.display()))
+        OperatorError::new(
+            codes::ENGINE_NOT_STARTED,
+            format!("{}: {why}", self.path.display()),
+        )
     }
 
-    /// Returns the file with the labels of this machine, or without any of Kit. None if it is like that already.
+    /// Returns the file with the labels of this machine, or without any of Kit. None if it is like
+    /// that already.
     fn labelled(&self, document: Option<&BootDocument>) -> Result<Option<Vec<u8>>, OperatorError> {
         let failed = |why: String| self.failed(&why);
-        let bytes =
-            atomic_file::read_limited(&self.path, MAX_CONFIG_BYTES).map_err(|error| failed(error.to_string()))?;
+        let bytes = atomic_file::read_limited(&self.path, MAX_CONFIG_BYTES)
+            .map_err(|error| failed(error.to_string()))?;
         let mut config: Map<String, Value> = match &bytes {
             Some(bytes) if !bytes.trim_ascii().is_empty() => {
                 serde_json::from_slice(bytes).map_err(|error| failed(error.to_string()))?
@@ -66,18 +75,33 @@ impl EngineConfig {
         let before = labels.clone();
         let names = [UID_LABEL, ADDRESS_LABEL, GENERATION_LABEL];
         let is_ours = |label: &Value| {
-            let name = label.as_str().and_then(|label| label.split_once('=')).map(|(name, _)| name);
+            let name = label
+                .as_str()
+                .and_then(|label| label.split_once('='))
+                .map(|(name, _)| name);
             name.is_some_and(|name| names.contains(&name))
         };
         labels.retain(|label| !is_ours(label));
-        let values =
-            document.into_iter().flat_map(|it| [it.uid.to_string(), it.address.to_string(), it.generation.to_string()]);
-        labels.extend(names.iter().zip(values).map(|(name, value)| Value::String(format!("{name}={value}"))));
+        let values = document.into_iter().flat_map(|it| {
+            [
+                it.uid.to_string(),
+                it.address.to_string(),
+                it.generation.to_string(),
+            ]
+        });
+        labels.extend(
+            names
+                .iter()
+                .zip(values)
+                .map(|(name, value)| Value::String(format!("{name}={value}"))),
+        );
         if labels == before {
             return Ok(None);
         }
         config.insert(LABELS.to_owned(), Value::Array(labels));
-        serde_json::to_vec_pretty(&config).map(Some).map_err(|error| failed(error.to_string()))
+        serde_json::to_vec_pretty(&config)
+            .map(Some)
+            .map_err(|error| failed(error.to_string()))
     }
 }
 
@@ -111,11 +135,23 @@ mod tests {
         let config = EngineConfig::at(&path);
         assert!(config.add_labels(&document).unwrap());
         assert!(!config.add_labels(&document).unwrap());
-        fs::write(&path, r#"{"log-level":"warn","labels":["rack=7","kit.generation=3"]}"#).unwrap();
+        fs::write(
+            &path,
+            r#"{"log-level":"warn","labels":["rack=7","kit.generation=3"]}"#,
+        )
+        .unwrap();
         assert!(config.add_labels(&document).unwrap());
         let written: Value = serde_json::from_slice(&fs::read(&path).unwrap()).unwrap();
-        let labels = ["rack=7", "kit.uid=u", "kit.address=managers.m1", "kit.generation=4"];
-        assert_eq!(written, serde_json::json!({ "log-level": "warn", "labels": labels }));
+        let labels = [
+            "rack=7",
+            "kit.uid=u",
+            "kit.address=managers.m1",
+            "kit.generation=4",
+        ];
+        assert_eq!(
+            written,
+            serde_json::json!({ "log-level": "warn", "labels": labels })
+        );
         for torn in ["{", "[]", r#"{"labels":"rack=7"}"#] {
             fs::write(&path, torn).unwrap();
             let error = config.add_labels(&document).unwrap_err();

@@ -1,4 +1,5 @@
-//! Docker on a machine that boots. It may run only with the labels of this member and with its data on the volume.
+//! Docker on a machine that boots. It may run only with the labels of this member and with its data
+//! on the volume.
 
 use std::io;
 use std::time::Duration;
@@ -11,35 +12,43 @@ use tokio::time::{Instant, sleep, timeout};
 use super::engine_config::EngineConfig;
 use super::{ENGINE_TIMEOUT, Machine, POLL_INTERVAL};
 
-/// Timeout for a running Docker to return its labels. A busy one answers later, and must not be stopped with its containers.
+/// Timeout for a running Docker to return its labels. A busy one answers later, and must not be
+/// stopped with its containers.
 const BUSY_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Timeout of one request for the labels. Docker waits up to 20 s for a Swarm leader before it answers (`swarmRequestTimeout` in moby); after a shorter
-/// timeout, the boot would stop a working manager.
+/// Timeout of one request for the labels. Docker waits up to 20 s for a Swarm leader before it
+/// answers (`swarmRequestTimeout` in moby); after a shorter timeout, the boot would stop a working
+/// manager.
 const INFO_TIMEOUT: Duration = Duration::from_secs(25);
 
 /// Timeout for connecting to Docker's socket. The kernel accepts the connection.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 
 impl Machine<'_> {
-    /// Returns true if Docker runs with the labels of this member and with its data on the volume. Stops it otherwise, also if it does not answer:
-    /// it may use the root disk, and the volume must not be mounted over its data.
+    /// Returns true if Docker runs with the labels of this member and with its data on the volume.
+    /// Stops it otherwise, also if it does not answer: it may use the root disk, and the volume
+    /// must not be mounted over its data.
     pub(super) async fn engine_is_ours(&mut self) -> Result<bool, OperatorError> {
         let Some(identity) = self.engine_labels().await else {
             let stopped = self.stop_engine().await;
             // An error does not matter if Docker does not run: its unit may be missing.
             if self.engine_listens().await {
                 stopped?;
-                self.steps.did("boot-engine", "stopped Docker, because it did not answer".to_owned());
+                self.steps.did(
+                    "boot-engine",
+                    "stopped Docker, because it did not answer".to_owned(),
+                );
             }
             return Ok(false);
         };
-        let ours = self.is_ours(&identity) && (!self.document.has_volume || self.state_volume.observe()?.mounted);
+        let ours = self.is_ours(&identity)
+            && (!self.document.has_volume || self.state_volume.observe()?.mounted);
         if !ours {
             self.stop_engine().await?;
             self.steps.did(
                 "boot-engine",
-                "stopped Docker, because it ran without the labels or the volume of this member".to_owned(),
+                "stopped Docker, because it ran without the labels or the volume of this member"
+                    .to_owned(),
             );
         }
         Ok(ours)
@@ -62,8 +71,12 @@ impl Machine<'_> {
     /// True if Docker listens at its socket, or that is unknown.
     pub(super) async fn engine_listens(&self) -> bool {
         let connection = timeout(CONNECT_TIMEOUT, UnixStream::connect(&self.paths.socket)).await;
-        let is_closed =
-            |error: &io::Error| matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::ConnectionRefused);
+        let is_closed = |error: &io::Error| {
+            matches!(
+                error.kind(),
+                io::ErrorKind::NotFound | io::ErrorKind::ConnectionRefused
+            )
+        };
         !matches!(connection, Ok(Err(error)) if is_closed(&error))
     }
 
@@ -83,25 +96,37 @@ impl Machine<'_> {
     }
 
     pub(super) async fn stop_engine(&self) -> Result<(), OperatorError> {
-        self.services
-            .stop()
-            .await
-            .map_err(|why| OperatorError::new(codes::ENGINE_NOT_STARTED, format!("cannot stop Docker: {why}")))
+        self.services.stop().await.map_err(|why| {
+            OperatorError::new(
+                codes::ENGINE_NOT_STARTED,
+                format!("cannot stop Docker: {why}"),
+            )
+        })
     }
 
-    /// Starts Docker with the labels of this member, and checks them. Otherwise, a Docker with another configuration could join the Swarm.
+    /// Starts Docker with the labels of this member, and checks them. Otherwise, a Docker with
+    /// another configuration could join the Swarm.
     pub(super) async fn start_engine(&mut self) -> Result<(), OperatorError> {
         let config = EngineConfig::at(&self.paths.engine_config);
         self.move_containerd().await;
         if config.add_labels(&self.document)? {
-            self.steps.did("boot-labels", "added the labels of this member to Docker's configuration".to_owned());
+            self.steps.did(
+                "boot-labels",
+                "added the labels of this member to Docker's configuration".to_owned(),
+            );
         } else {
-            self.steps.is("boot-labels", "Docker's configuration has the labels of this member".to_owned());
+            self.steps.is(
+                "boot-labels",
+                "Docker's configuration has the labels of this member".to_owned(),
+            );
         }
         let log = self.services.engine_log();
         let failed = |why: String| {
-            OperatorError::new(codes::ENGINE_NOT_STARTED, format!("Docker does not start: {why}"))
-                .with_help(format!("see its log: {log}"))
+            OperatorError::new(
+                codes::ENGINE_NOT_STARTED,
+                format!("Docker does not start: {why}"),
+            )
+            .with_help(format!("see its log: {log}"))
         };
         self.services.start().await.map_err(failed)?;
         // The `setup` script may have installed a Docker with other API versions.
@@ -111,7 +136,10 @@ impl Machine<'_> {
             match self.engine.identity(INFO_TIMEOUT).await {
                 Ok(identity) => break identity,
                 Err(error) if begun.elapsed() > ENGINE_TIMEOUT => {
-                    return Err(failed(format!("no answer within {} s: {error}", ENGINE_TIMEOUT.as_secs())));
+                    return Err(failed(format!(
+                        "no answer within {} s: {error}",
+                        ENGINE_TIMEOUT.as_secs()
+                    )));
                 }
                 Err(_) => sleep(POLL_INTERVAL).await,
             }
@@ -135,11 +163,18 @@ impl Machine<'_> {
         Ok(())
     }
 
-    /// Returns an error if Docker uses nftables: overlay networks need iptables, and dockerd does not start with nftables once it is in a Swarm
-    /// (Docker's documentation of version 29, "Docker with nftables").
+    /// Returns an error if Docker uses nftables: overlay networks need iptables, and dockerd does
+    /// not start with nftables once it is in a Swarm (Docker's documentation of version 29, "Docker
+    /// with nftables").
     pub(super) async fn check_firewall(&self) -> Result<(), OperatorError> {
-        let Some(identity) = self.engine_labels().await else { return Ok(()) };
-        if !identity.firewall.as_ref().is_some_and(|driver| driver.starts_with("nftables")) {
+        let Some(identity) = self.engine_labels().await else {
+            return Ok(());
+        };
+        if !identity
+            .firewall
+            .as_ref()
+            .is_some_and(|driver| driver.starts_with("nftables"))
+        {
             return Ok(());
         }
         let why = "Docker uses the firewall backend nftables, which Swarm does not support";
@@ -193,7 +228,11 @@ mod tests {
     impl EngineService for WrittenDown {
         async fn stop(&self) -> Result<(), String> {
             self.asked.lock().unwrap().push("stop");
-            if self.cannot_stop { Err("a test".to_owned()) } else { Ok(()) }
+            if self.cannot_stop {
+                Err("a test".to_owned())
+            } else {
+                Ok(())
+            }
         }
 
         async fn start(&self) -> Result<(), String> {
@@ -208,7 +247,11 @@ mod tests {
             Ok(false)
         }
 
-        async fn install_boot_service(&self, _: &Service, _: Storage) -> Result<Option<bool>, String> {
+        async fn install_boot_service(
+            &self,
+            _: &Service,
+            _: Storage,
+        ) -> Result<Option<bool>, String> {
             Ok(None)
         }
 
@@ -255,13 +298,17 @@ mod tests {
             steps: Steps::new(&"managers.m1".into(), &NoEvents),
             document: document(),
             paths,
-            providers: &kit_provider::Registry { providers: &[], left_out: &[] },
+            providers: &kit_provider::Registry {
+                providers: &[],
+                left_out: &[],
+            },
             force_new_cluster: false,
             has_reported: false,
         }
     }
 
-    /// Starts a Docker Engine that does not answer the first `silent` requests, and then returns these labels.
+    /// Starts a Docker Engine that does not answer the first `silent` requests, and then returns
+    /// these labels.
     fn engine_at(socket: &Path, silent: usize, labels: &str) {
         engine_with_info(socket, silent, format!(r#""Labels":[{labels}]"#));
     }
@@ -284,9 +331,13 @@ mod tests {
                     continue;
                 }
                 let body = format!(r#"{{"ApiVersion":"1.52",{info}}}"#);
-                let head = "HTTP/1.1 200 x\r\nContent-Type: application/json\r\nConnection: close\r\n";
-                let _ =
-                    stream.write_all(format!("{head}Content-Length: {}\r\n\r\n{body}", body.len()).as_bytes()).await;
+                let head =
+                    "HTTP/1.1 200 x\r\nContent-Type: application/json\r\nConnection: close\r\n";
+                let _ = stream
+                    .write_all(
+                        format!("{head}Content-Length: {}\r\n\r\n{body}", body.len()).as_bytes(),
+                    )
+                    .await;
             }
         });
     }
@@ -296,39 +347,74 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn slow_engine_is_retried_and_hung_one_is_stopped() {
-        for (silent, labels, ours) in [(0, OURS, true), (1, OURS, true), (0, FORMER, false), (0, "", false)] {
+        for (silent, labels, ours) in [
+            (0, OURS, true),
+            (1, OURS, true),
+            (0, FORMER, false),
+            (0, "", false),
+        ] {
             let directory = tempfile::tempdir().unwrap();
-            let (paths, services) = (BootPaths::in_directory(directory.path()), WrittenDown::default());
+            let (paths, services) = (
+                BootPaths::in_directory(directory.path()),
+                WrittenDown::default(),
+            );
             engine_at(&paths.socket, silent, labels);
-            assert_eq!(machine(&paths, &services).engine_is_ours().await.unwrap(), ours, "{labels}");
+            assert_eq!(
+                machine(&paths, &services).engine_is_ours().await.unwrap(),
+                ours,
+                "{labels}"
+            );
             assert_eq!(services.asked(), if ours { vec![] } else { vec!["stop"] });
         }
         let directory = tempfile::tempdir().unwrap();
-        let (paths, services) = (BootPaths::in_directory(directory.path()), WrittenDown::default());
+        let (paths, services) = (
+            BootPaths::in_directory(directory.path()),
+            WrittenDown::default(),
+        );
         engine_at(&paths.socket, usize::MAX, OURS);
         assert!(!machine(&paths, &services).engine_is_ours().await.unwrap());
         assert_eq!(services.asked(), ["stop"]);
         // If Docker cannot be stopped, nothing is mounted over its data.
-        let cannot_stop = WrittenDown { cannot_stop: true, ..services };
-        let error = machine(&paths, &cannot_stop).engine_is_ours().await.unwrap_err();
+        let cannot_stop = WrittenDown {
+            cannot_stop: true,
+            ..services
+        };
+        let error = machine(&paths, &cannot_stop)
+            .engine_is_ours()
+            .await
+            .unwrap_err();
         assert_eq!(error.code, codes::ENGINE_NOT_STARTED);
     }
 
     #[tokio::test]
     async fn forced_new_cluster_without_raft_state_is_refused() {
         let directory = tempfile::tempdir().unwrap();
-        let (paths, services) = (BootPaths::in_directory(directory.path()), WrittenDown::default());
-        let mut first_manager = Machine { force_new_cluster: true, ..machine(&paths, &services) };
+        let (paths, services) = (
+            BootPaths::in_directory(directory.path()),
+            WrittenDown::default(),
+        );
+        let mut first_manager = Machine {
+            force_new_cluster: true,
+            ..machine(&paths, &services)
+        };
         let error = first_manager.decide_join(&mut true).await.unwrap_err();
-        assert!(error.message.ends_with("so the new Swarm would be empty"), "{error}");
+        assert!(
+            error.message.ends_with("so the new Swarm would be empty"),
+            "{error}"
+        );
         assert!(services.asked().is_empty());
     }
 
     #[tokio::test]
     async fn socket_without_listener_means_no_engine() {
         let directory = tempfile::tempdir().unwrap();
-        let (paths, services) =
-            (BootPaths::in_directory(directory.path()), WrittenDown { cannot_stop: true, ..WrittenDown::default() });
+        let (paths, services) = (
+            BootPaths::in_directory(directory.path()),
+            WrittenDown {
+                cannot_stop: true,
+                ..WrittenDown::default()
+            },
+        );
         assert!(!machine(&paths, &services).engine_is_ours().await.unwrap());
         // A socket of a Docker Engine that no longer runs.
         drop(std::os::unix::net::UnixListener::bind(&paths.socket).unwrap());
@@ -338,9 +424,17 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn started_engine_must_have_the_machine_labels() {
-        for (silent, labels, ours) in [(0, OURS, true), (3, OURS, true), (0, FORMER, false), (1, "", false)] {
+        for (silent, labels, ours) in [
+            (0, OURS, true),
+            (3, OURS, true),
+            (0, FORMER, false),
+            (1, "", false),
+        ] {
             let directory = tempfile::tempdir().unwrap();
-            let (paths, services) = (BootPaths::in_directory(directory.path()), WrittenDown::default());
+            let (paths, services) = (
+                BootPaths::in_directory(directory.path()),
+                WrittenDown::default(),
+            );
             engine_at(&paths.socket, silent, labels);
             let started = machine(&paths, &services).start_engine().await;
             if ours {
@@ -349,7 +443,12 @@ mod tests {
             } else {
                 let error = started.unwrap_err();
                 assert_eq!(error.code, codes::ENGINE_NOT_STARTED);
-                assert!(error.message.contains("managers.m1 of cluster u, generation 7"), "{error:?}");
+                assert!(
+                    error
+                        .message
+                        .contains("managers.m1 of cluster u, generation 7"),
+                    "{error:?}"
+                );
                 assert_eq!(services.asked(), ["start", "stop"], "it is stopped again");
             }
         }
@@ -357,27 +456,55 @@ mod tests {
 
     fn machine_with_volume<'a>(paths: &'a BootPaths, services: &WrittenDown) -> Machine<'a> {
         fs::create_dir_all(&paths.state).unwrap();
-        Machine { document: BootDocument { has_volume: true, ..document() }, ..machine(paths, services) }
+        Machine {
+            document: BootDocument {
+                has_volume: true,
+                ..document()
+            },
+            ..machine(paths, services)
+        }
     }
 
     #[tokio::test]
     async fn containerd_is_on_the_volume_before_the_setup_of_the_ec2_template() {
         let directory = tempfile::tempdir().unwrap();
-        let (paths, services) = (BootPaths::in_directory(directory.path()), WrittenDown::default());
-        let text = include_str!("../../../../examples/swarm-aws.kit").split(r#"""""#).nth(1).unwrap();
-        let script = Value::Script(Box::new(Script { text: text.to_owned(), variables: Default::default() }));
-        fs::write(directory.path().join("setup.json"), serde_json::to_vec(&script).unwrap()).unwrap();
+        let (paths, services) = (
+            BootPaths::in_directory(directory.path()),
+            WrittenDown::default(),
+        );
+        let text = include_str!("../../../../examples/swarm-aws.kit")
+            .split(r#"""""#)
+            .nth(1)
+            .unwrap();
+        let script = Value::Script(Box::new(Script {
+            text: text.to_owned(),
+            variables: Default::default(),
+        }));
+        fs::write(
+            directory.path().join("setup.json"),
+            serde_json::to_vec(&script).unwrap(),
+        )
+        .unwrap();
         // The script finds a Docker, and no package manager.
         for program in ["sh", "dockerd"] {
             symlink("/bin/sh", directory.path().join(program)).unwrap();
         }
         let mut machine = machine_with_volume(&paths, &services);
-        machine.claim_volume(&BootReport::CanRejoin, None).await.unwrap();
-        machine.set_up(&[("PATH", directory.path().display().to_string())]).await.unwrap();
+        machine
+            .claim_volume(&BootReport::CanRejoin, None)
+            .await
+            .unwrap();
+        machine
+            .set_up(&[("PATH", directory.path().display().to_string())])
+            .await
+            .unwrap();
         assert_eq!(services.asked(), ["move containerd", "setup", "stop"]);
         // A reboot mounts the directory again.
         engine_at(&paths.socket, 0, OURS);
-        machine.claim_volume(&BootReport::CanRejoin, None).await.unwrap();
+        machine
+            .claim_volume(&BootReport::CanRejoin, None)
+            .await
+            .unwrap();
         machine.start_engine().await.unwrap();
         assert_eq!(services.asked(), ["move containerd", "start"]);
     }
@@ -385,28 +512,47 @@ mod tests {
     #[tokio::test]
     async fn containerd_stays_in_place_on_a_machine_that_booted_before() {
         let directory = tempfile::tempdir().unwrap();
-        let (paths, services) = (BootPaths::in_directory(directory.path()), WrittenDown::default());
+        let (paths, services) = (
+            BootPaths::in_directory(directory.path()),
+            WrittenDown::default(),
+        );
         // Its daemon.json was rewritten, and has no labels.
         fs::write(directory.path().join(super::super::HOST_KEYS_SETTLED), "").unwrap();
         engine_at(&paths.socket, 0, OURS);
         let mut machine = machine_with_volume(&paths, &services);
-        machine.claim_volume(&BootReport::CanRejoin, None).await.unwrap();
+        machine
+            .claim_volume(&BootReport::CanRejoin, None)
+            .await
+            .unwrap();
         machine.start_engine().await.unwrap();
         assert_eq!(services.asked(), ["start"]);
     }
 
     #[tokio::test]
     async fn data_root_outside_the_volume_stops_only_a_docker_that_is_no_node() {
-        for (root, node_state, is_stopped) in
-            [("data", "inactive", false), ("", "inactive", true), ("", "pending", false)]
-        {
+        for (root, node_state, is_stopped) in [
+            ("data", "inactive", false),
+            ("", "inactive", true),
+            ("", "pending", false),
+        ] {
             let directory = tempfile::tempdir().unwrap();
-            let (paths, services) = (BootPaths::in_directory(directory.path()), WrittenDown::default());
+            let (paths, services) = (
+                BootPaths::in_directory(directory.path()),
+                WrittenDown::default(),
+            );
             let root = directory.path().join(root).display().to_string();
-            let info = format!(r#""DockerRootDir":"{root}","Swarm":{{"LocalNodeState":"{node_state}"}}"#);
+            let info =
+                format!(r#""DockerRootDir":"{root}","Swarm":{{"LocalNodeState":"{node_state}"}}"#);
             engine_with_info(&paths.socket, 0, info);
-            let error = machine_with_volume(&paths, &services).check_storage(&SwarmEntry::Init).await.err();
-            assert_eq!(error.is_some_and(|error| error.message.contains(&root)), is_stopped, "{root} {node_state}");
+            let error = machine_with_volume(&paths, &services)
+                .check_storage(&SwarmEntry::Init)
+                .await
+                .err();
+            assert_eq!(
+                error.is_some_and(|error| error.message.contains(&root)),
+                is_stopped,
+                "{root} {node_state}"
+            );
             assert_eq!(services.asked() == ["stop"], is_stopped);
         }
     }
@@ -414,19 +560,35 @@ mod tests {
     #[tokio::test]
     async fn images_outside_the_volume_stop_a_new_node_but_not_a_returning_one() {
         // This process acts as containerd, with its data on another file system.
-        let (directory, root) = (tempfile::tempdir().unwrap(), tempfile::tempdir_in("/dev/shm").unwrap());
+        let (directory, root) = (
+            tempfile::tempdir().unwrap(),
+            tempfile::tempdir_in("/dev/shm").unwrap(),
+        );
         fs::create_dir(root.path().join("io.containerd.metadata.v1.bolt")).unwrap();
-        let _database = fs::File::create(root.path().join("io.containerd.metadata.v1.bolt/meta.db")).unwrap();
+        let _database =
+            fs::File::create(root.path().join("io.containerd.metadata.v1.bolt/meta.db")).unwrap();
         let socket = directory.path().join("containerd.sock");
         let _containerd = UnixListener::bind(&socket).unwrap();
-        let (paths, services) = (BootPaths::in_directory(directory.path()), WrittenDown::default());
+        let (paths, services) = (
+            BootPaths::in_directory(directory.path()),
+            WrittenDown::default(),
+        );
         let store = r#""DriverStatus":[["driver-type","io.containerd.snapshotter.v1"]]"#;
-        let info = format!(r#""DockerRootDir":{:?},"Containerd":{{"Address":{socket:?}}},{store}"#, paths.state);
+        let info = format!(
+            r#""DockerRootDir":{:?},"Containerd":{{"Address":{socket:?}}},{store}"#,
+            paths.state
+        );
         engine_with_info(&paths.socket, 0, info);
         let mut machine = machine_with_volume(&paths, &services);
-        machine.check_storage(&SwarmEntry::As("n".into())).await.unwrap();
+        machine
+            .check_storage(&SwarmEntry::As("n".into()))
+            .await
+            .unwrap();
         let error = machine.check_storage(&SwarmEntry::Join).await.unwrap_err();
-        assert!(error.message.contains(root.path().to_str().unwrap()), "{error}");
+        assert!(
+            error.message.contains(root.path().to_str().unwrap()),
+            "{error}"
+        );
         assert_eq!(services.asked(), ["stop"]);
     }
 }

@@ -1,4 +1,5 @@
-//! The `health` script of a group. A new machine runs it for as long as its update waits for the result.
+//! The `health` script of a group. A new machine runs it for as long as its update waits for the
+//! result.
 
 use std::time::Duration;
 
@@ -10,27 +11,38 @@ use tokio::time::{Instant, sleep, timeout};
 use super::Machine;
 use super::join::{HealthAnswer, JoinAttempts};
 
-/// File in the directory of the boot document with the generation whose update no longer needs the script.
+/// File in the directory of the boot document with the generation whose update no longer needs the
+/// script.
 const DONE: &str = "health.done";
 
 /// Timeout of one run.
 const SCRIPT_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Pause after a run that failed, and between the reports of one that passed. The leader keeps a result for two minutes.
+/// Pause after a run that failed, and between the reports of one that passed. The leader keeps a
+/// result for two minutes.
 const RETRY_EVERY: Duration = Duration::from_secs(5);
 const REPEAT_EVERY: Duration = Duration::from_secs(20);
 
-/// Time without an answer of a leader after which the boot ends. It holds a lock that a recovery of the Swarm needs.
+/// Time without an answer of a leader after which the boot ends. It holds a lock that a recovery of
+/// the Swarm needs.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(300);
 
 impl Machine<'_> {
-    /// Runs the script that the leader sends until it passes, and reports the result until the leader no longer asks for one.
+    /// Runs the script that the leader sends until it passes, and reports the result until the
+    /// leader no longer asks for one.
     pub(super) async fn report_health(&mut self) {
-        let (generation, done) = (self.document.generation, self.paths.document.with_file_name(DONE));
-        if !self.document.health || std::fs::read_to_string(&done).is_ok_and(|text| text == generation.to_string()) {
+        let (generation, done) = (
+            self.document.generation,
+            self.paths.document.with_file_name(DONE),
+        );
+        if !self.document.health
+            || std::fs::read_to_string(&done).is_ok_and(|text| text == generation.to_string())
+        {
             return;
         }
-        let Ok(Some(managers)) = JoinAttempts::of(&self.document, &self.paths.document) else { return };
+        let Ok(Some(managers)) = JoinAttempts::of(&self.document, &self.paths.document) else {
+            return;
+        };
         let mut failure = Some("the script `health` has not run yet".to_owned());
         let (mut answered, mut pause) = (Instant::now(), Duration::ZERO);
         while answered.elapsed() < LEADER_TIMEOUT {
@@ -41,7 +53,11 @@ impl Machine<'_> {
                     if failure.is_some() {
                         failure = self.run_health(&script).await.err();
                     }
-                    pause = if failure.is_some() { RETRY_EVERY } else { REPEAT_EVERY };
+                    pause = if failure.is_some() {
+                        RETRY_EVERY
+                    } else {
+                        REPEAT_EVERY
+                    };
                 }
                 Some(HealthAnswer::Done) => {
                     // Without the file, the next boot only asks again.
@@ -56,10 +72,21 @@ impl Machine<'_> {
     async fn run_health(&self, script: &Script) -> Result<(), String> {
         const NAME: &str = "the script `health`";
         let home = std::env::home_dir().unwrap_or_else(|| "/root".into());
-        let variables = [("KIT_ADDRESS", self.document.address.to_string()), ("HOME", home.display().to_string())];
-        match timeout(SCRIPT_TIMEOUT, run_script(script, NAME, &variables, Output::Ignored)).await {
+        let variables = [
+            ("KIT_ADDRESS", self.document.address.to_string()),
+            ("HOME", home.display().to_string()),
+        ];
+        match timeout(
+            SCRIPT_TIMEOUT,
+            run_script(script, NAME, &variables, Output::Ignored),
+        )
+        .await
+        {
             Ok(result) => result.map(drop),
-            Err(_) => Err(format!("{NAME} did not end within {} s", SCRIPT_TIMEOUT.as_secs())),
+            Err(_) => Err(format!(
+                "{NAME} did not end within {} s",
+                SCRIPT_TIMEOUT.as_secs()
+            )),
         }
     }
 }

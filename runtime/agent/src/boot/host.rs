@@ -1,4 +1,5 @@
-//! Files and services of Kit on a host that it did not create. A cloud's user data does the same for other machines.
+//! Files and services of Kit on a host that it did not create. A cloud's user data does the same
+//! for other machines.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -22,7 +23,8 @@ use super::{BOOT, BootPaths, CONTROLLER, POLL_INTERVAL, boot_service, secrets, s
 use crate::services;
 use crate::services::Storage;
 
-/// File with the member of a host, in the directory of the boot document. Machines that Kit created have none.
+/// File with the member of a host, in the directory of the boot document. Machines that Kit created
+/// have none.
 pub const HOST_RECORD: &str = "host.json";
 
 /// Timeout for Docker to read its configuration again.
@@ -31,9 +33,14 @@ const RELOAD_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout for Docker to answer a ping.
 const PING_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Files that apt, dpkg and rpm lock with `fcntl` while they change packages. Dnf, yum and zypper use the lock of rpm.
-const PACKAGE_LOCKS: [&str; 4] =
-    ["/var/lib/dpkg/lock-frontend", "/var/lib/dpkg/lock", "/var/lib/rpm/.rpm.lock", "/usr/lib/sysimage/rpm/.rpm.lock"];
+/// Files that apt, dpkg and rpm lock with `fcntl` while they change packages. Dnf, yum and zypper
+/// use the lock of rpm.
+const PACKAGE_LOCKS: [&str; 4] = [
+    "/var/lib/dpkg/lock-frontend",
+    "/var/lib/dpkg/lock",
+    "/var/lib/rpm/.rpm.lock",
+    "/usr/lib/sysimage/rpm/.rpm.lock",
+];
 
 /// Kit's installation on this host.
 pub struct Installation<'a> {
@@ -49,16 +56,22 @@ impl Installation<'_> {
 
     /// Returns the Swarm node whose state is on the disk.
     pub fn node(&self) -> Result<Option<NodeId>, String> {
-        Ok(node_on_disk(&self.paths.state).map_err(|error| error.to_string())?.map(|found| found.node))
+        Ok(node_on_disk(&self.paths.state)
+            .map_err(|error| error.to_string())?
+            .map(|found| found.node))
     }
 
     /// Records the member that owns Docker's data directory.
     pub fn claim_data(&self, record: &VolumeRecord) -> Result<(), String> {
-        StateVolume::at(&self.paths.state).write(record).map(drop).map_err(|error| error.message)
+        StateVolume::at(&self.paths.state)
+            .write(record)
+            .map(drop)
+            .map_err(|error| error.message)
     }
 
-    /// Moves the Swarm state aside, so that the host can join as a new node. Images, containers and volumes stay. So does the state of a
-    /// Docker that a person has started again, or has joined to a Swarm, since Kit stopped it.
+    /// Moves the Swarm state aside, so that the host can join as a new node. Images, containers and
+    /// volumes stay. So does the state of a Docker that a person has started again, or has joined
+    /// to a Swarm, since Kit stopped it.
     pub async fn retire_data(&self, now_ms: u64) -> Result<(), String> {
         let swarm = self.paths.state.join("swarm");
         if swarm.exists() && self.record_of_other_node()?.is_none() && !self.engine_runs().await {
@@ -70,28 +83,40 @@ impl Installation<'_> {
 
     /// Returns the record for the node on the disk, if that is not the recorded one.
     fn record_of_other_node(&self) -> Result<Option<VolumeRecord>, String> {
-        let found = StateVolume::at(&self.paths.state).observe().map_err(|error| error.message)?;
+        let found = StateVolume::at(&self.paths.state)
+            .observe()
+            .map_err(|error| error.message)?;
         Ok(match (found.record, found.swarm) {
             (FoundRecord::Valid(record), FoundSwarm::Node { node, .. })
                 if record.node.as_ref().is_some_and(|known| *known != node) =>
             {
-                Some(VolumeRecord { node: Some(node), ..record })
+                Some(VolumeRecord {
+                    node: Some(node),
+                    ..record
+                })
             }
             _ => None,
         })
     }
 
-    /// Accepts the work of the host's administrators, for which the boot would stop Docker: a new node, or a configuration without Kit's labels.
+    /// Accepts the work of the host's administrators, for which the boot would stop Docker: a new
+    /// node, or a configuration without Kit's labels.
     pub(super) async fn accept_changes(&self, document: &BootDocument) -> Result<(), String> {
         if let Some(record) = self.record_of_other_node()? {
             self.claim_data(&record)?;
         }
-        let has_labels =
-            EngineConfig::at(&self.paths.engine_config).has_labels(document).map_err(|error| error.message)?;
-        if has_labels { Ok(()) } else { self.label_running_engine(document).await }
+        let has_labels = EngineConfig::at(&self.paths.engine_config)
+            .has_labels(document)
+            .map_err(|error| error.message)?;
+        if has_labels {
+            Ok(())
+        } else {
+            self.label_running_engine(document).await
+        }
     }
 
-    /// Writes the files of the next boot. The first manager also gets the `revision` and the cluster's `secrets`, as JSON.
+    /// Writes the files of the next boot. The first manager also gets the `revision` and the
+    /// cluster's `secrets`, as JSON.
     pub async fn configure(
         &self,
         document: &BootDocument,
@@ -110,36 +135,57 @@ impl Installation<'_> {
             (self.file(secrets::OF_CLUSTER), secrets),
             (self.paths.document.clone(), Some(&document)),
         ];
-        for (path, text) in files.iter().filter_map(|(path, text)| Some((path, (*text)?))) {
+        for (path, text) in files
+            .iter()
+            .filter_map(|(path, text)| Some((path, (*text)?)))
+        {
             let written = atomic_file::replace_private(path, text.as_bytes());
             written.map_err(|error| format!("{}: {error}", path.display()))?;
         }
         Ok(())
     }
 
-    /// Gives a running Docker the labels of the member without a restart. The boot would stop a Docker without them, and its containers.
+    /// Gives a running Docker the labels of the member without a restart. The boot would stop a
+    /// Docker without them, and its containers.
     async fn label_running_engine(&self, document: &BootDocument) -> Result<(), String> {
         if !self.engine_runs().await {
             return Ok(());
         }
-        let (config, engine) = (EngineConfig::at(&self.paths.engine_config), Engine::at(&self.paths.socket));
+        let (config, engine) = (
+            EngineConfig::at(&self.paths.engine_config),
+            Engine::at(&self.paths.socket),
+        );
         config.add_labels(document).map_err(|error| error.message)?;
         reload_engine().await?;
         let begun = Instant::now();
         while begun.elapsed() < RELOAD_TIMEOUT {
-            let labels = engine.identity(RELOAD_TIMEOUT).await.ok().map(|it| (it.uid, it.address, it.generation));
-            if labels == Some((Some(document.uid.clone()), Some(document.address.clone()), Some(document.generation))) {
+            let labels = engine
+                .identity(RELOAD_TIMEOUT)
+                .await
+                .ok()
+                .map(|it| (it.uid, it.address, it.generation));
+            if labels
+                == Some((
+                    Some(document.uid.clone()),
+                    Some(document.address.clone()),
+                    Some(document.generation),
+                ))
+            {
                 return Ok(());
             }
             sleep(POLL_INTERVAL).await;
         }
         config.remove_labels().map_err(|error| error.message)?;
         let path = self.paths.engine_config.display();
-        Err(format!("Docker did not reload {path}, and was left as it is; `journalctl -u docker` shows the reason"))
+        Err(format!(
+            "Docker did not reload {path}, and was left as it is; `journalctl -u docker` shows the reason"
+        ))
     }
 
     async fn engine_runs(&self) -> bool {
-        run_command(&["systemctl", "is-active", "--quiet", "docker.service"]).await.is_ok()
+        run_command(&["systemctl", "is-active", "--quiet", "docker.service"])
+            .await
+            .is_ok()
     }
 
     /// Starts the boot, now and whenever the host starts.
@@ -147,12 +193,17 @@ impl Installation<'_> {
         services::of_this_machine(&self.paths.units)
             .install_boot_service(&boot_service(self.paths), Storage::Host)
             .await?;
-        run_command(&["systemctl", "restart", "--no-block", BOOT]).await.map(drop)
+        run_command(&["systemctl", "restart", "--no-block", BOOT])
+            .await
+            .map(drop)
     }
 
     /// True if the boot runs whenever the host starts.
     pub fn is_started(&self) -> bool {
-        self.paths.units.join(format!("multi-user.target.wants/{BOOT}.service")).exists()
+        self.paths
+            .units
+            .join(format!("multi-user.target.wants/{BOOT}.service"))
+            .exists()
     }
 
     /// Returns the error of the last boot, or that Docker does not answer.
@@ -165,7 +216,8 @@ impl Installation<'_> {
         (answers != Ok(true)).then_some(HostProblem::DockerDown)
     }
 
-    /// Takes the lock that keeps the `setup` script from starting. Returns none while the script runs.
+    /// Takes the lock that keeps the `setup` script from starting. Returns none while the script
+    /// runs.
     pub fn lock_setup(&self) -> io::Result<Option<FileLock>> {
         FileLock::try_take(&self.file(setup::LOCK))
     }
@@ -173,13 +225,17 @@ impl Installation<'_> {
     /// Returns the work on this host that Kit must not interrupt.
     pub fn work(&self) -> Option<HostWork> {
         let is_locked = |path: &&str| {
-            let lock = fs::File::open(path).and_then(|file| Ok(fcntl_getlk(file, &FlockType::WriteLock.into())?));
+            let lock = fs::File::open(path)
+                .and_then(|file| Ok(fcntl_getlk(file, &FlockType::WriteLock.into())?));
             matches!(lock, Ok(Some(_)))
         };
         if matches!(self.lock_setup(), Ok(None)) {
             Some(HostWork::Setup)
         } else {
-            PACKAGE_LOCKS.iter().any(is_locked).then_some(HostWork::PackageManager)
+            PACKAGE_LOCKS
+                .iter()
+                .any(is_locked)
+                .then_some(HostWork::PackageManager)
         }
     }
 
@@ -199,18 +255,25 @@ impl Installation<'_> {
 
     /// Lets Docker start with the host, so that services do not depend on Kit.
     pub async fn enable_engine(&self) -> Result<(), String> {
-        run_command(&["systemctl", "enable", "docker.service"]).await.map(drop)
+        run_command(&["systemctl", "enable", "docker.service"])
+            .await
+            .map(drop)
     }
 
     /// Starts Docker, now and with the host.
     pub async fn start_engine(&self) -> Result<(), String> {
-        run_command(&["systemctl", "enable", "--now", "docker.service"]).await.map(drop)
+        run_command(&["systemctl", "enable", "--now", "docker.service"])
+            .await
+            .map(drop)
     }
 
-    /// Removes Kit's services, labels and files, except the program and [`HOST_RECORD`]. Docker keeps running.
+    /// Removes Kit's services, labels and files, except the program and [`HOST_RECORD`]. Docker
+    /// keeps running.
     pub async fn uninstall(&self) -> Result<(), String> {
         self.stop_kit().await?;
-        let had_labels = EngineConfig::at(&self.paths.engine_config).remove_labels().map_err(|error| error.message)?;
+        let had_labels = EngineConfig::at(&self.paths.engine_config)
+            .remove_labels()
+            .map_err(|error| error.message)?;
         if had_labels && self.engine_runs().await {
             reload_engine().await?;
         }
@@ -220,12 +283,23 @@ impl Installation<'_> {
 
     fn remove_files(&self) -> Result<(), String> {
         atomic_file::remove(&self.paths.document)?;
-        let names = [setup::SCRIPT, setup::DONE, REVISION, secrets::OF_CLUSTER, secrets::IN_SWARM, EVENTS];
-        names.into_iter().try_for_each(|name| atomic_file::remove(&self.file(name)))
+        let names = [
+            setup::SCRIPT,
+            setup::DONE,
+            REVISION,
+            secrets::OF_CLUSTER,
+            secrets::IN_SWARM,
+            EVENTS,
+        ];
+        names
+            .into_iter()
+            .try_for_each(|name| atomic_file::remove(&self.file(name)))
     }
 }
 
 /// Makes Docker read its configuration file again. Containers keep running.
 async fn reload_engine() -> Result<(), String> {
-    run_command(&["systemctl", "reload", "docker.service"]).await.map(drop)
+    run_command(&["systemctl", "reload", "docker.service"])
+        .await
+        .map(drop)
 }

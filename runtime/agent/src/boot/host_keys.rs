@@ -1,5 +1,5 @@
-//! SSH host keys. They are stored on the member's volume, and its next machine gets them: it has the same IP address, and SSH clients would refuse
-//! other keys.
+//! SSH host keys. They are stored on the member's volume, and its next machine gets them: it has
+//! the same IP address, and SSH clients would refuse other keys.
 
 use std::collections::BTreeMap;
 use std::fs::{self, Permissions};
@@ -31,7 +31,8 @@ pub(super) struct HostKeys<'a> {
 }
 
 impl HostKeys<'_> {
-    /// Copies the keys from the volume to a new machine. Returns false if there are none, or no sshd. May be repeated.
+    /// Copies the keys from the volume to a new machine. Returns false if there are none, or no
+    /// sshd. May be repeated.
     ///
     /// # Errors
     /// If a file cannot be read or written.
@@ -44,7 +45,8 @@ impl HostKeys<'_> {
             let path = self.ssh.join(name);
             let written = if name.ends_with(".pub") {
                 let mode = Permissions::from_mode(0o644);
-                atomic_file::replace(&path, key.as_bytes()).and_then(|()| fs::set_permissions(&path, mode))
+                atomic_file::replace(&path, key.as_bytes())
+                    .and_then(|()| fs::set_permissions(&path, mode))
             } else {
                 atomic_file::replace_private(&path, key.as_bytes())
             };
@@ -53,7 +55,8 @@ impl HostKeys<'_> {
         Ok(true)
     }
 
-    /// Copies the machine's keys to the volume. Returns false if the volume has them already, or there are none.
+    /// Copies the machine's keys to the volume. Returns false if the volume has them already, or
+    /// there are none.
     ///
     /// # Errors
     /// If a file cannot be read or written.
@@ -64,7 +67,8 @@ impl HostKeys<'_> {
         }
         let path = self.volume.join(KEYS_FILE);
         let created = path.parent().map_or(Ok(()), fs::create_dir_all);
-        let written = created.and_then(|()| atomic_file::replace_private(&path, &serde_json::to_vec(&keys)?));
+        let written =
+            created.and_then(|()| atomic_file::replace_private(&path, &serde_json::to_vec(&keys)?));
         written.map_err(|error| at(&path, &error))?;
         Ok(true)
     }
@@ -76,7 +80,9 @@ impl HostKeys<'_> {
             Err(error) if error.kind() == io::ErrorKind::FileTooLarge => None,
             read => read.map_err(|error| at(&path, &error))?,
         };
-        let mut keys: Keys = bytes.and_then(|bytes| serde_json::from_slice(&bytes).ok()).unwrap_or_default();
+        let mut keys: Keys = bytes
+            .and_then(|bytes| serde_json::from_slice(&bytes).ok())
+            .unwrap_or_default();
         // The volume must not change other files of the machine.
         keys.0.retain(|name, _| is_host_key(name));
         Ok(keys)
@@ -92,11 +98,18 @@ impl HostKeys<'_> {
         let mut keys = Keys::default();
         for entry in entries {
             let path: PathBuf = entry?.path();
-            let Some(name) = path.file_name().and_then(|name| name.to_str()).filter(|name| is_host_key(name)) else {
+            let Some(name) = path
+                .file_name()
+                .and_then(|name| name.to_str())
+                .filter(|name| is_host_key(name))
+            else {
                 continue;
             };
             if let Some(key) = atomic_file::read_limited(&path, MAX_KEY_BYTES)? {
-                keys.0.insert(name.to_owned(), String::from_utf8(key).map_err(io::Error::other)?);
+                keys.0.insert(
+                    name.to_owned(),
+                    String::from_utf8(key).map_err(io::Error::other)?,
+                );
             }
         }
         Ok(keys)
@@ -109,9 +122,14 @@ fn at(path: &Path, error: &io::Error) -> io::Error {
 
 /// True for sshd's default names: `ssh_host_ed25519_key` and `ssh_host_ed25519_key.pub`.
 fn is_host_key(name: &str) -> bool {
-    let kind =
-        name.strip_prefix("ssh_host_").and_then(|rest| rest.strip_suffix(".pub").unwrap_or(rest).strip_suffix("_key"));
-    kind.is_some_and(|kind| !kind.is_empty() && kind.bytes().all(|byte| byte.is_ascii_alphanumeric()))
+    let kind = name.strip_prefix("ssh_host_").and_then(|rest| {
+        rest.strip_suffix(".pub")
+            .unwrap_or(rest)
+            .strip_suffix("_key")
+    });
+    kind.is_some_and(|kind| {
+        !kind.is_empty() && kind.bytes().all(|byte| byte.is_ascii_alphanumeric())
+    })
 }
 
 #[cfg(test)]
@@ -121,8 +139,16 @@ mod tests {
     /// Creates a machine with these keys.
     fn machine(key: &str) -> tempfile::TempDir {
         let directory = tempfile::tempdir().unwrap();
-        fs::write(directory.path().join("ssh_host_ed25519_key"), format!("secret {key}")).unwrap();
-        fs::write(directory.path().join("ssh_host_ed25519_key.pub"), format!("public {key}")).unwrap();
+        fs::write(
+            directory.path().join("ssh_host_ed25519_key"),
+            format!("secret {key}"),
+        )
+        .unwrap();
+        fs::write(
+            directory.path().join("ssh_host_ed25519_key.pub"),
+            format!("public {key}"),
+        )
+        .unwrap();
         fs::write(directory.path().join("sshd_config"), key).unwrap();
         directory
     }
@@ -136,32 +162,77 @@ mod tests {
         let volume = tempfile::tempdir().unwrap();
         let volume = volume.path();
         let first = machine("one");
-        let keys = HostKeys { ssh: first.path(), volume };
-        assert_eq!((keys.take_over().unwrap(), keys.save().unwrap(), keys.save().unwrap()), (false, true, false));
+        let keys = HostKeys {
+            ssh: first.path(),
+            volume,
+        };
+        assert_eq!(
+            (
+                keys.take_over().unwrap(),
+                keys.save().unwrap(),
+                keys.save().unwrap()
+            ),
+            (false, true, false)
+        );
         let second = machine("two");
-        let keys = HostKeys { ssh: second.path(), volume };
-        assert_eq!((keys.take_over().unwrap(), keys.save().unwrap()), (true, false));
+        let keys = HostKeys {
+            ssh: second.path(),
+            volume,
+        };
+        assert_eq!(
+            (keys.take_over().unwrap(), keys.save().unwrap()),
+            (true, false)
+        );
         assert_eq!(read(&second, "ssh_host_ed25519_key"), "secret one");
         assert_eq!(read(&second, "ssh_host_ed25519_key.pub"), "public one");
-        assert_eq!(read(&second, "sshd_config"), "two", "other files are not copied");
-        let mode = |name: &str| fs::metadata(second.path().join(name)).unwrap().permissions().mode() & 0o777;
-        assert_eq!((mode("ssh_host_ed25519_key"), mode("ssh_host_ed25519_key.pub")), (0o600, 0o644));
+        assert_eq!(
+            read(&second, "sshd_config"),
+            "two",
+            "other files are not copied"
+        );
+        let mode = |name: &str| {
+            fs::metadata(second.path().join(name))
+                .unwrap()
+                .permissions()
+                .mode()
+                & 0o777
+        };
+        assert_eq!(
+            (
+                mode("ssh_host_ed25519_key"),
+                mode("ssh_host_ed25519_key.pub")
+            ),
+            (0o600, 0o644)
+        );
         // Keys that were changed on a running machine are kept.
         fs::write(second.path().join("ssh_host_ed25519_key"), "secret three").unwrap();
         assert!(keys.save().unwrap());
         // A machine that creates its keys at the first start of sshd.
         let third = tempfile::tempdir().unwrap();
-        assert!(HostKeys { ssh: third.path(), volume }.take_over().unwrap());
+        assert!(
+            HostKeys {
+                ssh: third.path(),
+                volume
+            }
+            .take_over()
+            .unwrap()
+        );
         assert_eq!(read(&third, "ssh_host_ed25519_key"), "secret three");
     }
 
     #[test]
     fn volume_cannot_change_other_files() {
         let (volume, machine) = (tempfile::tempdir().unwrap(), machine("one"));
-        let keys = HostKeys { ssh: machine.path(), volume: volume.path() };
+        let keys = HostKeys {
+            ssh: machine.path(),
+            volume: volume.path(),
+        };
         let kept = volume.path().join(KEYS_FILE);
         fs::create_dir(kept.parent().unwrap()).unwrap();
-        for bytes in [r#"{"../passwd_key":"x","ssh_host_/../x_key":"x","sshd_config":"x"}"#, "{"] {
+        for bytes in [
+            r#"{"../passwd_key":"x","ssh_host_/../x_key":"x","sshd_config":"x"}"#,
+            "{",
+        ] {
             fs::write(&kept, bytes).unwrap();
             assert!(!keys.take_over().unwrap());
             assert_eq!(read(&machine, "sshd_config"), "one");
@@ -173,9 +244,17 @@ mod tests {
     fn machine_without_sshd_has_no_keys() {
         let (volume, nothing) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
         let ssh = nothing.path().join("ssh");
-        let keys = HostKeys { ssh: &ssh, volume: volume.path() };
+        let keys = HostKeys {
+            ssh: &ssh,
+            volume: volume.path(),
+        };
         assert!(!keys.save().unwrap());
-        HostKeys { ssh: machine("one").path(), volume: volume.path() }.save().unwrap();
+        HostKeys {
+            ssh: machine("one").path(),
+            volume: volume.path(),
+        }
+        .save()
+        .unwrap();
         assert!(!keys.take_over().unwrap());
         assert!(!ssh.exists());
     }

@@ -1,4 +1,5 @@
-//! Join requests of a new machine: it sends its join ticket to one manager after another until one accepts it.
+//! Join requests of a new machine: it sends its join ticket to one manager after another until one
+//! accepts it.
 
 use std::fs::File;
 use std::io::{self, Read as _};
@@ -8,7 +9,9 @@ use std::time::Duration;
 
 use kit_graph::{Script, Secrets};
 use kit_join::{Answer, JoinGrant, JoinRequestError, PORT, Request, ask};
-use kit_model::{BootDocument, BootReport, Generation, Nonce, ServiceOrders, ServiceReport, SwarmPin};
+use kit_model::{
+    BootDocument, BootReport, Generation, Nonce, ServiceOrders, ServiceReport, SwarmPin,
+};
 use kit_system::{OperatorError, atomic_file, codes};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
@@ -21,7 +24,8 @@ const NONCE: &str = "nonce.json";
 /// Maximum size of this file, in bytes.
 const MAX_NONCE_BYTES: usize = 1024;
 
-/// Pause after all managers were asked: the first one, and the maximum. Doubled each time. An election takes half a minute at most.
+/// Pause after all managers were asked: the first one, and the maximum. Doubled each time. An
+/// election takes half a minute at most.
 const RETRY_INTERVAL: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(8));
 
 /// Join requests of this machine.
@@ -65,14 +69,25 @@ struct StoredNonce {
 }
 
 impl JoinAttempts {
-    /// Returns the join requests of the machine with the boot document `document` at `path`. None if it has no join ticket.
+    /// Returns the join requests of the machine with the boot document `document` at `path`. None
+    /// if it has no join ticket.
     pub(super) fn of(document: &BootDocument, path: &Path) -> Result<Option<Self>, OperatorError> {
-        let Some(entry) = document.join.as_deref().cloned() else { return Ok(None) };
+        let Some(entry) = document.join.as_deref().cloned() else {
+            return Ok(None);
+        };
         let place = path.with_file_name(NONCE);
-        let nonce = nonce_at(&place, document.generation)
-            .map_err(|error| OperatorError::new(codes::STATE_UNREADABLE, format!("{}: {error}", place.display())))?;
+        let nonce = nonce_at(&place, document.generation).map_err(|error| {
+            OperatorError::new(
+                codes::STATE_UNREADABLE,
+                format!("{}: {error}", place.display()),
+            )
+        })?;
         let (uid, address) = (document.uid.clone(), document.address.clone());
-        let from = if document.manager { Some(own_address::of_manager(document)?) } else { None };
+        let from = if document.manager {
+            Some(own_address::of_manager(document)?)
+        } else {
+            None
+        };
         Ok(Some(Self {
             request: Request::new(uid, address, document.generation, entry.ticket, nonce),
             managers: join_services(&document.manager_ips, &entry.pin, from),
@@ -84,14 +99,16 @@ impl JoinAttempts {
         }))
     }
 
-    /// Asks one manager after another. If one returns the address of the leader, that is next. Does nothing before the next attempt is due.
+    /// Asks one manager after another. If one returns the address of the leader, that is next. Does
+    /// nothing before the next attempt is due.
     pub(super) async fn request_join(&mut self) -> JoinOutcome {
         self.request_from_all(&self.request.clone()).await
     }
 
     /// Requests the secrets for the machine's `setup` in the same way.
     pub(super) async fn request_secrets(&mut self) -> JoinOutcome {
-        self.request_from_all(&self.request.clone().for_secrets()).await
+        self.request_from_all(&self.request.clone().for_secrets())
+            .await
     }
 
     async fn request_from_all(&mut self, request: &Request) -> JoinOutcome {
@@ -104,16 +121,29 @@ impl JoinAttempts {
             match ask(manager, self.from, &self.pin, request).await {
                 Ok(Answer::Granted(grant)) => return JoinOutcome::Granted(grant),
                 Ok(Answer::Secrets(secrets)) => return JoinOutcome::Secrets(secrets),
-                Ok(Answer::Refused { code, message, passes: false }) => {
+                Ok(Answer::Refused {
+                    code,
+                    message,
+                    passes: false,
+                }) => {
                     return JoinOutcome::Never(format!("{}: {message} ({code})", manager.ip()));
                 }
-                Ok(Answer::Refused { code, message, passes: true }) => {
+                Ok(Answer::Refused {
+                    code,
+                    message,
+                    passes: true,
+                }) => {
                     // Only the leader refuses requests.
                     self.last_reply = format!("{}: {message} ({code})", manager.ip());
                     break;
                 }
                 // Answers another kind of request.
-                Ok(Answer::Stored | Answer::Orders(_) | Answer::HealthScript(_) | Answer::Events(_)) => {}
+                Ok(
+                    Answer::Stored
+                    | Answer::Orders(_)
+                    | Answer::HealthScript(_)
+                    | Answer::Events(_),
+                ) => {}
                 Ok(Answer::NotLeader { leader }) => {
                     self.last_reply = format!("{}: not the Swarm leader", manager.ip());
                     prefer(&mut left, leader);
@@ -138,12 +168,17 @@ impl JoinAttempts {
 impl JoinAttempts {
     /// Reports a boot error to the leader. Returns true if a manager accepted the report.
     pub(super) async fn send_report(&self, found: &BootReport) -> bool {
-        // Managers may have changed since the machine was created. A removed one gets no secret, and its answer is not used.
-        let pin = SwarmPin { managers: Vec::new(), ..self.pin.clone() };
+        // Managers may have changed since the machine was created. A removed one gets no secret,
+        // and its answer is not used.
+        let pin = SwarmPin {
+            managers: Vec::new(),
+            ..self.pin.clone()
+        };
         matches!(self.report(found.clone(), &pin).await, Some(Answer::Stored))
     }
 
-    /// Sends the next reports to the managers that these orders name. They may have changed since the machine was created.
+    /// Sends the next reports to the managers that these orders name. They may have changed since
+    /// the machine was created.
     pub(super) fn follow(&mut self, orders: &ServiceOrders) {
         self.managers = join_services(&orders.managers, &orders.pin, self.from);
         self.pin = orders.pin.clone();
@@ -151,7 +186,10 @@ impl JoinAttempts {
 
     /// Reports the state of the machine's stateful service to the leader, and returns its orders.
     pub(super) async fn report_service(&self, report: &ServiceReport) -> Option<ServiceOrders> {
-        match self.report(BootReport::Service(report.clone()), &self.pin).await {
+        match self
+            .report(BootReport::Service(report.clone()), &self.pin)
+            .await
+        {
             Some(Answer::Orders(orders)) => Some(*orders),
             _ => None,
         }
@@ -159,7 +197,13 @@ impl JoinAttempts {
 
     /// Reports the result of the `health` script to the leader. `None` if no leader answers.
     pub(super) async fn report_health(&self, failure: Option<String>) -> Option<HealthAnswer> {
-        match self.report(BootReport::Health(self.request.generation, failure), &self.pin).await? {
+        match self
+            .report(
+                BootReport::Health(self.request.generation, failure),
+                &self.pin,
+            )
+            .await?
+        {
             Answer::HealthScript(script) => Some(HealthAnswer::Run(script)),
             _ => Some(HealthAnswer::Done),
         }
@@ -168,26 +212,42 @@ impl JoinAttempts {
     /// Sends a report to one manager after another, and returns the answer of the leader.
     async fn report(&self, found: BootReport, pin: &SwarmPin) -> Option<Answer> {
         // A manager that has joined may be the leader itself.
-        let own = self.from.filter(|_| matches!(found, BootReport::Health(..)));
+        let own = self
+            .from
+            .filter(|_| matches!(found, BootReport::Health(..)));
         let request = self.request.clone().reporting(found);
         let mut left = self.managers.clone();
         left.extend(own.map(|ip| SocketAddr::new(ip, PORT)));
         left.reverse();
         while let Some(manager) = left.pop() {
             match ask(manager, self.from, pin, &request).await {
-                Ok(answer @ (Answer::Stored | Answer::Orders(_) | Answer::HealthScript(_))) => return Some(answer),
+                Ok(answer @ (Answer::Stored | Answer::Orders(_) | Answer::HealthScript(_))) => {
+                    return Some(answer);
+                }
                 Ok(Answer::NotLeader { leader }) => prefer(&mut left, leader),
-                Ok(Answer::Refused { .. } | Answer::Granted(_) | Answer::Secrets(_) | Answer::Events(_)) | Err(_) => {}
+                Ok(
+                    Answer::Refused { .. }
+                    | Answer::Granted(_)
+                    | Answer::Secrets(_)
+                    | Answer::Events(_),
+                )
+                | Err(_) => {}
             }
         }
         None
     }
 }
 
-/// Returns the addresses to ask: the managers of the revision, then those that are still in the Swarm. `own` is left out.
+/// Returns the addresses to ask: the managers of the revision, then those that are still in the
+/// Swarm. `own` is left out.
 fn join_services(of_revision: &[IpAddr], pin: &SwarmPin, own: Option<IpAddr>) -> Vec<SocketAddr> {
     let leaving = pin.ips.iter().filter(|ip| !of_revision.contains(ip));
-    of_revision.iter().chain(leaving).filter(|ip| Some(**ip) != own).map(|ip| SocketAddr::new(*ip, PORT)).collect()
+    of_revision
+        .iter()
+        .chain(leaving)
+        .filter(|ip| Some(**ip) != own)
+        .map(|ip| SocketAddr::new(*ip, PORT))
+        .collect()
 }
 
 /// Moves `leader` to the front of the queue.
@@ -209,7 +269,10 @@ fn nonce_at(path: &Path, generation: Generation) -> io::Result<Nonce> {
     let mut bytes = [0; 16];
     File::open("/dev/urandom")?.read_exact(&mut bytes)?;
     let nonce = Nonce::new(bytes);
-    let stored = StoredNonce { generation, nonce: nonce.clone() };
+    let stored = StoredNonce {
+        generation,
+        nonce: nonce.clone(),
+    };
     atomic_file::replace_private(path, &serde_json::to_vec(&stored)?)?;
     Ok(nonce)
 }
@@ -235,7 +298,10 @@ pub(super) mod tests {
         let path = directory.path().join(NONCE);
         let first = nonce_at(&path, Generation(4)).unwrap();
         assert_eq!(nonce_at(&path, Generation(4)).unwrap(), first);
-        assert_eq!(std::fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
+        assert_eq!(
+            std::fs::metadata(&path).unwrap().permissions().mode() & 0o777,
+            0o600
+        );
         let second = nonce_at(&path, Generation(5)).unwrap();
         assert_ne!(second, first);
         assert_eq!(nonce_at(&path, Generation(5)).unwrap(), second);
@@ -253,7 +319,10 @@ pub(super) mod tests {
     #[async_trait]
     impl JoinHandler for FixedAnswer {
         async fn answer(&self, request: Request, _: IpAddr) -> Answer {
-            self.asked.lock().unwrap().push((self.number, request.nonce));
+            self.asked
+                .lock()
+                .unwrap()
+                .push((self.number, request.nonce));
             self.answer.clone()
         }
 
@@ -302,8 +371,16 @@ pub(super) mod tests {
             for (number, answer) in answers.into_iter().enumerate() {
                 let Some(answer) = answer else { continue };
                 let listener = listen(ips[number]).await;
-                let join_service = Arc::new(FixedAnswer { answer, number: number + 1, asked: Arc::clone(&asked) });
-                serving.push(tokio::spawn(kit_join::serve(listener, directory.path().to_owned(), join_service)));
+                let join_service = Arc::new(FixedAnswer {
+                    answer,
+                    number: number + 1,
+                    asked: Arc::clone(&asked),
+                });
+                serving.push(tokio::spawn(kit_join::serve(
+                    listener,
+                    directory.path().to_owned(),
+                    join_service,
+                )));
             }
             let (uid, address, generation) = ("u".into(), "workers.1".into(), Generation(4));
             let ticket = Ticket::of(&TicketKey::new([1; 32]), &uid, &address, generation);
@@ -324,33 +401,58 @@ pub(super) mod tests {
                 health: false,
                 join: Some(Box::new(JoinCredentials { ticket, pin })),
             };
-            Self { document, directory, asked, serving }
+            Self {
+                document,
+                directory,
+                asked,
+                serving,
+            }
         }
 
         fn join_attempts(&self) -> JoinAttempts {
-            JoinAttempts::of(&self.document, &self.directory.path().join("boot.json")).unwrap().unwrap()
+            JoinAttempts::of(&self.document, &self.directory.path().join("boot.json"))
+                .unwrap()
+                .unwrap()
         }
 
         fn asked(&self) -> Vec<usize> {
-            std::mem::take(&mut *self.asked.lock().unwrap()).into_iter().map(|(number, _)| number).collect()
+            std::mem::take(&mut *self.asked.lock().unwrap())
+                .into_iter()
+                .map(|(number, _)| number)
+                .collect()
         }
     }
 
     fn refused(code: &str, passes: bool) -> Option<Answer> {
-        Some(Answer::Refused { code: code.to_owned(), message: "why".to_owned(), passes })
+        Some(Answer::Refused {
+            code: code.to_owned(),
+            message: "why".to_owned(),
+            passes,
+        })
     }
 
     fn welcome() -> Option<Answer> {
         let token = SecretText::new("SWMTKN-1-x".to_owned());
-        Some(Answer::Granted(JoinGrant { token, managers: vec![ip(4)], ip: ip(9) }))
+        Some(Answer::Granted(JoinGrant {
+            token,
+            managers: vec![ip(4)],
+            ip: ip(9),
+        }))
     }
 
     // One test, because all cases use the same addresses.
     #[tokio::test]
     async fn managers_are_asked_in_turn_until_one_lets_the_machine_in() {
         let elsewhere = |leader| Some(Answer::NotLeader { leader });
-        // The first manager does not answer. The second one returns the address of the leader, which is next.
-        let managers = Managers::with_answers(vec![None, elsewhere(Some(ip(4))), elsewhere(None), welcome()]).await;
+        // The first manager does not answer. The second one returns the address of the leader,
+        // which is next.
+        let managers = Managers::with_answers(vec![
+            None,
+            elsewhere(Some(ip(4))),
+            elsewhere(None),
+            welcome(),
+        ])
+        .await;
         let mut join_attempts = managers.join_attempts();
         let JoinOutcome::Granted(welcomed) = join_attempts.request_join().await else {
             panic!("{}", join_attempts.last_reply)
@@ -363,33 +465,62 @@ pub(super) mod tests {
         let mut managers = Managers::with_answers(vec![elsewhere(None), welcome()]).await;
         managers.document.manager_ips = vec![ip(1)];
         managers.document.join.as_mut().unwrap().pin.ips = vec![ip(1), ip(2)];
-        assert!(matches!(managers.join_attempts().request_join().await, JoinOutcome::Granted(_)));
+        assert!(matches!(
+            managers.join_attempts().request_join().await,
+            JoinOutcome::Granted(_)
+        ));
         assert_eq!(managers.asked(), [1, 2]);
         drop(managers);
 
         // Without a leader, all managers are asked once before each pause.
-        let managers = Managers::with_answers(vec![elsewhere(None), elsewhere(Some(ip(77))), None]).await;
+        let managers =
+            Managers::with_answers(vec![elsewhere(None), elsewhere(Some(ip(77))), None]).await;
         let mut join_attempts = managers.join_attempts();
-        assert!(matches!(join_attempts.request_join().await, JoinOutcome::NotYet));
+        assert!(matches!(
+            join_attempts.request_join().await,
+            JoinOutcome::NotYet
+        ));
         assert_eq!(managers.asked(), [1, 2]);
-        assert!(matches!(join_attempts.request_join().await, JoinOutcome::NotYet));
+        assert!(matches!(
+            join_attempts.request_join().await,
+            JoinOutcome::NotYet
+        ));
         assert!(managers.asked().is_empty());
         tokio::time::sleep(RETRY_INTERVAL.0).await;
-        assert!(matches!(join_attempts.request_join().await, JoinOutcome::NotYet));
+        assert!(matches!(
+            join_attempts.request_join().await,
+            JoinOutcome::NotYet
+        ));
         // The next pause is twice as long.
         tokio::time::sleep(RETRY_INTERVAL.0).await;
-        assert!(matches!(join_attempts.request_join().await, JoinOutcome::NotYet));
+        assert!(matches!(
+            join_attempts.request_join().await,
+            JoinOutcome::NotYet
+        ));
         assert_eq!(managers.asked(), [1, 2]);
         drop(managers);
 
-        // After a temporary error, the same nonce is sent again, also after a crash. A permanent error ends the
-        // attempts.
+        // After a temporary error, the same nonce is sent again, also after a crash. A permanent
+        // error ends the attempts.
         let managers = Managers::with_answers(vec![refused("no-machine", true), welcome()]).await;
-        assert!(matches!(managers.join_attempts().request_join().await, JoinOutcome::NotYet));
+        assert!(matches!(
+            managers.join_attempts().request_join().await,
+            JoinOutcome::NotYet
+        ));
         let mut again = managers.join_attempts();
         assert!(matches!(again.request_join().await, JoinOutcome::NotYet));
-        assert!(again.last_reply.contains("(no-machine)"), "{}", again.last_reply);
-        let nonces: Vec<Nonce> = managers.asked.lock().unwrap().iter().map(|(_, nonce)| nonce.clone()).collect();
+        assert!(
+            again.last_reply.contains("(no-machine)"),
+            "{}",
+            again.last_reply
+        );
+        let nonces: Vec<Nonce> = managers
+            .asked
+            .lock()
+            .unwrap()
+            .iter()
+            .map(|(_, nonce)| nonce.clone())
+            .collect();
         assert!(
             nonces.len() == 2 && nonces[0] == nonces[1],
             "only the leader refuses, and no other manager is asked after that"
@@ -404,13 +535,19 @@ pub(super) mod tests {
 
         // The boot report is sent only to the leader.
         let found = BootReport::NewNode(kit_model::NewNodeReason::RaftLost);
-        let managers =
-            Managers::with_answers(vec![elsewhere(Some(ip(4))), None, Some(Answer::Stored), Some(Answer::Stored)])
-                .await;
+        let managers = Managers::with_answers(vec![
+            elsewhere(Some(ip(4))),
+            None,
+            Some(Answer::Stored),
+            Some(Answer::Stored),
+        ])
+        .await;
         assert!(managers.join_attempts().send_report(&found).await);
         assert_eq!(managers.asked(), [1, 4]);
         drop(managers);
-        let managers = Managers::with_answers(vec![elsewhere(None), None, refused("wrong-ticket", false)]).await;
+        let managers =
+            Managers::with_answers(vec![elsewhere(None), None, refused("wrong-ticket", false)])
+                .await;
         assert!(!managers.join_attempts().send_report(&found).await);
         assert_eq!(managers.asked(), [1, 3]);
         drop(managers);
@@ -421,19 +558,34 @@ pub(super) mod tests {
             entry.pin.swarm = "another".to_owned();
         }
         let mut join_attempts = managers.join_attempts();
-        assert!(matches!(join_attempts.request_join().await, JoinOutcome::NotYet));
-        assert!(join_attempts.last_reply.contains("not a manager of this Swarm"), "{}", join_attempts.last_reply);
+        assert!(matches!(
+            join_attempts.request_join().await,
+            JoinOutcome::NotYet
+        ));
+        assert!(
+            join_attempts
+                .last_reply
+                .contains("not a manager of this Swarm"),
+            "{}",
+            join_attempts.last_reply
+        );
         assert!(managers.asked().is_empty());
         drop(managers);
-        // The Swarm's CA was rotated after the machine was created, so it does not send its ticket, and reports the possible cause.
+        // The Swarm's CA was rotated after the machine was created, so it does not send its ticket,
+        // and reports the possible cause.
         let mut managers = Managers::with_answers(vec![welcome()]).await;
         if let Some(entry) = &mut managers.document.join {
             entry.pin.ca = vec![kit_model::CaDigest::of_der(b"the former")];
         }
         let mut join_attempts = managers.join_attempts();
-        assert!(matches!(join_attempts.request_join().await, JoinOutcome::NotYet));
+        assert!(matches!(
+            join_attempts.request_join().await,
+            JoinOutcome::NotYet
+        ));
         assert!(
-            join_attempts.last_reply.contains("the CA was rotated after this machine was created"),
+            join_attempts
+                .last_reply
+                .contains("the CA was rotated after this machine was created"),
             "{}",
             join_attempts.last_reply
         );
@@ -444,8 +596,15 @@ pub(super) mod tests {
     async fn machine_without_a_ticket_sends_no_request() {
         let directory = tempfile::tempdir().unwrap();
         let managers = Managers::with_answers(Vec::new()).await;
-        let document = BootDocument { join: None, ..managers.document.clone() };
-        assert!(JoinAttempts::of(&document, &directory.path().join("boot.json")).unwrap().is_none());
+        let document = BootDocument {
+            join: None,
+            ..managers.document.clone()
+        };
+        assert!(
+            JoinAttempts::of(&document, &directory.path().join("boot.json"))
+                .unwrap()
+                .is_none()
+        );
         assert!(!directory.path().join(NONCE).exists());
     }
 }

@@ -9,12 +9,17 @@ use super::BootPaths;
 /// Returns the last event of the last boot that has ended.
 pub(super) fn last_boot(paths: &BootPaths) -> Option<EventRecord> {
     let events = fs::read_to_string(paths.document.with_file_name(EVENTS)).ok()?;
-    let mut events = events.lines().rev().filter_map(|line| serde_json::from_str::<EventRecord>(line).ok());
+    let mut events = events
+        .lines()
+        .rev()
+        .filter_map(|line| serde_json::from_str::<EventRecord>(line).ok());
     events.find(|event| matches!(event.report.kind.as_str(), "booted" | "boot-failed"))
 }
 
 /// Returns the error of the last boot that has ended, if it failed.
 #[must_use]
 pub fn last_boot_error(paths: &BootPaths) -> Option<String> {
-    last_boot(paths).filter(|event| event.report.kind == "boot-failed").map(|event| event.report.message)
+    last_boot(paths)
+        .filter(|event| event.report.kind == "boot-failed")
+        .map(|event| event.report.message)
 }

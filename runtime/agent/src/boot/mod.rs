@@ -1,4 +1,5 @@
-//! Boot of a machine: mounts and checks its volume, starts Docker, joins the Swarm, and starts the controller. Repeating it changes nothing.
+//! Boot of a machine: mounts and checks its volume, starts Docker, joins the Swarm, and starts the
+//! controller. Repeating it changes nothing.
 
 mod disk;
 mod engine_config;
@@ -50,13 +51,16 @@ use crate::services::{Service, Services, Storage};
 /// Interval for polling.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Timeout for Docker to answer after its start. With thousands of containers, it reads them all first.
+/// Timeout for Docker to answer after its start. With thousands of containers, it reads them all
+/// first.
 const ENGINE_TIMEOUT: Duration = Duration::from_secs(180);
 
-/// First timeout for Docker to report its role in the Swarm. Without a leader, an answer takes 20 s.
+/// First timeout for Docker to report its role in the Swarm. Without a leader, an answer takes 20
+/// s.
 const PART_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Timeout for a known node to rejoin the Swarm. Without a leader it may take hours, and Docker continues to try after the boot has ended.
+/// Timeout for a known node to rejoin the Swarm. Without a leader it may take hours, and Docker
+/// continues to try after the boot has ended.
 const RETURN_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Timeout for a new machine to join. The boot then fails, and is repeated.
@@ -65,10 +69,12 @@ const JOIN_TIMEOUT: Duration = Duration::from_secs(900);
 /// Interval for reporting to the managers that Docker fails to join the Swarm.
 const REPORT_EVERY: Duration = Duration::from_secs(30);
 
-/// Timeout for reporting to the managers that Docker is not started. The boot then fails, and is repeated.
+/// Timeout for reporting to the managers that Docker is not started. The boot then fails, and is
+/// repeated.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Time for which an interrupted boot continues to create a file system. It takes seconds, and systemd kills the process after 90 s.
+/// Time for which an interrupted boot continues to create a file system. It takes seconds, and
+/// systemd kills the process after 90 s.
 const FINISH_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Name of the controller's service.
@@ -77,7 +83,8 @@ const CONTROLLER: &str = "kit";
 /// Name of the service that boots a machine with systemd.
 const BOOT: &str = "kit-boot";
 
-/// The user data of the machine, next to its boot document. It checks the hash of `kitc`, and fetches it again if that is wrong.
+/// The user data of the machine, next to its boot document. It checks the hash of `kitc`, and
+/// fetches it again if that is wrong.
 const USER_DATA: &str = "start";
 
 /// File next to the boot document in which the user data has written the image's default user.
@@ -86,10 +93,12 @@ const DEFAULT_USER: &str = "user";
 /// Kind of events about SSH host keys.
 const HOST_KEYS: &str = "boot-host-keys";
 
-/// File in the directory of the boot document. Once it exists, the machine's SSH host keys count, and no longer those on the volume.
+/// File in the directory of the boot document. Once it exists, the machine's SSH host keys count,
+/// and no longer those on the volume.
 const HOST_KEYS_SETTLED: &str = "host-keys-settled";
 
-/// Lock file in the directory of the boot document: systemd, user data and a person may each start a boot.
+/// Lock file in the directory of the boot document: systemd, user data and a person may each start
+/// a boot.
 const LOCK: &str = "boot.lock";
 
 /// Timeout for another boot, which may check a large disk and join late.
@@ -146,11 +155,11 @@ pub struct Booted {
     pub node: Option<NodeId>,
 }
 
-/// Boots this machine as its boot document describes, and reports each step to `events`. Returns none if it is `interrupted`, but completes a file
-/// system before that.
+/// Boots this machine as its boot document describes, and reports each step to `events`. Returns
+/// none if it is `interrupted`, but completes a file system before that.
 ///
-/// With `force_new_cluster`, the machine starts the Swarm again from the Raft state on its volume. Only a person may request this, for a Swarm that can no
-/// longer elect a leader.
+/// With `force_new_cluster`, the machine starts the Swarm again from the Raft state on its volume.
+/// Only a person may request this, for a Swarm that can no longer elect a leader.
 ///
 /// # Errors
 /// If a step fails. The next call continues there.
@@ -162,8 +171,14 @@ pub async fn boot_machine(
     interrupted: impl Future<Output = ()>,
 ) -> Result<Option<Booted>, OperatorError> {
     let document = document_of(paths)?;
-    let state = document.data.as_ref().map_or_else(|| paths.state.clone(), PathBuf::from);
-    let paths = &BootPaths { state, ..paths.clone() };
+    let state = document
+        .data
+        .as_ref()
+        .map_or_else(|| paths.state.clone(), PathBuf::from);
+    let paths = &BootPaths {
+        state,
+        ..paths.clone()
+    };
     let mut machine = Machine {
         engine: Engine::at(&paths.socket),
         state_volume: StateVolume::at(&paths.state),
@@ -176,7 +191,9 @@ pub async fn boot_machine(
         has_reported: false,
     };
     machine.write_to_console(console::BOOTING);
-    let Some(booted) = until_interrupted(machine.boot_alone(), interrupted, disk::wait_for_mkfs()).await else {
+    let Some(booted) =
+        until_interrupted(machine.boot_alone(), interrupted, disk::wait_for_mkfs()).await
+    else {
         return Ok(None);
     };
     match &booted {
@@ -187,16 +204,20 @@ pub async fn boot_machine(
         Err(error) => {
             machine.steps.failed(error);
             machine.write_to_console(&format!("{}{}", console::BOOT_FAILED, error.in_one_line()));
-            // The report of a stateful service, or one about the Swarm state, says more, and must not be replaced.
+            // The report of a stateful service, or one about the Swarm state, says more, and must
+            // not be replaced.
             if !machine.has_reported && machine.document.data.is_none() {
-                machine.report_stage(BootStage::Failed(error.message.clone())).await;
+                machine
+                    .report_stage(BootStage::Failed(error.message.clone()))
+                    .await;
             }
         }
     }
     booted.map(Some)
 }
 
-/// Runs `work`. Returns none if it is `interrupted`, but waits for `whole` before, at most [`FINISH_TIMEOUT`].
+/// Runs `work`. Returns none if it is `interrupted`, but waits for `whole` before, at most
+/// [`FINISH_TIMEOUT`].
 async fn until_interrupted<T>(
     work: impl Future<Output = T>,
     interrupted: impl Future<Output = ()>,
@@ -221,8 +242,13 @@ async fn until_interrupted<T>(
 fn document_of(paths: &BootPaths) -> Result<BootDocument, OperatorError> {
     let path = paths.document.display();
     let bad = |why: String| OperatorError::new(codes::BAD_BOOT_DOCUMENT, why);
-    let document = boot_document_at(&paths.document).map_err(|error| bad(format!("{path}: {error}")))?;
-    document.ok_or_else(|| bad(format!("this machine was not created by Kit: {path} does not exist")))
+    let document =
+        boot_document_at(&paths.document).map_err(|error| bad(format!("{path}: {error}")))?;
+    document.ok_or_else(|| {
+        bad(format!(
+            "this machine was not created by Kit: {path} does not exist"
+        ))
+    })
 }
 
 struct Machine<'a> {
@@ -242,13 +268,22 @@ impl Machine<'_> {
     /// Boots once no other boot of this machine is running.
     async fn boot_alone(&mut self) -> Result<Booted, OperatorError> {
         let path = self.paths.document.with_file_name(LOCK);
-        let failed =
-            |error: std::io::Error| OperatorError::new(codes::STATE_UNREADABLE, format!("{}: {error}", path.display()));
+        let failed = |error: std::io::Error| {
+            OperatorError::new(
+                codes::STATE_UNREADABLE,
+                format!("{}: {error}", path.display()),
+            )
+        };
         let _alone = match FileLock::try_take(&path).map_err(failed)? {
             Some(lock) => lock,
             None => {
-                self.steps.is("boot-waits", "waiting for another `kitc boot` on this machine".to_owned());
-                FileLock::take(&path, OTHER_BOOT_TIMEOUT).await.map_err(failed)?
+                self.steps.is(
+                    "boot-waits",
+                    "waiting for another `kitc boot` on this machine".to_owned(),
+                );
+                FileLock::take(&path, OTHER_BOOT_TIMEOUT)
+                    .await
+                    .map_err(failed)?
             }
         };
         self.boot().await
@@ -256,17 +291,26 @@ impl Machine<'_> {
 
     async fn boot(&mut self) -> Result<Booted, OperatorError> {
         let document = &self.document;
-        let role = if document.manager { "a manager" } else { "not a manager" };
+        let role = if document.manager {
+            "a manager"
+        } else {
+            "not a manager"
+        };
         self.steps.is(
             "boot-document",
-            format!("{}, {role}, of cluster {}, generation {}", document.address, document.uid, document.generation.0),
+            format!(
+                "{}, {role}, of cluster {}, generation {}",
+                document.address, document.uid, document.generation.0
+            ),
         );
         self.install_boot_service().await?;
         if self.document.data.is_some() {
             return self.boot_service().await;
         }
         if self.is_host() {
-            let accepted = Installation { paths: self.paths }.accept_changes(&self.document).await;
+            let accepted = Installation { paths: self.paths }
+                .accept_changes(&self.document)
+                .await;
             accepted.map_err(|why| OperatorError::new(codes::ENGINE_NOT_STARTED, why))?;
         }
         let mut runs = self.engine_is_ours().await?;
@@ -284,11 +328,16 @@ impl Machine<'_> {
             runs = false;
         }
         if runs {
-            self.steps.is("boot-engine", "Docker is running with the labels of this member".to_owned());
+            self.steps.is(
+                "boot-engine",
+                "Docker is running with the labels of this member".to_owned(),
+            );
         } else if let Err(error) = self.start_engine().await {
-            // Docker reads its Swarm state at each start, and fails if that is damaged. Only a person can decide to give it up.
+            // Docker reads its Swarm state at each start, and fails if that is damaged. Only a
+            // person can decide to give it up.
             if let SwarmEntry::As(_) = entry {
-                self.send_report(BootReport::DockerFails(error.message.clone())).await;
+                self.send_report(BootReport::DockerFails(error.message.clone()))
+                    .await;
             }
             return Err(error);
         }
@@ -309,23 +358,34 @@ impl Machine<'_> {
         let node = self.come_in(entry).await?;
         self.watch_rebalance().await;
         self.report_health().await;
-        Ok(Booted { changed: self.steps.changed(), node })
+        Ok(Booted {
+            changed: self.steps.changed(),
+            node,
+        })
     }
 
-    /// Writes to the console of a machine with user data. The operators of other machines reach them without it.
+    /// Writes to the console of a machine with user data. The operators of other machines reach
+    /// them without it.
     fn write_to_console(&self, message: &str) {
         if self.paths.document.with_file_name(USER_DATA).exists() {
             console::write(&self.paths.console, message);
         }
     }
 
-    /// Lets the image's default user open Docker's socket, as `kitc` and `DOCKER_HOST` do over SSH. That user can become root anyway.
+    /// Lets the image's default user open Docker's socket, as `kitc` and `DOCKER_HOST` do over SSH.
+    /// That user can become root anyway.
     async fn add_user_to_docker(&self) {
-        let Ok(user) = fs::read_to_string(self.paths.document.with_file_name(DEFAULT_USER)) else { return };
+        let Ok(user) = fs::read_to_string(self.paths.document.with_file_name(DEFAULT_USER)) else {
+            return;
+        };
         let mut usermod = std::process::Command::new("usermod");
         usermod.args(["-aG", "docker", "--", user.trim()]);
-        if let Err(why) = kit_system::process::output_of(usermod, std::process::Stdio::null()).await {
-            self.steps.warn("boot-engine", format!("cannot add {} to the group docker: {why}", user.trim()));
+        if let Err(why) = kit_system::process::output_of(usermod, std::process::Stdio::null()).await
+        {
+            self.steps.warn(
+                "boot-engine",
+                format!("cannot add {} to the group docker: {why}", user.trim()),
+            );
         }
     }
 
@@ -334,33 +394,51 @@ impl Machine<'_> {
         self.paths.document.with_file_name(HOST_RECORD).exists()
     }
 
-    /// Boots a machine with a stateful service. It is not part of the Swarm, and Docker is left alone.
+    /// Boots a machine with a stateful service. It is not part of the Swarm, and Docker is left
+    /// alone.
     async fn boot_service(&mut self) -> Result<Booted, OperatorError> {
         let (finding, record, _) = self.decide_join(&mut false).await?;
         self.claim_volume(&finding, record).await?;
         let variables = self.prepare_service().await?;
         self.set_up(&variables).await?;
         self.start_service().await?;
-        Ok(Booted { changed: self.steps.changed(), node: None })
+        Ok(Booted {
+            changed: self.steps.changed(),
+            node: None,
+        })
     }
 
     async fn mount_data_volume(&mut self) -> Result<(), OperatorError> {
-        let Some(data) = &self.document.data_disk else { return Ok(()) };
-        let is_mounted = is_mounted(data.mount.as_ref())
-            .map_err(|error| OperatorError::new(codes::NO_VOLUME, format!("{}: {error}", data.mount)))?;
-        let mounted = Disk::of_data(&self.document, &self.paths.document, data).mount(is_mounted).await?;
+        let Some(data) = &self.document.data_disk else {
+            return Ok(());
+        };
+        let is_mounted = is_mounted(data.mount.as_ref()).map_err(|error| {
+            OperatorError::new(codes::NO_VOLUME, format!("{}: {error}", data.mount))
+        })?;
+        let mounted = Disk::of_data(&self.document, &self.paths.document, data)
+            .mount(is_mounted)
+            .await?;
         mounted.report(&data.disk.serial, &mut self.steps);
         Ok(())
     }
 
     /// Records the member on its volume, and restores the SSH host keys from there.
-    async fn claim_volume(&mut self, finding: &BootReport, record: Option<VolumeRecord>) -> Result<(), OperatorError> {
+    async fn claim_volume(
+        &mut self,
+        finding: &BootReport,
+        record: Option<VolumeRecord>,
+    ) -> Result<(), OperatorError> {
         if let Some(record) = record {
             self.state_volume.write(&record)?;
-            self.steps.did("boot-identity", format!("the empty volume now belongs to {}", record.address));
+            self.steps.did(
+                "boot-identity",
+                format!("the empty volume now belongs to {}", record.address),
+            );
         } else {
             let what = match finding {
-                BootReport::NewNode(reason) => format!("the volume belongs to this member: {reason}"),
+                BootReport::NewNode(reason) => {
+                    format!("the volume belongs to this member: {reason}")
+                }
                 _ => "the volume belongs to this member, with the state of its node".to_owned(),
             };
             self.steps.is("boot-identity", what);
@@ -380,8 +458,11 @@ impl Machine<'_> {
             Some(_) => Storage::Service,
             None => Storage::Docker,
         };
-        let has_changed =
-            self.services.install_boot_service(&boot_service(self.paths), storage).await.map_err(|why| {
+        let has_changed = self
+            .services
+            .install_boot_service(&boot_service(self.paths), storage)
+            .await
+            .map_err(|why| {
                 let why = format!("cannot install {BOOT}.service: {why}");
                 OperatorError::new(codes::ENGINE_NOT_STARTED, why)
             })?;
@@ -394,21 +475,29 @@ impl Machine<'_> {
         Ok(())
     }
 
-    /// Mounts and checks the volume, and decides how the machine joins the Swarm. Stops Docker if it must not run.
+    /// Mounts and checks the volume, and decides how the machine joins the Swarm. Stops Docker if
+    /// it must not run.
     async fn decide_join(
         &mut self,
         runs: &mut bool,
     ) -> Result<(BootReport, Option<VolumeRecord>, SwarmEntry), OperatorError> {
         let mut found = self.state_volume.observe()?;
         if let Some(disk) = &self.document.disk.clone() {
-            let result =
-                Disk::of(&self.document, &self.paths.document, disk, &self.paths.state).mount(found.mounted).await;
+            let result = Disk::of(
+                &self.document,
+                &self.paths.document,
+                disk,
+                &self.paths.state,
+            )
+            .mount(found.mounted)
+            .await;
             let mounted = match result {
                 Ok(mounted) => mounted,
                 Err(error) => {
                     // Only a wrong volume is reported. A missing one may still be attached.
                     if error.code == codes::WRONG_VOLUME {
-                        self.send_report(BootReport::Refused(error.message.clone())).await;
+                        self.send_report(BootReport::Refused(error.message.clone()))
+                            .await;
                     }
                     return Err(self.without_engine(*runs, error).await);
                 }
@@ -428,15 +517,27 @@ impl Machine<'_> {
             self.steps.did("boot-discard", what.to_owned());
             found = self.state_volume.observe()?;
         }
-        let decide = if self.force_new_cluster { boot_new_cluster } else { boot };
+        let decide = if self.force_new_cluster {
+            boot_new_cluster
+        } else {
+            boot
+        };
         let why = match decide(&self.document, &found) {
-            BootStep::Start { finding, record, entry } => {
-                self.steps.is("boot-volume", self.state_volume.display_name(&self.document));
+            BootStep::Start {
+                finding,
+                record,
+                entry,
+            } => {
+                self.steps.is(
+                    "boot-volume",
+                    self.state_volume.display_name(&self.document),
+                );
                 return Ok((finding, record, entry));
             }
-            BootStep::DiscardSwarm(_) => {
-                OperatorError::new(codes::STATE_UNREADABLE, "the state of a removed node is still on the volume")
-            }
+            BootStep::DiscardSwarm(_) => OperatorError::new(
+                codes::STATE_UNREADABLE,
+                "the state of a removed node is still on the volume",
+            ),
             BootStep::StayOff(reason) => {
                 self.send_report(BootReport::NewNode(reason)).await;
                 OperatorError::new(codes::ENGINE_STAYS_OFF, format!("Docker is not started: {reason}")).with_help(
@@ -450,7 +551,8 @@ impl Machine<'_> {
             BootStep::Refuse(refusal) => {
                 let error = self.refused(&refusal);
                 if error.code == codes::WRONG_VOLUME {
-                    self.send_report(BootReport::Refused(error.message.clone())).await;
+                    self.send_report(BootReport::Refused(error.message.clone()))
+                        .await;
                 }
                 error
             }
@@ -458,35 +560,48 @@ impl Machine<'_> {
         Err(self.without_engine(*runs, why).await)
     }
 
-    /// Reports to the managers why Docker is not started. A machine without a join ticket cannot prove its identity, and reports nothing.
+    /// Reports to the managers why Docker is not started. A machine without a join ticket cannot
+    /// prove its identity, and reports nothing.
     async fn send_report(&mut self, found: BootReport) {
         self.has_reported = true;
         let join_attempts = JoinAttempts::of(&self.document, &self.paths.document);
         let last_message = match &join_attempts {
-            Ok(Some(join_attempts)) => {
-                timeout(REPORT_TIMEOUT, join_attempts.send_report(&found)).await.unwrap_or(false)
-            }
+            Ok(Some(join_attempts)) => timeout(REPORT_TIMEOUT, join_attempts.send_report(&found))
+                .await
+                .unwrap_or(false),
             Ok(None) | Err(_) => false,
         };
         if last_message {
-            self.steps.is("boot-told", "reported this to the managers; `kitc status` shows it".to_owned());
+            self.steps.is(
+                "boot-told",
+                "reported this to the managers; `kitc status` shows it".to_owned(),
+            );
         } else {
-            self.steps
-                .warn("boot-told", "cannot report this to a manager; only the log of this machine shows it".to_owned());
+            self.steps.warn(
+                "boot-told",
+                "cannot report this to a manager; only the log of this machine shows it".to_owned(),
+            );
         }
     }
 
-    /// Tells the managers the stage of this boot, for `kitc status`. They ask a host over SSH instead. An error does not matter to the boot.
+    /// Tells the managers the stage of this boot, for `kitc status`. They ask a host over SSH
+    /// instead. An error does not matter to the boot.
     async fn report_stage(&self, stage: BootStage) {
         if self.is_host() {
             return;
         }
-        let Ok(Some(managers)) = JoinAttempts::of(&self.document, &self.paths.document) else { return };
+        let Ok(Some(managers)) = JoinAttempts::of(&self.document, &self.paths.document) else {
+            return;
+        };
         let generation = self.document.generation;
         let report = match stage {
             BootStage::Setup if self.document.data.is_some() => {
                 let failure = Some("the setup script is running".to_owned());
-                BootReport::Service(ServiceReport { generation, failure, removed: None })
+                BootReport::Service(ServiceReport {
+                    generation,
+                    failure,
+                    removed: None,
+                })
             }
             // The service reports its health next.
             _ if self.document.data.is_some() => return,
@@ -502,26 +617,28 @@ impl Machine<'_> {
                 .with_help("nothing was changed; check to which machine the volume belongs")
         };
         match refusal {
-            BootRefusal::NoVolume => {
-                OperatorError::new(codes::NO_VOLUME, format!("no volume is mounted at {state}; Docker is not started"))
-            }
+            BootRefusal::NoVolume => OperatorError::new(
+                codes::NO_VOLUME,
+                format!("no volume is mounted at {state}; Docker is not started"),
+            ),
             BootRefusal::Another(record) => invalid(format!(
                 "the volume at {state} belongs to {} of cluster {}, but this machine is {} of cluster {}",
                 record.address, record.uid, self.document.address, self.document.uid
             )),
-            BootRefusal::Unclaimed(what) => {
-                invalid(format!("the volume at {state} belongs to no member, but is not empty: it has {what}"))
-            }
-            BootRefusal::Unreadable(why) => {
-                invalid(format!("cannot check to which member the volume at {state} belongs: {why}"))
-            }
-            BootRefusal::AnotherNode { record, found } => {
-                invalid(format!("the volume at {state} has the state of node {found}, expected node {record}"))
-            }
+            BootRefusal::Unclaimed(what) => invalid(format!(
+                "the volume at {state} belongs to no member, but is not empty: it has {what}"
+            )),
+            BootRefusal::Unreadable(why) => invalid(format!(
+                "cannot check to which member the volume at {state} belongs: {why}"
+            )),
+            BootRefusal::AnotherNode { record, found } => invalid(format!(
+                "the volume at {state} has the state of node {found}, expected node {record}"
+            )),
         }
     }
 
-    /// Restores the SSH host keys of the member's previous machine. An error does not prevent the boot.
+    /// Restores the SSH host keys of the member's previous machine. An error does not prevent the
+    /// boot.
     async fn settle_host_keys(&mut self) {
         if let Err(why) = self.try_host_keys().await {
             let what = "cannot keep the SSH host keys on the volume, so SSH clients may report a changed key";
@@ -530,17 +647,27 @@ impl Machine<'_> {
     }
 
     async fn try_host_keys(&mut self) -> Result<(), String> {
-        let keys = HostKeys { ssh: &self.paths.ssh, volume: &self.paths.state };
+        let keys = HostKeys {
+            ssh: &self.paths.ssh,
+            volume: &self.paths.state,
+        };
         let settled = self.paths.document.with_file_name(HOST_KEYS_SETTLED);
         let is_new = !settled.exists();
         if is_new && keys.take_over().map_err(|error| error.to_string())? {
-            let key = fs::read_to_string(self.paths.ssh.join("ssh_host_ed25519_key.pub")).unwrap_or_default();
+            let key = fs::read_to_string(self.paths.ssh.join("ssh_host_ed25519_key.pub"))
+                .unwrap_or_default();
             self.write_to_console(&format!("{}{key}", console::HOST_KEY));
             self.services.renew_ssh().await?;
-            self.steps.did(HOST_KEYS, "restored the SSH host keys of the previous machine".to_owned());
+            self.steps.did(
+                HOST_KEYS,
+                "restored the SSH host keys of the previous machine".to_owned(),
+            );
         }
         if keys.save().map_err(|error| error.to_string())? {
-            self.steps.did(HOST_KEYS, "saved the SSH host keys on the volume".to_owned());
+            self.steps.did(
+                HOST_KEYS,
+                "saved the SSH host keys on the volume".to_owned(),
+            );
         }
         if is_new {
             fs::write(&settled, "").map_err(|error| format!("{}: {error}", settled.display()))?;
@@ -556,19 +683,34 @@ impl Machine<'_> {
         let failed = |why: String| OperatorError::new(codes::NOT_IN_SWARM, why);
         let revision = boot_revision(&self.paths.document, &self.document.revision);
         let spec = revision.as_ref().map(Spec::from_graph).transpose();
-        let spec = spec.map_err(|error| failed(format!("the first revision on this machine is invalid: {error}")))?;
+        let spec = spec.map_err(|error| {
+            failed(format!(
+                "the first revision on this machine is invalid: {error}"
+            ))
+        })?;
         let pool = spec.and_then(|spec| spec.overlay_pool);
         let begun = self.engine.init_swarm(ip, pool).await;
         begun.map_err(|error| failed(format!("cannot initialize the Swarm: {error}")))?;
-        let pool = pool.map(|pool| format!("; overlay networks use addresses of {pool}")).unwrap_or_default();
-        self.steps.did("boot-swarm", format!("initialized the Swarm at {ip}{pool}"));
+        let pool = pool
+            .map(|pool| format!("; overlay networks use addresses of {pool}"))
+            .unwrap_or_default();
+        self.steps
+            .did("boot-swarm", format!("initialized the Swarm at {ip}{pool}"));
         Ok(())
     }
 
     async fn start_controller(&mut self) -> Result<(), OperatorError> {
-        let failed =
-            |why: String| OperatorError::new(codes::REPLICA_NOT_STARTED, format!("cannot start the controller: {why}"));
-        let started = self.services.keep_running(&controller(&self.paths.program)).await.map_err(failed)?;
+        let failed = |why: String| {
+            OperatorError::new(
+                codes::REPLICA_NOT_STARTED,
+                format!("cannot start the controller: {why}"),
+            )
+        };
+        let started = self
+            .services
+            .keep_running(&controller(&self.paths.program))
+            .await
+            .map_err(failed)?;
         let what = "the controller is running, and starts with the machine".to_owned();
         if started {
             self.steps.did("boot-replica", what)
@@ -582,10 +724,15 @@ impl Machine<'_> {
     async fn come_in(&mut self, entry: SwarmEntry) -> Result<Option<NodeId>, OperatorError> {
         let mut join_attempts = match entry {
             SwarmEntry::Join => JoinAttempts::of(&self.document, &self.paths.document)?,
-            SwarmEntry::As(_) | SwarmEntry::ForceNewCluster(_) | SwarmEntry::Init | SwarmEntry::NoSwarm => None,
+            SwarmEntry::As(_)
+            | SwarmEntry::ForceNewCluster(_)
+            | SwarmEntry::Init
+            | SwarmEntry::NoSwarm => None,
         };
         let (expected, time_limit) = match entry {
-            SwarmEntry::As(node) | SwarmEntry::ForceNewCluster(node) => (Some(node), RETURN_TIMEOUT),
+            SwarmEntry::As(node) | SwarmEntry::ForceNewCluster(node) => {
+                (Some(node), RETURN_TIMEOUT)
+            }
             SwarmEntry::Init => (None, RETURN_TIMEOUT),
             SwarmEntry::Join => (None, JOIN_TIMEOUT),
             SwarmEntry::NoSwarm => return Ok(None),
@@ -608,20 +755,28 @@ impl Machine<'_> {
             let progress = match part {
                 SwarmMembership::Active { node, .. } => break node,
                 SwarmMembership::None if expected.is_some() => {
-                    return Err(OperatorError::new(codes::NOT_IN_SWARM, "Docker has lost its Swarm state"));
+                    return Err(OperatorError::new(
+                        codes::NOT_IN_SWARM,
+                        "Docker has lost its Swarm state",
+                    ));
                 }
                 SwarmMembership::None => match &mut join_attempts {
                     Some(join_attempts) => self.request_join(join_attempts).await?,
                     None => "this machine has no join ticket".to_owned(),
                 },
                 SwarmMembership::Locked => return Err(locked()),
-                SwarmMembership::Pending(why) if why.is_empty() => "Docker is joining the Swarm".to_owned(),
+                SwarmMembership::Pending(why) if why.is_empty() => {
+                    "Docker is joining the Swarm".to_owned()
+                }
                 SwarmMembership::Pending(why) => format!("Docker is joining the Swarm: {why}"),
             };
             if begun.elapsed() > time_limit {
                 return Err(OperatorError::new(
                     codes::NOT_IN_SWARM,
-                    format!("this machine is not in the Swarm after {} s: {progress}", time_limit.as_secs()),
+                    format!(
+                        "this machine is not in the Swarm after {} s: {progress}",
+                        time_limit.as_secs()
+                    ),
                 )
                 .with_help("run `kitc status` on a manager to see the reason"));
             }
@@ -633,12 +788,19 @@ impl Machine<'_> {
         };
         if let Some(expected) = expected.filter(|expected| *expected != node) {
             self.stop_engine().await?;
-            return Err(self.refused(&BootRefusal::AnotherNode { record: expected, found: node }));
+            return Err(self.refused(&BootRefusal::AnotherNode {
+                record: expected,
+                found: node,
+            }));
         }
         let (uid, address) = (self.document.uid.clone(), self.document.address.clone());
         let discarded_by = self.document.new_node.then_some(self.document.generation);
-        let changed =
-            self.state_volume.write(&VolumeRecord { uid, address, node: Some(node.clone()), discarded_by })?;
+        let changed = self.state_volume.write(&VolumeRecord {
+            uid,
+            address,
+            node: Some(node.clone()),
+            discarded_by,
+        })?;
         let what = format!("this machine is node {node} of the Swarm");
         if changed {
             self.steps.did("boot-node", what)
@@ -648,12 +810,19 @@ impl Machine<'_> {
         Ok(Some(node))
     }
 
-    /// Sends the join ticket to the managers, and lets Docker join if one accepts it. Returns what the machine waits for.
-    async fn request_join(&mut self, join_attempts: &mut JoinAttempts) -> Result<String, OperatorError> {
+    /// Sends the join ticket to the managers, and lets Docker join if one accepts it. Returns what
+    /// the machine waits for.
+    async fn request_join(
+        &mut self,
+        join_attempts: &mut JoinAttempts,
+    ) -> Result<String, OperatorError> {
         let welcome = match join_attempts.request_join().await {
             JoinOutcome::Granted(welcome) => welcome,
             JoinOutcome::Secrets(_) | JoinOutcome::NotYet => {
-                return Ok(format!("waiting for a manager to accept the join ticket; {}", join_attempts.last_reply));
+                return Ok(format!(
+                    "waiting for a manager to accept the join ticket; {}",
+                    join_attempts.last_reply
+                ));
             }
             JoinOutcome::Never(why) => {
                 return Err(OperatorError::new(
@@ -664,20 +833,29 @@ impl Machine<'_> {
             }
         };
         // Docker continues to join, even after a timeout of this request.
-        Ok(match self.engine.join_swarm(&welcome.token, &welcome.managers, welcome.ip).await {
-            Ok(()) => {
-                self.steps.did(
-                    "boot-swarm",
-                    format!("a manager accepted the join ticket; joining the Swarm at {}", welcome.ip),
-                );
-                "Docker is joining the Swarm".to_owned()
-            }
-            Err(error) => format!("Docker cannot join the Swarm: {error}"),
-        })
+        Ok(
+            match self
+                .engine
+                .join_swarm(&welcome.token, &welcome.managers, welcome.ip)
+                .await
+            {
+                Ok(()) => {
+                    self.steps.did(
+                        "boot-swarm",
+                        format!(
+                            "a manager accepted the join ticket; joining the Swarm at {}",
+                            welcome.ip
+                        ),
+                    );
+                    "Docker is joining the Swarm".to_owned()
+                }
+                Err(error) => format!("Docker cannot join the Swarm: {error}"),
+            },
+        )
     }
 
-    /// Returns the machine's role in the Swarm. Repeats the request if Docker does not answer, with longer and longer timeouts: Docker finishes all of
-    /// them.
+    /// Returns the machine's role in the Swarm. Repeats the request if Docker does not answer, with
+    /// longer and longer timeouts: Docker finishes all of them.
     async fn part(&self) -> Result<SwarmMembership, OperatorError> {
         let begun = Instant::now();
         let mut time_limit = PART_TIMEOUT;
@@ -705,7 +883,10 @@ fn locked() -> OperatorError {
 }
 
 fn silent(error: &EngineError) -> OperatorError {
-    OperatorError::new(codes::ENGINE_NOT_STARTED, format!("cannot read the Swarm state of Docker: {error}"))
+    OperatorError::new(
+        codes::ENGINE_NOT_STARTED,
+        format!("cannot read the Swarm state of Docker: {error}"),
+    )
 }
 
 /// Returns the service that boots a machine with systemd.
@@ -715,9 +896,17 @@ fn boot_service(paths: &BootPaths) -> Service {
     let command = if user_data.exists() {
         vec!["/bin/sh".to_owned(), word(&user_data)]
     } else {
-        vec![word(&paths.program), "boot".to_owned(), word(&paths.document)]
+        vec![
+            word(&paths.program),
+            "boot".to_owned(),
+            word(&paths.document),
+        ]
     };
-    Service { name: BOOT, description: "Kit boots this machine", command }
+    Service {
+        name: BOOT,
+        description: "Kit boots this machine",
+        command,
+    }
 }
 
 /// Returns the service of the controller.
@@ -726,7 +915,9 @@ fn controller(program: &std::path::Path) -> Service {
     Service {
         name: CONTROLLER,
         description: "Kit keeps this cluster as its file says",
-        command: [&program, "apply", "--watch", "--listen", CONTROLLER_LISTENS].map(str::to_owned).to_vec(),
+        command: [&program, "apply", "--watch", "--listen", CONTROLLER_LISTENS]
+            .map(str::to_owned)
+            .to_vec(),
     }
 }
 
@@ -741,8 +932,14 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn interrupt_waits_only_for_critical_steps() {
-        assert_eq!(until_interrupted(ready(1), pending(), pending()).await, Some(1));
-        assert_eq!(until_interrupted(pending::<u8>(), ready(()), ready(())).await, None);
+        assert_eq!(
+            until_interrupted(ready(1), pending(), pending()).await,
+            Some(1)
+        );
+        assert_eq!(
+            until_interrupted(pending::<u8>(), ready(()), ready(())).await,
+            None
+        );
         let begun = Instant::now();
         let in_the_middle = Arc::new(Mutex::new(0));
         let work = async {
@@ -755,9 +952,15 @@ mod tests {
         let interrupted = sleep(Duration::from_secs(1));
         let whole = async { drop(in_the_middle.lock().await) };
         assert_eq!(until_interrupted(work, interrupted, whole).await, None);
-        assert_eq!((*in_the_middle.lock().await, begun.elapsed().as_secs()), (1, 20));
+        assert_eq!(
+            (*in_the_middle.lock().await, begun.elapsed().as_secs()),
+            (1, 20)
+        );
         // If the work is never complete, there is no wait for it.
-        assert_eq!(until_interrupted(pending::<u8>(), ready(()), pending()).await, None);
+        assert_eq!(
+            until_interrupted(pending::<u8>(), ready(()), pending()).await,
+            None
+        );
         assert_eq!(begun.elapsed().as_secs(), 20 + FINISH_TIMEOUT.as_secs());
     }
 }

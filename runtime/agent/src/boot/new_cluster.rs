@@ -1,4 +1,5 @@
-//! Restart of a Swarm whose certificates expired while all managers were off, from the Raft state on this machine's volume.
+//! Restart of a Swarm whose certificates expired while all managers were off, from the Raft state
+//! on this machine's volume.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 use std::{fs, io};
@@ -9,8 +10,8 @@ use kit_system::{OperatorError, codes};
 
 use super::{BootPaths, Machine, own_address};
 
-/// File in Docker's directory that records that its node was in a Swarm. While the node's certificate is expired, Docker refuses
-/// `--force-new-cluster` as long as this file is there.
+/// File in Docker's directory that records that its node was in a Swarm. While the node's
+/// certificate is expired, Docker refuses `--force-new-cluster` as long as this file is there.
 const DOCKER_STATE: &str = "swarm/docker-state.json";
 
 /// Reads the Swarm state on this machine's volume. None if there is none. Changes nothing.
@@ -18,12 +19,18 @@ const DOCKER_STATE: &str = "swarm/docker-state.json";
 /// # Errors
 /// If the state cannot be read.
 pub async fn manager_state(paths: &BootPaths) -> Result<Option<ManagerState>, OperatorError> {
-    let unreadable = |error: io::Error| OperatorError::new(codes::STATE_UNREADABLE, error.to_string());
-    let Some(found) = node_on_disk(&paths.state).map_err(unreadable)? else { return Ok(None) };
+    let unreadable =
+        |error: io::Error| OperatorError::new(codes::STATE_UNREADABLE, error.to_string());
+    let Some(found) = node_on_disk(&paths.state).map_err(unreadable)? else {
+        return Ok(None);
+    };
     Ok(Some(ManagerState {
         node: found.node,
         expires_s: found.expires_s,
-        clock_s: SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs(),
+        clock_s: SystemTime::now()
+            .duration_since(UNIX_EPOCH)
+            .unwrap_or_default()
+            .as_secs(),
         committed: committed_on_disk(&paths.state).map_err(unreadable)?,
         has_leader: Engine::at(&paths.socket).swarm_pin().await.is_ok(),
     }))
@@ -35,26 +42,39 @@ impl Machine<'_> {
         self.engine.swarm_pin().await.is_ok()
     }
 
-    /// Checks that the volume has a manager's Raft log. Without one, `--force-new-cluster` succeeds too, and creates an empty Swarm.
+    /// Checks that the volume has a manager's Raft log. Without one, `--force-new-cluster` succeeds
+    /// too, and creates an empty Swarm.
     pub(super) fn check_raft_state(&self) -> Result<(), OperatorError> {
         let state = &self.paths.state;
-        let unreadable = |error: io::Error| OperatorError::new(codes::STATE_UNREADABLE, error.to_string());
-        let is_manager = node_on_disk(state).map_err(unreadable)?.is_some_and(|node| node.is_manager);
-        if is_manager && committed_on_disk(state).map_err(unreadable)?.is_some_and(|index| index > 0) {
+        let unreadable =
+            |error: io::Error| OperatorError::new(codes::STATE_UNREADABLE, error.to_string());
+        let is_manager = node_on_disk(state)
+            .map_err(unreadable)?
+            .is_some_and(|node| node.is_manager);
+        if is_manager
+            && committed_on_disk(state)
+                .map_err(unreadable)?
+                .is_some_and(|index| index > 0)
+        {
             return Ok(());
         }
-        let why = format!("{} has no Raft state of a manager, so the new Swarm would be empty", state.display());
+        let why = format!(
+            "{} has no Raft state of a manager, so the new Swarm would be empty",
+            state.display()
+        );
         Err(OperatorError::new(codes::NOT_IN_SWARM, why)
             .with_help("the Swarm was not started again; `kitc recover` names the manager with the newest state"))
     }
 
-    /// Renames the file in which Docker records that its node was in a Swarm. Docker must not run. The Raft state and the node's key stay.
+    /// Renames the file in which Docker records that its node was in a Swarm. Docker must not run.
+    /// The Raft state and the node's key stay.
     pub(super) fn forget_docker_state(&self) -> Result<(), OperatorError> {
         let path = self.paths.state.join(DOCKER_STATE);
         match fs::rename(&path, path.with_extension("json.before")) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                Err(OperatorError::new(codes::STATE_UNREADABLE, format!("{}: {error}", path.display())))
-            }
+            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(OperatorError::new(
+                codes::STATE_UNREADABLE,
+                format!("{}: {error}", path.display()),
+            )),
             _ => Ok(()),
         }
     }
@@ -63,9 +83,15 @@ impl Machine<'_> {
     pub(super) async fn force_new_cluster(&mut self) -> Result<(), OperatorError> {
         let ip = own_address::of_manager(&self.document)?;
         self.engine.force_new_cluster(ip).await.map_err(|error| {
-            OperatorError::new(codes::NOT_IN_SWARM, format!("Docker cannot start the Swarm again: {error}"))
+            OperatorError::new(
+                codes::NOT_IN_SWARM,
+                format!("Docker cannot start the Swarm again: {error}"),
+            )
         })?;
-        self.steps.did("boot-swarm", format!("started the Swarm again at {ip}, from the Raft state on the volume"));
+        self.steps.did(
+            "boot-swarm",
+            format!("started the Swarm again at {ip}, from the Raft state on the volume"),
+        );
         Ok(())
     }
 }

@@ -1,5 +1,6 @@
-//! Secrets on a machine. The first manager gets all secrets of the cluster, and writes them into the Swarm. Any other machine asks the managers for those
-//! that its `setup` reads, and keeps a copy on its volume in case there is no leader.
+//! Secrets on a machine. The first manager gets all secrets of the cluster, and writes them into
+//! the Swarm. Any other machine asks the managers for those that its `setup` reads, and keeps a
+//! copy on its volume in case there is no leader.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -16,7 +17,8 @@ use super::join::{JoinAttempts, JoinOutcome};
 use super::{JOIN_TIMEOUT, Machine, POLL_INTERVAL, RETURN_TIMEOUT};
 use crate::services;
 
-/// All secrets of the cluster by fingerprint, in the directory of the boot document of its first machine.
+/// All secrets of the cluster by fingerprint, in the directory of the boot document of its first
+/// machine.
 pub(super) const OF_CLUSTER: &str = "secrets.json";
 
 /// Exists once the Swarm has them.
@@ -28,7 +30,8 @@ const COPY: &str = "kit/setup-secrets.json";
 /// The maximum size of either file: 64 secrets of the maximum size.
 const MAX_FILE_BYTES: usize = 4 << 20;
 
-/// Time without an answer from a manager after which the copy is used. An election takes at most half a minute.
+/// Time without an answer from a manager after which the copy is used. An election takes at most
+/// half a minute.
 const COPY_AFTER: Duration = Duration::from_secs(60);
 
 impl Machine<'_> {
@@ -41,7 +44,10 @@ impl Machine<'_> {
         let secrets = match self.secrets_of_cluster().await? {
             Some((graph, all)) => {
                 let of = |name: &&str| {
-                    let secret = graph.fingerprints.get(*name).and_then(|fingerprint| all.get(fingerprint))?;
+                    let secret = graph
+                        .fingerprints
+                        .get(*name)
+                        .and_then(|fingerprint| all.get(fingerprint))?;
                     Some(((*name).to_owned(), secret.clone()))
                 };
                 names.iter().filter_map(of).collect()
@@ -49,7 +55,9 @@ impl Machine<'_> {
             None => self.request_secrets().await?,
         };
         if let Some(missing) = names.iter().find(|name| secrets.get(name).is_none()) {
-            let why = format!("the setup script reads the secret {missing}, which this machine did not get");
+            let why = format!(
+                "the setup script reads the secret {missing}, which this machine did not get"
+            );
             return Err(OperatorError::new(codes::SETUP_FAILED, why));
         }
         if self.document.has_volume {
@@ -63,12 +71,19 @@ impl Machine<'_> {
         let copy = self.copy()?;
         let mut join_attempts = JoinAttempts::of(&self.document, &self.paths.document)?;
         let begun = Instant::now();
-        let time_limit = if copy.is_some() { COPY_AFTER } else { JOIN_TIMEOUT };
+        let time_limit = if copy.is_some() {
+            COPY_AFTER
+        } else {
+            JOIN_TIMEOUT
+        };
         let mut last_reply = "this machine has no join ticket".to_owned();
         while let Some(join_attempts) = &mut join_attempts {
             match join_attempts.request_secrets().await {
                 JoinOutcome::Secrets(secrets) => {
-                    self.steps.is("boot-secrets", "got the secrets of the setup script from a manager".to_owned());
+                    self.steps.is(
+                        "boot-secrets",
+                        "got the secrets of the setup script from a manager".to_owned(),
+                    );
                     return Ok(secrets);
                 }
                 JoinOutcome::Never(why) => {
@@ -79,7 +94,10 @@ impl Machine<'_> {
             }
             if last_reply != join_attempts.last_reply {
                 last_reply.clone_from(&join_attempts.last_reply);
-                self.steps.is("boot-secrets", format!("waiting for the secrets of the setup script; {last_reply}"));
+                self.steps.is(
+                    "boot-secrets",
+                    format!("waiting for the secrets of the setup script; {last_reply}"),
+                );
             }
             if begun.elapsed() > time_limit {
                 break;
@@ -89,7 +107,10 @@ impl Machine<'_> {
         match copy {
             Some(copy) => {
                 let what = "using the previous copy of the setup script's secrets";
-                self.steps.warn("boot-secrets", format!("{what}, because no manager sent them ({last_reply})"));
+                self.steps.warn(
+                    "boot-secrets",
+                    format!("{what}, because no manager sent them ({last_reply})"),
+                );
                 Ok(copy)
             }
             None => {
@@ -102,39 +123,62 @@ impl Machine<'_> {
 
     /// Writes the secrets of the cluster into its Swarm, on the first manager.
     pub(super) async fn share_secrets(&mut self) -> Result<(), OperatorError> {
-        let Some((graph, secrets)) = self.secrets_of_cluster().await? else { return Ok(()) };
+        let Some((graph, secrets)) = self.secrets_of_cluster().await? else {
+            return Ok(());
+        };
         let failed = |why: String| {
-            OperatorError::new(codes::NOT_IN_SWARM, format!("cannot write the cluster's secrets into the Swarm: {why}"))
+            OperatorError::new(
+                codes::NOT_IN_SWARM,
+                format!("cannot write the cluster's secrets into the Swarm: {why}"),
+            )
         };
         self.until_manager().await?;
         let uid = self.document.uid.clone();
-        let manager = ManagerEngine::new(self.engine.clone(), uid.clone(), services::engine_of_this_machine())
+        let manager = ManagerEngine::new(
+            self.engine.clone(),
+            uid.clone(),
+            services::engine_of_this_machine(),
+        )
+        .map_err(|error| failed(error.to_string()))?;
+        manager
+            .store_secrets(&secrets, &[])
+            .await
             .map_err(|error| failed(error.to_string()))?;
-        manager.store_secrets(&secrets, &[]).await.map_err(|error| failed(error.to_string()))?;
         if let Some(store) = self.providers.for_manager(&graph.cluster)?.secret_store() {
-            store.forget_secrets(&uid).await.map_err(|error| failed(error.to_string()))?;
+            store
+                .forget_secrets(&uid)
+                .await
+                .map_err(|error| failed(error.to_string()))?;
         }
         let written = match fs::remove_file(self.sibling(OF_CLUSTER)) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
             _ => atomic_file::replace(&self.sibling(IN_SWARM), b""),
         };
         written.map_err(|error| failed(error.to_string()))?;
-        self.steps.did("boot-secrets", "wrote the secrets of the cluster into the Swarm".to_owned());
+        self.steps.did(
+            "boot-secrets",
+            "wrote the secrets of the cluster into the Swarm".to_owned(),
+        );
         Ok(())
     }
 
-    /// Returns the first revision with all secrets of the cluster. None if this is not the first manager, or the Swarm has them already.
+    /// Returns the first revision with all secrets of the cluster. None if this is not the first
+    /// manager, or the Swarm has them already.
     async fn secrets_of_cluster(&self) -> Result<Option<(Graph, Secrets)>, OperatorError> {
         if !self.document.seed || self.sibling(IN_SWARM).exists() {
             return Ok(None);
         }
         let graph = boot_revision(&self.paths.document, &self.document.revision);
-        let Some(graph) = graph.filter(|graph| !graph.fingerprints.is_empty()) else { return Ok(None) };
+        let Some(graph) = graph.filter(|graph| !graph.fingerprints.is_empty()) else {
+            return Ok(None);
+        };
         if let Some(secrets) = read(&self.sibling(OF_CLUSTER))? {
             return Ok(Some((graph, secrets)));
         }
         let provider = self.providers.for_manager(&graph.cluster)?;
-        let Some(store) = provider.secret_store() else { return Ok(None) };
+        let Some(store) = provider.secret_store() else {
+            return Ok(None);
+        };
         let begun = Instant::now();
         loop {
             match store.secrets(&self.document.uid).await {
@@ -152,9 +196,18 @@ impl Machine<'_> {
     /// Waits until Docker is a manager that answers.
     async fn until_manager(&self) -> Result<(), OperatorError> {
         let begun = Instant::now();
-        while !matches!(self.part().await?, SwarmMembership::Active { is_manager: true, .. }) {
+        while !matches!(
+            self.part().await?,
+            SwarmMembership::Active {
+                is_manager: true,
+                ..
+            }
+        ) {
             if begun.elapsed() > RETURN_TIMEOUT {
-                let why = format!("this machine is not a Swarm manager after {} s", RETURN_TIMEOUT.as_secs());
+                let why = format!(
+                    "this machine is not a Swarm manager after {} s",
+                    RETURN_TIMEOUT.as_secs()
+                );
                 return Err(OperatorError::new(codes::NOT_IN_SWARM, why));
             }
             sleep(POLL_INTERVAL).await;
@@ -163,7 +216,11 @@ impl Machine<'_> {
     }
 
     fn copy(&self) -> Result<Option<Secrets>, OperatorError> {
-        if self.document.has_volume { read(&self.paths.state.join(COPY)) } else { Ok(None) }
+        if self.document.has_volume {
+            read(&self.paths.state.join(COPY))
+        } else {
+            Ok(None)
+        }
     }
 
     fn save_copy(&self, secrets: &Secrets) -> Result<(), OperatorError> {
@@ -171,7 +228,12 @@ impl Machine<'_> {
         let created = path.parent().map_or(Ok(()), fs::create_dir_all);
         created
             .and_then(|()| atomic_file::replace_private(&path, &secrets.to_json()))
-            .map_err(|error| OperatorError::new(codes::STATE_UNREADABLE, format!("{}: {error}", path.display())))
+            .map_err(|error| {
+                OperatorError::new(
+                    codes::STATE_UNREADABLE,
+                    format!("{}: {error}", path.display()),
+                )
+            })
     }
 
     fn sibling(&self, name: &str) -> PathBuf {
@@ -180,7 +242,15 @@ impl Machine<'_> {
 }
 
 fn read(path: &std::path::Path) -> Result<Option<Secrets>, OperatorError> {
-    let unreadable = |why: String| OperatorError::new(codes::STATE_UNREADABLE, format!("{}: {why}", path.display()));
-    let bytes = atomic_file::read_limited(path, MAX_FILE_BYTES).map_err(|error| unreadable(error.to_string()))?;
-    bytes.map(|bytes| Secrets::from_json(&Zeroizing::new(bytes)).map_err(unreadable)).transpose()
+    let unreadable = |why: String| {
+        OperatorError::new(
+            codes::STATE_UNREADABLE,
+            format!("{}: {why}", path.display()),
+        )
+    };
+    let bytes = atomic_file::read_limited(path, MAX_FILE_BYTES)
+        .map_err(|error| unreadable(error.to_string()))?;
+    bytes
+        .map(|bytes| Secrets::from_json(&Zeroizing::new(bytes)).map_err(unreadable))
+        .transpose()
 }

@@ -1,6 +1,8 @@
-//! Stateful service of a machine, such as etcd: runs it with its data on the member's volume, checks its health, and reports to the Swarm leader.
+//! Stateful service of a machine, such as etcd: runs it with its data on the member's volume,
+//! checks its health, and reports to the Swarm leader.
 //!
-//! The leader answers each report with orders: the other members, the scripts, and the member that this machine must remove from the service.
+//! The leader answers each report with orders: the other members, the scripts, and the member that
+//! this machine must remove from the service.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -50,11 +52,14 @@ const ENDED_RECENTLY: Duration = Duration::from_secs(60);
 /// Age at which orders are too old to remove a member: it may have joined again since.
 const ORDERS_VALID_MS: u64 = 10_000;
 
-/// Time without an answer from a manager after which a former member starts with its last orders. An election takes at most half a minute.
+/// Time without an answer from a manager after which a former member starts with its last orders.
+/// An election takes at most half a minute.
 const LAST_ORDERS_AFTER: Duration = Duration::from_secs(60);
 
-/// Runs a script with the environment file, in the data directory. User data and systemd start it with different umasks, and some without `HOME`.
-const WITH_ENVIRONMENT: &str = r#"umask 022; set -a; HOME=${HOME:-/root}; . "$0"; set +a; cd "$KIT_DATA" && exec "$@""#;
+/// Runs a script with the environment file, in the data directory. User data and systemd start it
+/// with different umasks, and some without `HOME`.
+const WITH_ENVIRONMENT: &str =
+    r#"umask 022; set -a; HOME=${HOME:-/root}; . "$0"; set +a; cd "$KIT_DATA" && exec "$@""#;
 
 /// Progress of a member.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -69,7 +74,8 @@ struct Progress {
     joins: bool,
     /// True once `promote` succeeded.
     promoted: bool,
-    /// Generation of the machine on which the service was healthy. It keeps its scripts `run` and `health`: other ones may be wrong, and come with a new machine.
+    /// Generation of the machine on which the service was healthy. It keeps its scripts `run` and
+    /// `health`: other ones may be wrong, and come with a new machine.
     healthy_on: Option<Generation>,
 }
 
@@ -83,39 +89,69 @@ struct Member<'a> {
 impl Member<'_> {
     fn progress(&self) -> io::Result<Option<Progress>> {
         let bytes = atomic_file::read_limited(&self.data.join(PROGRESS), MAX_PROGRESS_BYTES)?;
-        bytes.map(|bytes| serde_json::from_slice(&bytes).map_err(io::Error::from)).transpose()
+        bytes
+            .map(|bytes| serde_json::from_slice(&bytes).map_err(io::Error::from))
+            .transpose()
     }
 
     /// Saves the progress, and the scripts with their environment.
     fn save(&self, progress: &Progress) -> io::Result<()> {
         atomic_file::replace_private(&self.data.join(PROGRESS), &serde_json::to_vec(progress)?)?;
         let orders = &progress.orders;
-        let environment: String =
-            self.variables(progress).iter().map(|(name, value)| format!("{name}=\"{value}\"\n")).collect();
+        let environment: String = self
+            .variables(progress)
+            .iter()
+            .map(|(name, value)| format!("{name}=\"{value}\"\n"))
+            .collect();
         atomic_file::replace(&self.directory.join(ENVIRONMENT), environment.as_bytes())?;
         for name in ServiceScripts::NAMES {
-            let Some(script) = orders.scripts.get(name) else { continue };
-            if matches!(name, "run" | "health") && progress.healthy_on == Some(self.document.generation) {
+            let Some(script) = orders.scripts.get(name) else {
+                continue;
+            };
+            if matches!(name, "run" | "health")
+                && progress.healthy_on == Some(self.document.generation)
+            {
                 continue;
             }
-            let rendered = script.render("", &Secrets::default()).map_err(|why| io::Error::other(why.to_string()))?;
+            let rendered = script
+                .render("", &Secrets::default())
+                .map_err(|why| io::Error::other(why.to_string()))?;
             atomic_file::replace_private(&self.script(name), rendered.script.as_bytes())?;
         }
         Ok(())
     }
 
-    /// Returns the variables for the scripts. No value has a character with a meaning in double quotes.
+    /// Returns the variables for the scripts. No value has a character with a meaning in double
+    /// quotes.
     fn variables(&self, progress: &Progress) -> [(&'static str, String); 6] {
         let orders = &progress.orders.membership;
-        let members: Vec<String> = orders.members.iter().map(|(id, ip)| format!("{id}={ip}")).collect();
-        let joins = if progress.may_run { progress.joins } else { !orders.is_member };
+        let members: Vec<String> = orders
+            .members
+            .iter()
+            .map(|(id, ip)| format!("{id}={ip}"))
+            .collect();
+        let joins = if progress.may_run {
+            progress.joins
+        } else {
+            !orders.is_member
+        };
         [
             ("KIT_CLUSTER", self.document.uid.to_string()),
-            ("KIT_ID", self.document.address.within_group().unwrap_or_default().to_owned()),
+            (
+                "KIT_ID",
+                self.document
+                    .address
+                    .within_group()
+                    .unwrap_or_default()
+                    .to_owned(),
+            ),
             ("KIT_IP", orders.ip.to_string()),
             ("KIT_DATA", self.data.display().to_string()),
             ("KIT_MEMBERS", members.join(" ")),
-            ("KIT_STATE", if joins { "existing" } else { "new" }.to_owned()),
+            (
+                "KIT_STATE",
+                if joins { "existing" } else { "new" }.to_owned(),
+            ),
         ]
     }
 
@@ -127,23 +163,48 @@ impl Member<'_> {
     fn command(&self, orders: &ServiceOrders, name: &str) -> Option<Vec<String>> {
         let text = &orders.scripts.get(name)?.text;
         let (shell, _) = kit_graph::shell_of(text).ok()?;
-        Some(command_line(&self.directory.join(ENVIRONMENT), shell.program(), &self.script(name)))
+        Some(command_line(
+            &self.directory.join(ENVIRONMENT),
+            shell.program(),
+            &self.script(name),
+        ))
     }
 
     /// Runs a script until it ends. A service without it has nothing to do.
-    async fn run(&self, orders: &ServiceOrders, name: &str, variables: &[(&str, String)]) -> Result<(), String> {
-        let Some(line) = self.command(orders, name) else { return Ok(()) };
+    async fn run(
+        &self,
+        orders: &ServiceOrders,
+        name: &str,
+        variables: &[(&str, String)],
+    ) -> Result<(), String> {
+        let Some(line) = self.command(orders, name) else {
+            return Ok(());
+        };
         let mut command = Command::new(&line[0]);
-        command.args(&line[1..]).envs(variables.iter().map(|(name, value)| (name, value)));
-        command.stdin(Stdio::null()).stderr(Stdio::piped()).kill_on_drop(true);
-        let mut child = command.spawn().map_err(|error| format!("cannot run the script `{name}`: {error}"))?;
+        command
+            .args(&line[1..])
+            .envs(variables.iter().map(|(name, value)| (name, value)));
+        command
+            .stdin(Stdio::null())
+            .stderr(Stdio::piped())
+            .kill_on_drop(true);
+        let mut child = command
+            .spawn()
+            .map_err(|error| format!("cannot run the script `{name}`: {error}"))?;
         let errors = child.stderr.take().map(ErrorOutput::copy);
-        let limit = if name == "health" { HEALTH_TIMEOUT } else { SCRIPT_TIMEOUT };
+        let limit = if name == "health" {
+            HEALTH_TIMEOUT
+        } else {
+            SCRIPT_TIMEOUT
+        };
         let why = match timeout(limit, child.wait()).await {
             Ok(Ok(status)) if status.success() => return Ok(()),
             Ok(Ok(status)) => format!("the script `{name}` failed: {status}"),
             Ok(Err(error)) => format!("cannot wait for the script `{name}`: {error}"),
-            Err(_) => format!("the script `{name}` did not end within {} s", limit.as_secs()),
+            Err(_) => format!(
+                "the script `{name}` did not end within {} s",
+                limit.as_secs()
+            ),
         };
         match errors {
             Some(errors) => Err(errors.explain(why).await),
@@ -154,7 +215,16 @@ impl Member<'_> {
 
 fn command_line(environment: &Path, shell: &str, script: &Path) -> Vec<String> {
     let word = |path: &Path| path.display().to_string();
-    ["sh", "-c", WITH_ENVIRONMENT, &word(environment), shell, &word(script)].map(str::to_owned).into()
+    [
+        "sh",
+        "-c",
+        WITH_ENVIRONMENT,
+        &word(environment),
+        shell,
+        &word(script),
+    ]
+    .map(str::to_owned)
+    .into()
 }
 
 /// Forwards events, and keeps the last one about an end of the service.
@@ -165,13 +235,19 @@ struct LastServiceExit {
 
 impl LastServiceExit {
     fn reporter(self: &Arc<Self>, document: &BootDocument) -> ServiceEvents {
-        ServiceEvents { events: Arc::clone(self) as _, address: Some(document.address.clone()) }
+        ServiceEvents {
+            events: Arc::clone(self) as _,
+            address: Some(document.address.clone()),
+        }
     }
 
-    /// Returns why the service ended in the last minute. It is the better reason for a failed health check.
+    /// Returns why the service ended in the last minute. It is the better reason for a failed
+    /// health check.
     fn recent(&self) -> Option<String> {
         let last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
-        last.as_ref().filter(|(at, _)| at.elapsed() < ENDED_RECENTLY).map(|(_, what)| what.clone())
+        last.as_ref()
+            .filter(|(at, _)| at.elapsed() < ENDED_RECENTLY)
+            .map(|(_, what)| what.clone())
     }
 }
 
@@ -185,22 +261,46 @@ impl EventSink for LastServiceExit {
 
 impl Machine<'_> {
     fn member(&self) -> Member<'_> {
-        let directory = self.paths.document.parent().unwrap_or(Path::new("/")).to_owned();
-        Member { document: &self.document, directory, data: self.paths.state.clone() }
+        let directory = self
+            .paths
+            .document
+            .parent()
+            .unwrap_or(Path::new("/"))
+            .to_owned();
+        Member {
+            document: &self.document,
+            directory,
+            data: self.paths.state.clone(),
+        }
     }
 
-    /// Gets the first orders from the leader, and saves them for the scripts. Returns the variables of these.
-    pub(super) async fn prepare_service(&mut self) -> Result<Vec<(&'static str, String)>, OperatorError> {
+    /// Gets the first orders from the leader, and saves them for the scripts. Returns the variables
+    /// of these.
+    pub(super) async fn prepare_service(
+        &mut self,
+    ) -> Result<Vec<(&'static str, String)>, OperatorError> {
         let failed = |why: String| OperatorError::new(codes::SETUP_FAILED, why);
         let unreadable = |error: io::Error| failed(format!("cannot prepare the service: {error}"));
         let former = self.member().progress().map_err(unreadable)?;
         let generation = self.document.generation;
         let join_attempts = JoinAttempts::of(&self.document, &self.paths.document)?;
-        let join_attempts = join_attempts.ok_or_else(|| failed("this machine has no join ticket".to_owned()))?;
-        let report = ServiceReport { generation, failure: Some("the machine is booting".to_owned()), removed: None };
+        let join_attempts =
+            join_attempts.ok_or_else(|| failed("this machine has no join ticket".to_owned()))?;
+        let report = ServiceReport {
+            generation,
+            failure: Some("the machine is booting".to_owned()),
+            removed: None,
+        };
         let begun = Instant::now();
-        self.steps.is("boot-service", "waiting for the members of the service from a manager".to_owned());
-        let time_limit = if former.is_some() { LAST_ORDERS_AFTER } else { JOIN_TIMEOUT };
+        self.steps.is(
+            "boot-service",
+            "waiting for the members of the service from a manager".to_owned(),
+        );
+        let time_limit = if former.is_some() {
+            LAST_ORDERS_AFTER
+        } else {
+            JOIN_TIMEOUT
+        };
         let orders = loop {
             if let Some(orders) = join_attempts.report_service(&report).await {
                 break Some(orders);
@@ -211,14 +311,24 @@ impl Machine<'_> {
             sleep(STARTING_REPORT_EVERY).await;
         };
         let progress = match (former, orders) {
-            (Some(former), Some(orders)) => Progress { generation, orders, ..former },
+            (Some(former), Some(orders)) => Progress {
+                generation,
+                orders,
+                ..former
+            },
             (Some(former), None) => former,
-            (None, Some(orders)) => {
-                Progress { generation, orders, may_run: false, joins: false, promoted: false, healthy_on: None }
-            }
+            (None, Some(orders)) => Progress {
+                generation,
+                orders,
+                may_run: false,
+                joins: false,
+                promoted: false,
+                healthy_on: None,
+            },
             (None, None) => {
                 let why = format!("no manager answered within {} s", time_limit.as_secs());
-                return Err(failed(why).with_help("run `kitc status` on a manager to see the state of this machine"));
+                return Err(failed(why)
+                    .with_help("run `kitc status` on a manager to see the state of this machine"));
             }
         };
         let member = self.member();
@@ -229,13 +339,24 @@ impl Machine<'_> {
     /// Starts the service, now and at each start of the machine.
     pub(super) async fn start_service(&mut self) -> Result<(), OperatorError> {
         let word = |path: &Path| path.display().to_string();
-        let command = [&*word(&self.paths.program), "boot", "--service", &word(&self.paths.document)];
+        let command = [
+            &*word(&self.paths.program),
+            "boot",
+            "--service",
+            &word(&self.paths.document),
+        ];
         let description = "Kit runs the stateful service of this machine";
-        let service = Service { name: SERVICE, description, command: command.map(str::to_owned).to_vec() };
-        let started =
-            self.services.keep_running(&service).await.map_err(|why| {
-                OperatorError::new(codes::SETUP_FAILED, format!("cannot start {SERVICE}.service: {why}"))
-            })?;
+        let service = Service {
+            name: SERVICE,
+            description,
+            command: command.map(str::to_owned).to_vec(),
+        };
+        let started = self.services.keep_running(&service).await.map_err(|why| {
+            OperatorError::new(
+                codes::SETUP_FAILED,
+                format!("cannot start {SERVICE}.service: {why}"),
+            )
+        })?;
         let what = "the service is running, and starts with the machine".to_owned();
         if started {
             self.steps.did("boot-service", what);
@@ -257,10 +378,20 @@ pub async fn run_service(
 ) -> Result<(), OperatorError> {
     let document = document_of(paths)?;
     let unreadable = |why: String| OperatorError::new(codes::STATE_UNREADABLE, why);
-    let data = document.data.clone().ok_or_else(|| unreadable("this machine has no stateful service".to_owned()))?;
+    let data = document
+        .data
+        .clone()
+        .ok_or_else(|| unreadable("this machine has no stateful service".to_owned()))?;
     let directory = paths.document.parent().unwrap_or(Path::new("/")).to_owned();
-    let member = Member { document: &document, directory, data: data.into() };
-    let reporter = ServiceEvents { events, address: Some(document.address.clone()) };
+    let member = Member {
+        document: &document,
+        directory,
+        data: data.into(),
+    };
+    let reporter = ServiceEvents {
+        events,
+        address: Some(document.address.clone()),
+    };
     let mut running = None;
     let result = tokio::select! {
         result = member.keep(paths, &reporter, &mut running) => result.map_err(|error| unreadable(error.to_string())),
@@ -290,13 +421,17 @@ impl Member<'_> {
             }
             sleep(STARTING_REPORT_EVERY).await;
         };
-        let join_attempts =
-            JoinAttempts::of(self.document, &paths.document).map_err(|error| io::Error::other(error.message))?;
-        let mut join_attempts = join_attempts.ok_or_else(|| io::Error::other("this machine has no join ticket"))?;
+        let join_attempts = JoinAttempts::of(self.document, &paths.document)
+            .map_err(|error| io::Error::other(error.message))?;
+        let mut join_attempts =
+            join_attempts.ok_or_else(|| io::Error::other("this machine has no join ticket"))?;
         if progress.generation == self.document.generation {
             join_attempts.follow(&progress.orders);
         }
-        let ends = Arc::new(LastServiceExit { events: Arc::clone(&reporter.events), last: Mutex::default() });
+        let ends = Arc::new(LastServiceExit {
+            events: Arc::clone(&reporter.events),
+            last: Mutex::default(),
+        });
         let mut removed = None;
         let mut received_ms = 0;
         loop {
@@ -307,58 +442,90 @@ impl Member<'_> {
                 if is_new && removed != order {
                     match self.remove(&progress.orders, &address, member.ip).await {
                         Ok(()) => removed = order,
-                        Err(why) => {
-                            reporter.warn("service", format!("cannot remove {address} from the service: {why}"))
-                        }
+                        Err(why) => reporter.warn(
+                            "service",
+                            format!("cannot remove {address} from the service: {why}"),
+                        ),
                     }
                 }
             }
             let is_starting = failure.is_some();
-            let report = ServiceReport { generation: self.document.generation, failure, removed: removed.clone() };
+            let report = ServiceReport {
+                generation: self.document.generation,
+                failure,
+                removed: removed.clone(),
+            };
             let sent_ms = SystemClock.now().boot_ms;
             if let Some(orders) = join_attempts.report_service(&report).await {
                 received_ms = sent_ms;
                 join_attempts.follow(&orders);
-                let next = Progress { generation: self.document.generation, orders, ..progress.clone() };
+                let next = Progress {
+                    generation: self.document.generation,
+                    orders,
+                    ..progress.clone()
+                };
                 if next.orders != progress.orders || next.generation != progress.generation {
                     // The volume may be full. The next orders are saved again.
                     match self.save(&next) {
                         Ok(()) => progress = next,
-                        Err(error) => {
-                            reporter.warn("service", format!("cannot save the orders of the managers: {error}"))
-                        }
+                        Err(error) => reporter.warn(
+                            "service",
+                            format!("cannot save the orders of the managers: {error}"),
+                        ),
                     }
                 }
             }
-            sleep(if is_starting { STARTING_REPORT_EVERY } else { REPORT_EVERY }).await;
+            sleep(if is_starting {
+                STARTING_REPORT_EVERY
+            } else {
+                REPORT_EVERY
+            })
+            .await;
         }
     }
 
-    /// Joins and starts the service, then checks its health. Returns the reason if it is not healthy yet.
+    /// Joins and starts the service, then checks its health. Returns the reason if it is not
+    /// healthy yet.
     async fn next_step(
         &self,
         progress: &mut Progress,
         running: &mut Option<SupervisedService>,
         ends: &Arc<LastServiceExit>,
     ) -> Result<(), String> {
-        let save = |next: &Progress| self.save(next).map_err(|error| format!("cannot write to its volume: {error}"));
+        let save = |next: &Progress| {
+            self.save(next)
+                .map_err(|error| format!("cannot write to its volume: {error}"))
+        };
         if !progress.may_run {
             let joins = !progress.orders.membership.is_member;
             if joins {
                 self.run(&progress.orders, "join", &[]).await?;
             }
-            let next = Progress { may_run: true, joins, ..progress.clone() };
+            let next = Progress {
+                may_run: true,
+                joins,
+                ..progress.clone()
+            };
             save(&next)?;
             *progress = next;
         }
         if running.is_none() {
             let line = self.command(&progress.orders, "run").unwrap_or_default();
-            *running =
-                Some(SupervisedService::start("service", line, RestartUntil::Stopped, ends.reporter(self.document)));
+            *running = Some(SupervisedService::start(
+                "service",
+                line,
+                RestartUntil::Stopped,
+                ends.reporter(self.document),
+            ));
         }
         if progress.joins && !progress.promoted {
-            self.run(&progress.orders, "promote", &[]).await.map_err(|why| format!("joining the service; {why}"))?;
-            let next = Progress { promoted: true, ..progress.clone() };
+            self.run(&progress.orders, "promote", &[])
+                .await
+                .map_err(|why| format!("joining the service; {why}"))?;
+            let next = Progress {
+                promoted: true,
+                ..progress.clone()
+            };
             save(&next)?;
             *progress = next;
         }
@@ -366,16 +533,29 @@ impl Member<'_> {
             return Err(ends.recent().unwrap_or(why));
         }
         if progress.healthy_on != Some(self.document.generation) {
-            let next = Progress { healthy_on: Some(self.document.generation), ..progress.clone() };
+            let next = Progress {
+                healthy_on: Some(self.document.generation),
+                ..progress.clone()
+            };
             save(&next)?;
             *progress = next;
         }
         Ok(())
     }
 
-    async fn remove(&self, orders: &ServiceOrders, address: &Address, ip: std::net::IpAddr) -> Result<(), String> {
+    async fn remove(
+        &self,
+        orders: &ServiceOrders,
+        address: &Address,
+        ip: std::net::IpAddr,
+    ) -> Result<(), String> {
         let id = address.within_group().unwrap_or_default().to_owned();
-        self.run(orders, "remove", &[("KIT_REMOVE_ID", id), ("KIT_REMOVE_IP", ip.to_string())]).await
+        self.run(
+            orders,
+            "remove",
+            &[("KIT_REMOVE_ID", id), ("KIT_REMOVE_IP", ip.to_string())],
+        )
+        .await
     }
 }
 
@@ -388,7 +568,8 @@ mod tests {
     use async_trait::async_trait;
     use kit_join::{Answer, JoinHandler, Rejected, Request, serve};
     use kit_model::{
-        BootReport, JoinCredentials, Membership, ServiceMember, ServiceStage, SwarmPin, Ticket, TicketKey,
+        BootReport, JoinCredentials, Membership, ServiceMember, ServiceStage, SwarmPin, Ticket,
+        TicketKey,
     };
 
     use super::*;
@@ -454,12 +635,22 @@ mod tests {
     fn scripts_have_the_same_environment_on_all_machines() {
         let directory = tempfile::tempdir().unwrap();
         let path = |name: &str| directory.path().join(name);
-        fs::write(path("env"), format!("KIT_DATA=\"{}\"\n", directory.path().display())).unwrap();
+        fs::write(
+            path("env"),
+            format!("KIT_DATA=\"{}\"\n", directory.path().display()),
+        )
+        .unwrap();
         fs::write(path("run"), "umask; pwd; echo $HOME").unwrap();
         // As cloud-init runs user data.
         let mut command = std::process::Command::new("sh");
-        command.args(["-c", "umask 077; exec \"$@\"", "sh"]).env_remove("HOME").current_dir("/");
-        let output = command.args(command_line(&path("env"), "sh", &path("run"))).output().unwrap();
+        command
+            .args(["-c", "umask 077; exec \"$@\"", "sh"])
+            .env_remove("HOME")
+            .current_dir("/");
+        let output = command
+            .args(command_line(&path("env"), "sh", &path("run")))
+            .output()
+            .unwrap();
         let expected = format!("0022\n{}\n/root\n", directory.path().display());
         assert_eq!(String::from_utf8(output.stdout).unwrap(), expected);
     }
@@ -469,8 +660,15 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let path = |name: &str| directory.path().join(name);
         let pin = write_certificates(directory.path());
-        let leader = Arc::new(Leader { orders: orders(pin.clone()), last: Mutex::default() });
-        let serving = tokio::spawn(serve(listen(ip(100)).await, directory.path().to_owned(), Arc::clone(&leader) as _));
+        let leader = Arc::new(Leader {
+            orders: orders(pin.clone()),
+            last: Mutex::default(),
+        });
+        let serving = tokio::spawn(serve(
+            listen(ip(100)).await,
+            directory.path().to_owned(),
+            Arc::clone(&leader) as _,
+        ));
 
         let (uid, address, generation) = ("u".into(), Address::from("store.e2"), Generation(4));
         let ticket = Ticket::of(&TicketKey::new([1; 32]), &uid, &address, generation);
@@ -489,7 +687,10 @@ mod tests {
             data_disk: None,
             spot: false,
             health: false,
-            join: Some(Box::new(JoinCredentials { ticket, pin: pin.clone() })),
+            join: Some(Box::new(JoinCredentials {
+                ticket,
+                pin: pin.clone(),
+            })),
         };
         fs::create_dir_all(path("data/kit")).unwrap();
         fs::write(path("boot.json"), serde_json::to_vec(&document).unwrap()).unwrap();
@@ -500,7 +701,11 @@ mod tests {
             discarded_by: None,
         };
         StateVolume::at(&path("data")).write(&record).unwrap();
-        let member = Member { document: &document, directory: directory.path().to_owned(), data: path("data") };
+        let member = Member {
+            document: &document,
+            directory: directory.path().to_owned(),
+            data: path("data"),
+        };
         let progress = Progress {
             generation,
             orders: orders(pin),
@@ -514,7 +719,8 @@ mod tests {
         let paths = BootPaths::in_directory(directory.path());
         let is_done = || async {
             let removed = Some((Address::from("store.e3"), Generation(1)));
-            let is_last = |report: &ServiceReport| report.failure.is_none() && report.removed == removed;
+            let is_last =
+                |report: &ServiceReport| report.failure.is_none() && report.removed == removed;
             while !leader.last.lock().unwrap().as_ref().is_some_and(is_last) {
                 sleep(Duration::from_millis(20)).await;
             }
@@ -522,10 +728,13 @@ mod tests {
         // The second start continues with the data.
         for _ in 0..2 {
             *leader.last.lock().unwrap() = None;
-            timeout(Duration::from_secs(30), run_service(&paths, Arc::new(NoEvents), is_done()))
-                .await
-                .unwrap()
-                .unwrap();
+            timeout(
+                Duration::from_secs(30),
+                run_service(&paths, Arc::new(NoEvents), is_done()),
+            )
+            .await
+            .unwrap()
+            .unwrap();
         }
         serving.abort();
         let log = fs::read_to_string(path("data/log")).unwrap();
@@ -534,6 +743,16 @@ mod tests {
         lines[1..3].sort_unstable();
         let run = "run e1=10.0.0.1 e2=10.0.0.2";
         let removes = "remove e2 existing e3";
-        assert_eq!(lines, ["join e2 existing", "promote e2 existing", run, removes, run, removes]);
+        assert_eq!(
+            lines,
+            [
+                "join e2 existing",
+                "promote e2 existing",
+                run,
+                removes,
+                run,
+                removes
+            ]
+        );
     }
 }

@@ -1,4 +1,5 @@
-//! The `setup` script of a machine. It runs once as root, before Docker starts and the machine joins the Swarm.
+//! The `setup` script of a machine. It runs once as root, before Docker starts and the machine
+//! joins the Swarm.
 
 use std::convert::Infallible;
 use std::fs::{self, DirBuilder, Permissions};
@@ -46,27 +47,37 @@ const SECRETS: &str = "setup-secrets";
 /// The maximum size of the script's file: its text and its variables, escaped for JSON.
 const MAX_FILE_BYTES: usize = 16 * MAX_SCRIPT_BYTES;
 
-/// Files that the script writes are for root alone, unless it says otherwise: they may hold secrets.
+/// Files that the script writes are for root alone, unless it says otherwise: they may hold
+/// secrets.
 const UMASK: &str = "umask 077; exec \"$@\"";
 
 impl Machine<'_> {
-    /// Runs the script with these environment variables, unless it succeeded before. Returns true if it ran: Docker must then be restarted to read its
-    /// configuration again.
-    pub(super) async fn set_up(&mut self, variables: &[(&str, String)]) -> Result<bool, OperatorError> {
+    /// Runs the script with these environment variables, unless it succeeded before. Returns true
+    /// if it ran: Docker must then be restarted to read its configuration again.
+    pub(super) async fn set_up(
+        &mut self,
+        variables: &[(&str, String)],
+    ) -> Result<bool, OperatorError> {
         let document = &self.paths.document;
         if document.with_file_name(DONE).exists() {
             return Ok(false);
         }
-        let Some(script) = script_at(&document.with_file_name(SCRIPT))? else { return Ok(false) };
+        let Some(script) = script_at(&document.with_file_name(SCRIPT))? else {
+            return Ok(false);
+        };
         let secrets = self.secrets_of(&script).await?;
-        // The script may install Docker, which starts at once. The volume and the labels must be ready.
+        // The script may install Docker, which starts at once. The volume and the labels must be
+        // ready.
         let has_engine = self.document.data.is_none();
         if has_engine {
             self.move_containerd().await;
             EngineConfig::at(&self.paths.engine_config).add_labels(&self.document)?;
-            self.services.let_engine_start().map_err(|why| failed(&why))?;
+            self.services
+                .let_engine_start()
+                .map_err(|why| failed(&why))?;
         }
-        self.steps.is("boot-setup", "running the setup script".to_owned());
+        self.steps
+            .is("boot-setup", "running the setup script".to_owned());
         let lock = FileLock::take(&document.with_file_name(LOCK), LOCK_TIMEOUT).await;
         let lock = lock.map_err(|error| failed(&error.to_string()))?;
         let begun = Instant::now();
@@ -74,12 +85,14 @@ impl Machine<'_> {
             result = run(&script, &secrets, variables, document, &self.paths.run) => result?,
             never = self.report_setup() => match never {},
         }
-        atomic_file::replace(&document.with_file_name(DONE), b"").map_err(|error| failed(&error.to_string()))?;
+        atomic_file::replace(&document.with_file_name(DONE), b"")
+            .map_err(|error| failed(&error.to_string()))?;
         drop(lock);
         if begun.elapsed() >= FIRST_REPORT_AFTER {
             self.report_stage(BootStage::SetupDone).await;
         }
-        self.steps.did("boot-setup", "the setup script succeeded".to_owned());
+        self.steps
+            .did("boot-setup", "the setup script succeeded".to_owned());
         if !has_engine {
             return Ok(true);
         }
@@ -102,8 +115,14 @@ impl Machine<'_> {
 }
 
 fn script_at(path: &Path) -> Result<Option<Script>, OperatorError> {
-    let unreadable = |why: String| OperatorError::new(codes::BAD_BOOT_DOCUMENT, format!("{}: {why}", path.display()));
-    let bytes = atomic_file::read_limited(path, MAX_FILE_BYTES).map_err(|error| unreadable(error.to_string()))?;
+    let unreadable = |why: String| {
+        OperatorError::new(
+            codes::BAD_BOOT_DOCUMENT,
+            format!("{}: {why}", path.display()),
+        )
+    };
+    let bytes = atomic_file::read_limited(path, MAX_FILE_BYTES)
+        .map_err(|error| unreadable(error.to_string()))?;
     let Some(bytes) = bytes else { return Ok(None) };
     match serde_json::from_slice(&bytes) {
         Ok(Value::Script(script)) => Ok(Some(*script)),
@@ -113,7 +132,10 @@ fn script_at(path: &Path) -> Result<Option<Script>, OperatorError> {
 }
 
 fn failed(why: &str) -> OperatorError {
-    OperatorError::new(codes::SETUP_FAILED, format!("the setup script failed: {why}"))
+    OperatorError::new(
+        codes::SETUP_FAILED,
+        format!("the setup script failed: {why}"),
+    )
 }
 
 /// Removes a file when it goes out of scope.
@@ -134,7 +156,9 @@ async fn run(
     memory: &Path,
 ) -> Result<(), OperatorError> {
     let (path, hidden) = (document.with_file_name(RENDERED), memory.join(SECRETS));
-    let rendered = script.render(&hidden.display().to_string(), secrets).map_err(|why| failed(&why.to_string()))?;
+    let rendered = script
+        .render(&hidden.display().to_string(), secrets)
+        .map_err(|why| failed(&why.to_string()))?;
     let _removed = Removed(hidden.clone());
     write(&path, &rendered.script, &hidden, rendered.secrets.as_ref())
         .map_err(|error| failed(&format!("cannot write it: {error}")))?;
@@ -144,11 +168,22 @@ async fn run(
         command.arg("sh");
     }
     command.envs(variables.iter().map(|(name, value)| (name, value)));
-    // Programs need it to find files such as ~/.docker/config.json. Neither systemd nor cloud-init sets it.
-    command.env("HOME", std::env::home_dir().unwrap_or_else(|| "/root".into()));
+    // Programs need it to find files such as ~/.docker/config.json. Neither systemd nor cloud-init
+    // sets it.
+    command.env(
+        "HOME",
+        std::env::home_dir().unwrap_or_else(|| "/root".into()),
+    );
     // Standard output may be a log of events.
-    let output = io::stderr().as_fd().try_clone_to_owned().map_or_else(|_| Stdio::null(), Stdio::from);
-    command.arg(&path).stdin(Stdio::null()).stdout(output).kill_on_drop(true);
+    let output = io::stderr()
+        .as_fd()
+        .try_clone_to_owned()
+        .map_or_else(|_| Stdio::null(), Stdio::from);
+    command
+        .arg(&path)
+        .stdin(Stdio::null())
+        .stdout(output)
+        .kill_on_drop(true);
     match command.status().await {
         Ok(status) if status.success() => Ok(()),
         Ok(status) => Err(failed(&status.to_string()).with_help(format!(
@@ -162,9 +197,14 @@ async fn run(
 fn write(path: &Path, script: &str, hidden: &Path, secrets: Option<&SecretText>) -> io::Result<()> {
     atomic_file::replace_private(path, script.as_bytes())?;
     fs::set_permissions(path, Permissions::from_mode(0o700))?;
-    let Some(secrets) = secrets else { return Ok(()) };
+    let Some(secrets) = secrets else {
+        return Ok(());
+    };
     if let Some(directory) = hidden.parent() {
-        DirBuilder::new().recursive(true).mode(0o700).create(directory)?;
+        DirBuilder::new()
+            .recursive(true)
+            .mode(0o700)
+            .create(directory)?;
     }
     atomic_file::replace_private(hidden, secrets.expose().as_bytes())
 }
@@ -174,30 +214,66 @@ mod tests {
     use super::*;
 
     fn script(text: &str) -> Script {
-        let variables = [("TOKEN".to_owned(), Value::Secret("token".to_owned())), ("A".to_owned(), "it's".into())];
-        Script { text: text.to_owned(), variables: variables.into_iter().collect() }
+        let variables = [
+            ("TOKEN".to_owned(), Value::Secret("token".to_owned())),
+            ("A".to_owned(), "it's".into()),
+        ];
+        Script {
+            text: text.to_owned(),
+            variables: variables.into_iter().collect(),
+        }
     }
 
     #[tokio::test]
     async fn secrets_file_is_removed_after_the_script() {
         let directory = tempfile::tempdir().unwrap();
-        let (document, memory) = (directory.path().join("boot.json"), directory.path().join("run"));
-        let secrets: Secrets = [("token".to_owned(), SecretText::new("hunt'er".to_owned()))].into_iter().collect();
+        let (document, memory) = (
+            directory.path().join("boot.json"),
+            directory.path().join("run"),
+        );
+        let secrets: Secrets = [("token".to_owned(), SecretText::new("hunt'er".to_owned()))]
+            .into_iter()
+            .collect();
         let out = directory.path().join("out").display().to_string();
-        let text = format!("stat -c %a {}/*secrets >{out}\necho \"$A $TOKEN $HOME\" >>{out}\n", memory.display());
+        let text = format!(
+            "stat -c %a {}/*secrets >{out}\necho \"$A $TOKEN $HOME\" >>{out}\n",
+            memory.display()
+        );
         for first_line in ["", "#!/bin/sh -eu\n"] {
-            run(&script(&format!("{first_line}{text}")), &secrets, &[], &document, &memory).await.unwrap();
+            run(
+                &script(&format!("{first_line}{text}")),
+                &secrets,
+                &[],
+                &document,
+                &memory,
+            )
+            .await
+            .unwrap();
             let home = std::env::home_dir().unwrap();
-            assert_eq!(fs::read_to_string(&out).unwrap(), format!("600\nit's hunt'er {}\n", home.display()));
-            assert_eq!(fs::metadata(&out).unwrap().permissions().mode() & 0o777, 0o600);
+            assert_eq!(
+                fs::read_to_string(&out).unwrap(),
+                format!("600\nit's hunt'er {}\n", home.display())
+            );
+            assert_eq!(
+                fs::metadata(&out).unwrap().permissions().mode() & 0o777,
+                0o600
+            );
             assert_eq!(fs::read_dir(&memory).unwrap().count(), 0);
-            assert!(!fs::read_to_string(document.with_file_name(RENDERED)).unwrap().contains("hunt"));
+            assert!(
+                !fs::read_to_string(document.with_file_name(RENDERED))
+                    .unwrap()
+                    .contains("hunt")
+            );
             fs::remove_file(&out).unwrap();
         }
-        let error = run(&script("exit 3"), &secrets, &[], &document, &memory).await.unwrap_err();
+        let error = run(&script("exit 3"), &secrets, &[], &document, &memory)
+            .await
+            .unwrap_err();
         assert!(error.message.contains("exit status: 3"), "{error}");
         assert_eq!(fs::read_dir(&memory).unwrap().count(), 0);
-        let error = run(&script(""), &Secrets::default(), &[], &document, &memory).await.unwrap_err();
+        let error = run(&script(""), &Secrets::default(), &[], &document, &memory)
+            .await
+            .unwrap_err();
         assert!(error.message.contains("depends on token"), "{error}");
     }
 
@@ -207,7 +283,11 @@ mod tests {
         let path = directory.path().join(SCRIPT);
         assert_eq!(script_at(&path).unwrap(), None);
         let whole = script("echo\n");
-        fs::write(&path, serde_json::to_vec(&Value::Script(Box::new(whole.clone()))).unwrap()).unwrap();
+        fs::write(
+            &path,
+            serde_json::to_vec(&Value::Script(Box::new(whole.clone()))).unwrap(),
+        )
+        .unwrap();
         assert_eq!(script_at(&path).unwrap(), Some(whole));
         for wrong in ["", "{", "\"echo\""] {
             fs::write(&path, wrong).unwrap();

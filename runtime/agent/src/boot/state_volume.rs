@@ -25,18 +25,24 @@ pub(super) struct StateVolume {
 
 impl StateVolume {
     pub(super) fn at(state: &Path) -> Self {
-        Self { state: state.to_owned() }
+        Self {
+            state: state.to_owned(),
+        }
     }
 
     /// Returns the state of the directory.
     pub(super) fn observe(&self) -> Result<Found, OperatorError> {
         let unreadable = |why: String| OperatorError::new(codes::STATE_UNREADABLE, why);
         let mounted = is_mounted(&self.state).map_err(|error| unreadable(error.to_string()))?;
-        let other = self.other().map_err(|error| unreadable(format!("{}: {error}", self.state.display())))?;
+        let other = self
+            .other()
+            .map_err(|error| unreadable(format!("{}: {error}", self.state.display())))?;
         let record = match self.record() {
             Ok(None) => FoundRecord::None,
             Ok(Some(record)) => FoundRecord::Valid(record),
-            Err(error) => FoundRecord::Unreadable(format!("{}: {error}", self.state.join(RECORD).display())),
+            Err(error) => {
+                FoundRecord::Unreadable(format!("{}: {error}", self.state.join(RECORD).display()))
+            }
         };
         let swarm = match node_on_disk(&self.state) {
             Ok(None) => FoundSwarm::None,
@@ -47,37 +53,55 @@ impl StateVolume {
             },
             Err(error) => FoundSwarm::Unreadable(error.to_string()),
         };
-        let now_s = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
-        Ok(Found { mounted, record, other, swarm, now_s })
+        let now_s = SystemTime::now()
+            .duration_since(UNIX_EPOCH)
+            .unwrap_or_default()
+            .as_secs();
+        Ok(Found {
+            mounted,
+            record,
+            other,
+            swarm,
+            now_s,
+        })
     }
 
     /// True if the volume belongs to the machine with this boot document.
     pub(super) fn belongs_to(&self, document: &BootDocument) -> bool {
-        let is_own = |record: VolumeRecord| record.uid == document.uid && record.address == document.address;
+        let is_own =
+            |record: VolumeRecord| record.uid == document.uid && record.address == document.address;
         self.record().is_ok_and(|record| record.is_some_and(is_own))
     }
 
     /// Writes the volume's member. Returns false if it is up to date.
     pub(super) fn write(&self, record: &VolumeRecord) -> Result<bool, OperatorError> {
         let path = self.state.join(RECORD);
-        let failed =
-            |error: io::Error| OperatorError::new(codes::STATE_UNREADABLE, format!("{}: {error}", path.display()));
+        let failed = |error: io::Error| {
+            OperatorError::new(
+                codes::STATE_UNREADABLE,
+                format!("{}: {error}", path.display()),
+            )
+        };
         if self.record().map_err(failed)?.as_ref() == Some(record) {
             return Ok(false);
         }
         let bytes = serde_json::to_vec(record).map_err(|error| failed(error.into()))?;
         let created = path.parent().map_or(Ok(()), fs::create_dir_all);
-        created.and_then(|()| atomic_file::replace(&path, &bytes)).map_err(failed)?;
+        created
+            .and_then(|()| atomic_file::replace(&path, &bytes))
+            .map_err(failed)?;
         Ok(true)
     }
 
-    /// Deletes the Swarm state of a removed node, and then writes `record`. All other data stays. May be interrupted and repeated.
+    /// Deletes the Swarm state of a removed node, and then writes `record`. All other data stays.
+    /// May be interrupted and repeated.
     pub(super) fn discard_swarm(&self, record: &VolumeRecord) -> Result<(), OperatorError> {
         let swarm = self.state.join("swarm");
         match fs::remove_dir_all(&swarm) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                Err(OperatorError::new(codes::STATE_UNREADABLE, format!("{}: {error}", swarm.display())))
-            }
+            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(OperatorError::new(
+                codes::STATE_UNREADABLE,
+                format!("{}: {error}", swarm.display()),
+            )),
             _ => self.write(record).map(|_| ()),
         }
     }
@@ -93,7 +117,9 @@ impl StateVolume {
 
     fn record(&self) -> io::Result<Option<VolumeRecord>> {
         let bytes = atomic_file::read_limited(&self.state.join(RECORD), MAX_RECORD_BYTES)?;
-        bytes.map(|bytes| serde_json::from_slice(&bytes).map_err(io::Error::from)).transpose()
+        bytes
+            .map(|bytes| serde_json::from_slice(&bytes).map_err(io::Error::from))
+            .transpose()
     }
 
     /// Returns the first other name in the directory.
@@ -103,9 +129,13 @@ impl StateVolume {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
             Err(error) => return Err(error),
         };
-        let mut names = entries.map(|entry| Ok(entry?.file_name())).collect::<io::Result<Vec<_>>>()?;
+        let mut names = entries
+            .map(|entry| Ok(entry?.file_name()))
+            .collect::<io::Result<Vec<_>>>()?;
         names.sort();
-        let other = names.into_iter().find(|name| !NOTHING.iter().any(|nothing| name == *nothing));
+        let other = names
+            .into_iter()
+            .find(|name| !NOTHING.iter().any(|nothing| name == *nothing));
         Ok(other.map(|name| name.display().to_string()))
     }
 }
@@ -121,26 +151,54 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let state_volume = StateVolume::at(directory.path());
         let empty = state_volume.observe().unwrap();
-        assert_eq!((&empty.record, &empty.other, empty.mounted), (&FoundRecord::None, &None, false));
+        assert_eq!(
+            (&empty.record, &empty.other, empty.mounted),
+            (&FoundRecord::None, &None, false)
+        );
         fs::create_dir(directory.path().join("lost+found")).unwrap();
         let (uid, address) = ("u".into(), "managers.m1".into());
-        let record = VolumeRecord { uid, address, node: None, discarded_by: None };
+        let record = VolumeRecord {
+            uid,
+            address,
+            node: None,
+            discarded_by: None,
+        };
         assert!(state_volume.write(&record).unwrap());
         assert!(!state_volume.write(&record).unwrap());
         let found = state_volume.observe().unwrap();
-        assert_eq!((found.record, found.other), (FoundRecord::Valid(record.clone()), None));
-        assert!(state_volume.write(&VolumeRecord { node: Some("n".into()), ..record }).unwrap());
+        assert_eq!(
+            (found.record, found.other),
+            (FoundRecord::Valid(record.clone()), None)
+        );
+        assert!(
+            state_volume
+                .write(&VolumeRecord {
+                    node: Some("n".into()),
+                    ..record
+                })
+                .unwrap()
+        );
         fs::write(directory.path().join("a file"), "x").unwrap();
-        assert_eq!(state_volume.observe().unwrap().other.as_deref(), Some("a file"));
+        assert_eq!(
+            state_volume.observe().unwrap().other.as_deref(),
+            Some("a file")
+        );
         fs::write(directory.path().join(RECORD), "{").unwrap();
-        assert!(matches!(state_volume.observe().unwrap().record, FoundRecord::Unreadable(_)));
+        assert!(matches!(
+            state_volume.observe().unwrap().record,
+            FoundRecord::Unreadable(_)
+        ));
     }
 
     #[test]
     fn removed_node_loses_only_its_swarm_state() {
         let directory = tempfile::tempdir().unwrap();
         let state_volume = StateVolume::at(directory.path());
-        let kept = ["volumes/db/_data/rows", "image/layer", "kit/members/managers.m1/key"];
+        let kept = [
+            "volumes/db/_data/rows",
+            "image/layer",
+            "kit/members/managers.m1/key",
+        ];
         let gone = ["swarm/certificates/swarm-node.crt", "swarm/raft/wal"];
         for file in kept.iter().chain(&gone) {
             let path = directory.path().join(file);
@@ -148,12 +206,20 @@ mod tests {
             fs::write(path, "x").unwrap();
         }
         let (uid, address) = ("u".into(), "managers.m1".into());
-        let record = VolumeRecord { uid, address, node: None, discarded_by: Some(Generation(7)) };
+        let record = VolumeRecord {
+            uid,
+            address,
+            node: None,
+            discarded_by: Some(Generation(7)),
+        };
         for _ in 0..2 {
             state_volume.discard_swarm(&record).unwrap();
             assert!(kept.iter().all(|file| directory.path().join(file).exists()));
             assert!(!gone.iter().any(|file| directory.path().join(file).exists()));
-            assert_eq!(state_volume.observe().unwrap().record, FoundRecord::Valid(record.clone()));
+            assert_eq!(
+                state_volume.observe().unwrap().record,
+                FoundRecord::Valid(record.clone())
+            );
         }
     }
 }

@@ -13,7 +13,11 @@ pub(super) struct Steps<'a> {
 
 impl<'a> Steps<'a> {
     pub(super) fn new(address: &Address, events: &'a dyn EventSink) -> Self {
-        Self { address: address.clone(), events, changed: 0 }
+        Self {
+            address: address.clone(),
+            events,
+            changed: 0,
+        }
     }
 
     /// Reports a step that had nothing to change.
@@ -37,7 +41,11 @@ impl<'a> Steps<'a> {
     }
 
     pub(super) fn end(&self, changed: usize) {
-        let what = if changed == 0 { "booted; nothing to change" } else { "booted" };
+        let what = if changed == 0 {
+            "booted; nothing to change"
+        } else {
+            "booted"
+        };
         self.is("booted", what.to_owned());
     }
 
@@ -52,7 +60,11 @@ impl<'a> Steps<'a> {
     }
 
     fn emit(&self, report: Report, code: Option<&str>) {
-        let mut record = EventRecord::new(SystemClock.now().wall_ms, Some(self.address.clone()), report);
+        let mut record = EventRecord::new(
+            SystemClock.now().wall_ms,
+            Some(self.address.clone()),
+            report,
+        );
         record.code = code.map(str::to_owned);
         self.events.event(&record);
     }

@@ -1,4 +1,5 @@
-//! Writable `/sys` for a machine's container that is not privileged, because its host lacks a capability. Docker creates control groups there.
+//! Writable `/sys` for a machine's container that is not privileged, because its host lacks a
+//! capability. Docker creates control groups there.
 
 use std::fs;
 
@@ -12,9 +13,14 @@ pub(super) fn make_writable() -> Vec<String> {
     let mounts = fs::read_to_string(MOUNTS).unwrap_or_default();
     let mut failed = Vec::new();
     for (place, kind) in read_only(&mounts) {
-        let flags = MountFlags::NOSUID | MountFlags::NODEV | MountFlags::NOEXEC | MountFlags::RELATIME;
+        let flags =
+            MountFlags::NOSUID | MountFlags::NODEV | MountFlags::NOEXEC | MountFlags::RELATIME;
         // A container has its own sysfs. Of other file systems, only the mount is its own.
-        let whole = if kind == "sysfs" { mount_remount(place, flags, "").is_ok() } else { false };
+        let whole = if kind == "sysfs" {
+            mount_remount(place, flags, "").is_ok()
+        } else {
+            false
+        };
         if !whole && let Err(error) = mount_remount(place, flags | MountFlags::BIND, "") {
             failed.push(format!("cannot make {place} writable: {error}"));
         }
@@ -22,7 +28,8 @@ pub(super) fn make_writable() -> Vec<String> {
     failed
 }
 
-/// Returns read-only mounts below `/sys` with their file system types: fields 5 and 6 of a line, and the first one after the dash.
+/// Returns read-only mounts below `/sys` with their file system types: fields 5 and 6 of a line,
+/// and the first one after the dash.
 fn read_only(mounts: &str) -> Vec<(&str, &str)> {
     let of_line = |line| {
         let (mount, system) = str::split_once(line, " - ")?;
@@ -46,7 +53,10 @@ mod tests {
                       3 2 0:3 / /sys/fs/cgroup/cpu ro,nosuid master:9 - cgroup cgroup rw,cpu\n\
                       4 2 0:4 / /sys/fs/cgroup/pids rw - cgroup cgroup rw,pids\n\
                       5 1 0:5 / /system ro - tmpfs tmpfs ro\n";
-        assert_eq!(read_only(mounts), [("/sys", "sysfs"), ("/sys/fs/cgroup/cpu", "cgroup")]);
+        assert_eq!(
+            read_only(mounts),
+            [("/sys", "sysfs"), ("/sys/fs/cgroup/cpu", "cgroup")]
+        );
         assert_eq!(read_only("nothing of the kind"), []);
     }
 }

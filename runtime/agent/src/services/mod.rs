@@ -1,4 +1,5 @@
-//! Services of this machine: Docker and the controller. Systemd runs them, or `kitc` itself if it is the first process of the machine.
+//! Services of this machine: Docker and the controller. Systemd runs them, or `kitc` itself if it
+//! is the first process of the machine.
 
 mod as_privileged;
 mod processes;
@@ -22,10 +23,12 @@ use systemctl::Systemctl;
 /// Name of Docker's service.
 const ENGINE: &str = "docker";
 
-/// Socket of the service supervisor. If it exists, the machine does not use systemd. Each boot deletes it.
+/// Socket of the service supervisor. If it exists, the machine does not use systemd. Each boot
+/// deletes it.
 pub const SERVICES_SOCKET: &str = "/run/kit/services.sock";
 
-/// File without which systemd does not start Docker. Each reboot deletes it, and `kitc boot` creates it once the volume is mounted.
+/// File without which systemd does not start Docker. Each reboot deletes it, and `kitc boot`
+/// creates it once the volume is mounted.
 const MAY_START: &str = "/run/kit/engine-may-start";
 
 /// Directory of udev's rules.
@@ -54,20 +57,26 @@ pub(crate) enum Storage {
 /// Service manager of a machine.
 #[async_trait]
 pub(crate) trait Services: EngineService {
-    /// Runs the service with this command, now and after each boot. Returns false if it does already.
+    /// Runs the service with this command, now and after each boot. Returns false if it does
+    /// already.
     async fn keep_running(&self, service: &Service) -> Result<bool, String>;
 
     /// Runs `boot` at each start of the machine. Returns false if this is set up already,
     /// and none if the machine does not need it.
-    async fn install_boot_service(&self, boot: &Service, storage: Storage) -> Result<Option<bool>, String>;
+    async fn install_boot_service(
+        &self,
+        boot: &Service,
+        storage: Storage,
+    ) -> Result<Option<bool>, String>;
 
-    /// Allows other programs to start Docker until it is stopped, such as the package that installs it.
+    /// Allows other programs to start Docker until it is stopped, such as the package that installs
+    /// it.
     fn let_engine_start(&self) -> Result<(), String> {
         Ok(())
     }
 
-    /// Moves containerd's data to `on_volume`. Returns false if it is there already, or if this machine does not
-    /// need that.
+    /// Moves containerd's data to `on_volume`. Returns false if it is there already, or if this
+    /// machine does not need that.
     async fn move_containerd(&self, _on_volume: &Path) -> Result<bool, String> {
         Ok(false)
     }
@@ -86,13 +95,19 @@ pub(crate) fn of_this_machine(units: &Path) -> Box<dyn Services> {
     if Path::new(SERVICES_SOCKET).exists() {
         Box::new(Supervised::at(SERVICES_SOCKET))
     } else {
-        Box::new(Systemctl::of_units(units, Path::new(RULES), Path::new(MAY_START)))
+        Box::new(Systemctl::of_units(
+            units,
+            Path::new(RULES),
+            Path::new(MAY_START),
+        ))
     }
 }
 
 /// Stops a service of systemd, and removes its unit from `units`. No error if there is none.
 pub(crate) async fn remove(units: &Path, name: &str) -> Result<(), String> {
-    Systemctl::of_units(units, Path::new(RULES), Path::new(MAY_START)).remove(name).await
+    Systemctl::of_units(units, Path::new(RULES), Path::new(MAY_START))
+        .remove(name)
+        .await
 }
 
 /// Returns Docker's service on this machine.

@@ -1,7 +1,7 @@
 //! Processes of a service that still run after its main process has ended.
 //!
-//! Docker's start script runs an init process before dockerd. If only that is killed, dockerd continues, and a second one would damage its
-//! state.
+//! Docker's start script runs an init process before dockerd. If only that is killed, dockerd
+//! continues, and a second one would damage its state.
 
 use std::fs;
 use std::time::Duration;
@@ -23,7 +23,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Timeout after SIGKILL. The kernel may wait for a disk.
 const KILLED_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Terminates the processes of `service`, kills them after `time_limit`, and waits until all have ended.
+/// Terminates the processes of `service`, kills them after `time_limit`, and waits until all have
+/// ended.
 pub(super) async fn end_all(service: &str, time_limit: Duration) -> Result<(), String> {
     for (signal, time_limit) in [(Signal::TERM, time_limit), (Signal::KILL, KILLED_TIMEOUT)] {
         let begun = Instant::now();
@@ -46,19 +47,25 @@ pub(super) async fn end_all(service: &str, time_limit: Duration) -> Result<(), S
             sleep(POLL_INTERVAL).await;
         }
     }
-    Err(format!("processes of {service} are still running after SIGKILL"))
+    Err(format!(
+        "processes of {service} are still running after SIGKILL"
+    ))
 }
 
-/// Returns the processes with the variable in the session of this process. Docker's container shims have another session: the next dockerd takes
-/// them over.
+/// Returns the processes with the variable in the session of this process. Docker's container shims
+/// have another session: the next dockerd takes them over.
 fn of_service(service: &str) -> Vec<Pid> {
-    let Some(ours) = session_of("self") else { return Vec::new() };
+    let Some(ours) = session_of("self") else {
+        return Vec::new();
+    };
     let (name, value) = mark(service);
     let mark = format!("{name}={value}");
     let is_marked = |process: &str| {
         // A zombie process has no environment.
         let environment = fs::read(format!("/proc/{process}/environ")).unwrap_or_default();
-        environment.split(|byte| *byte == 0).any(|entry| entry == mark.as_bytes())
+        environment
+            .split(|byte| *byte == 0)
+            .any(|entry| entry == mark.as_bytes())
     };
     let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
     let processes = entries.filter_map(|entry| {
@@ -69,8 +76,8 @@ fn of_service(service: &str) -> Vec<Pid> {
     processes.filter_map(Pid::from_raw).collect()
 }
 
-/// Returns the session of a process: the sixth field. The name before it is in parentheses and may have any characters. It is 0 for a process that
-/// was started from outside of the container.
+/// Returns the session of a process: the sixth field. The name before it is in parentheses and may
+/// have any characters. It is 0 for a process that was started from outside of the container.
 fn session_of(process: &str) -> Option<u32> {
     let stat = fs::read_to_string(format!("/proc/{process}/stat")).ok()?;
     let (_, after_name) = stat.rsplit_once(')')?;

@@ -20,7 +20,8 @@ use super::processes;
 const FIRST_PAUSE: Duration = Duration::from_secs(1);
 const LONGEST_PAUSE: Duration = Duration::from_secs(30);
 
-/// Run time after which a start counts as successful, so that the next pause is the first one again.
+/// Run time after which a start counts as successful, so that the next pause is the first one
+/// again.
 const RAN_WELL: Duration = Duration::from_secs(60);
 
 /// Timeout for stopping a service. Docker gives its containers 15 s.
@@ -36,7 +37,11 @@ pub(crate) struct ServiceEvents {
 impl ServiceEvents {
     pub(crate) fn warn(&self, kind: &str, what: String) {
         let report = report(Level::Warn, kind, what);
-        self.events.event(&EventRecord::new(SystemClock.now().wall_ms, self.address.clone(), report));
+        self.events.event(&EventRecord::new(
+            SystemClock.now().wall_ms,
+            self.address.clone(),
+            report,
+        ));
     }
 }
 
@@ -57,10 +62,25 @@ pub(crate) struct SupervisedService {
 }
 
 impl SupervisedService {
-    pub(crate) fn start(name: &str, command: Vec<String>, until: RestartUntil, reporter: ServiceEvents) -> Self {
+    pub(crate) fn start(
+        name: &str,
+        command: Vec<String>,
+        until: RestartUntil,
+        reporter: ServiceEvents,
+    ) -> Self {
         let (stop, stopped) = oneshot::channel();
-        let restart_task = tokio::spawn(keep(name.to_owned(), command.clone(), until, reporter, stopped));
-        Self { command, stop, restart_task }
+        let restart_task = tokio::spawn(keep(
+            name.to_owned(),
+            command.clone(),
+            until,
+            reporter,
+            stopped,
+        ));
+        Self {
+            command,
+            stop,
+            restart_task,
+        }
     }
 
     /// True if it is supervised with this command.
@@ -86,7 +106,10 @@ async fn keep(
     let mut pause = FIRST_PAUSE;
     loop {
         let begun = Instant::now();
-        let mut ended = match processes::end_all(&name, END_TIMEOUT).await.and_then(|()| spawn(&name, &command)) {
+        let mut ended = match processes::end_all(&name, END_TIMEOUT)
+            .await
+            .and_then(|()| spawn(&name, &command))
+        {
             Err(why) => why,
             Ok(mut child) => {
                 let errors = child.stderr.take().map(ErrorOutput::copy);
@@ -125,17 +148,29 @@ async fn keep(
 }
 
 fn spawn(name: &str, command: &[String]) -> Result<Child, String> {
-    let (program, arguments) = command.split_first().ok_or_else(|| "no command".to_owned())?;
+    let (program, arguments) = command
+        .split_first()
+        .ok_or_else(|| "no command".to_owned())?;
     let mut process = Command::new(program);
     // Its output goes to that of this process.
     let (mark, value) = processes::mark(name);
-    process.args(arguments).env(mark, value).stdin(Stdio::null()).stderr(Stdio::piped()).kill_on_drop(true);
-    process.spawn().map_err(|error| format!("cannot run `{program}`: {error}"))
+    process
+        .args(arguments)
+        .env(mark, value)
+        .stdin(Stdio::null())
+        .stderr(Stdio::piped())
+        .kill_on_drop(true);
+    process
+        .spawn()
+        .map_err(|error| format!("cannot run `{program}`: {error}"))
 }
 
 /// Terminates the process, and kills it after a timeout.
 async fn end(mut child: Child) {
-    let process = child.id().and_then(|id| i32::try_from(id).ok()).and_then(Pid::from_raw);
+    let process = child
+        .id()
+        .and_then(|id| i32::try_from(id).ok())
+        .and_then(Pid::from_raw);
     if let Some(process) = process {
         let _ = kill_process(process, Signal::TERM);
     }

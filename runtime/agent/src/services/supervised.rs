@@ -1,4 +1,5 @@
-//! Client of the service supervisor, for machines on which `kitc` is the first process. Requests and answers are lines of JSON.
+//! Client of the service supervisor, for machines on which `kitc` is the first process. Requests
+//! and answers are lines of JSON.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -28,7 +29,10 @@ pub(super) enum Request {
     /// Stops a service.
     Stop { service: String },
     /// Runs a service with this command.
-    Keep { service: String, command: Vec<String> },
+    Keep {
+        service: String,
+        command: Vec<String>,
+    },
 }
 
 /// An answer.
@@ -47,15 +51,23 @@ pub(super) struct Supervised {
 
 impl Supervised {
     pub(super) fn at(socket: impl Into<PathBuf>) -> Self {
-        Self { socket: socket.into() }
+        Self {
+            socket: socket.into(),
+        }
     }
 
     async fn send_request(&self, request: &Request) -> Result<bool, String> {
         let at = self.socket.display();
         let answer = timeout(TIME_LIMIT, exchange(&self.socket, request)).await;
-        let answer =
-            answer.map_err(|_| format!("the service supervisor did not answer within {} s", TIME_LIMIT.as_secs()));
-        match answer?.map_err(|error| format!("cannot reach the service supervisor at {at}: {error}"))? {
+        let answer = answer.map_err(|_| {
+            format!(
+                "the service supervisor did not answer within {} s",
+                TIME_LIMIT.as_secs()
+            )
+        });
+        match answer?
+            .map_err(|error| format!("cannot reach the service supervisor at {at}: {error}"))?
+        {
             Answer::Done { changed } => Ok(changed),
             Answer::Failed { why } => Err(why),
         }
@@ -69,9 +81,13 @@ async fn exchange(socket: &Path, request: &Request) -> io::Result<Answer> {
 }
 
 /// Reads one line.
-pub(super) async fn read_line<T: for<'a> Deserialize<'a>>(stream: &mut UnixStream) -> io::Result<T> {
+pub(super) async fn read_line<T: for<'a> Deserialize<'a>>(
+    stream: &mut UnixStream,
+) -> io::Result<T> {
     let mut line = Vec::new();
-    BufReader::new(stream.take(MAX_LINE_BYTES)).read_until(b'\n', &mut line).await?;
+    BufReader::new(stream.take(MAX_LINE_BYTES))
+        .read_until(b'\n', &mut line)
+        .await?;
     Ok(serde_json::from_slice(&line)?)
 }
 
@@ -85,11 +101,19 @@ pub(super) async fn write_line(stream: &mut UnixStream, what: &impl Serialize) -
 #[async_trait]
 impl EngineService for Supervised {
     async fn stop(&self) -> Result<(), String> {
-        self.send_request(&Request::Stop { service: ENGINE.to_owned() }).await.map(|_| ())
+        self.send_request(&Request::Stop {
+            service: ENGINE.to_owned(),
+        })
+        .await
+        .map(|_| ())
     }
 
     async fn start(&self) -> Result<(), String> {
-        self.send_request(&Request::Start { service: ENGINE.to_owned() }).await.map(|_| ())
+        self.send_request(&Request::Start {
+            service: ENGINE.to_owned(),
+        })
+        .await
+        .map(|_| ())
     }
 }
 
@@ -100,7 +124,11 @@ impl Services for Supervised {
         self.send_request(&Request::Keep { service, command }).await
     }
 
-    async fn install_boot_service(&self, _: &Service, _: super::Storage) -> Result<Option<bool>, String> {
+    async fn install_boot_service(
+        &self,
+        _: &Service,
+        _: super::Storage,
+    ) -> Result<Option<bool>, String> {
         // The supervisor boots the machine itself, and starts Docker only on request.
         Ok(None)
     }

@@ -1,4 +1,5 @@
-//! The service supervisor: the first process of a machine without systemd. It boots the machine, and supervises Docker and the controller.
+//! The service supervisor: the first process of a machine without systemd. It boots the machine,
+//! and supervises Docker and the controller.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -42,14 +43,26 @@ pub struct Supervision {
 ///
 /// # Errors
 /// If the socket cannot be created.
-pub async fn supervise(supervision: Supervision, end: impl Future<Output = ()>) -> Result<(), OperatorError> {
-    let Supervision { socket, engine, boot, address, events } = supervision;
+pub async fn supervise(
+    supervision: Supervision,
+    end: impl Future<Output = ()>,
+) -> Result<(), OperatorError> {
+    let Supervision {
+        socket,
+        engine,
+        boot,
+        address,
+        events,
+    } = supervision;
     let reporter = ServiceEvents { events, address };
     for why in as_privileged::make_writable() {
         reporter.warn("service-ground", why);
     }
     let listener = listen(&socket).map_err(|error| {
-        let why = format!("cannot create the socket of the service supervisor: {}: {error}", socket.display());
+        let why = format!(
+            "cannot create the socket of the service supervisor: {}: {error}",
+            socket.display()
+        );
         OperatorError::new(codes::ENGINE_NOT_STARTED, why)
     })?;
     let table = Table {
@@ -79,7 +92,10 @@ pub async fn supervise(supervision: Supervision, end: impl Future<Output = ()>) 
 /// Creates a socket that only root can use.
 fn listen(socket: &Path) -> std::io::Result<UnixListener> {
     if let Some(directory) = socket.parent() {
-        fs::DirBuilder::new().recursive(true).mode(0o700).create(directory)?;
+        fs::DirBuilder::new()
+            .recursive(true)
+            .mode(0o700)
+            .create(directory)?;
     }
     match fs::remove_file(socket) {
         Err(error) if error.kind() != std::io::ErrorKind::NotFound => return Err(error),
@@ -91,7 +107,9 @@ fn listen(socket: &Path) -> std::io::Result<UnixListener> {
 }
 
 async fn answer(mut stream: UnixStream, table: Arc<Mutex<Table>>) {
-    let Ok(Ok(request)) = timeout(REQUEST_TIMEOUT, read_line::<Request>(&mut stream)).await else { return };
+    let Ok(Ok(request)) = timeout(REQUEST_TIMEOUT, read_line::<Request>(&mut stream)).await else {
+        return;
+    };
     let answer = table.lock().await.execute(request).await;
     // The client may be gone.
     let _ = write_line(&mut stream, &answer).await;
@@ -108,8 +126,12 @@ impl Table {
     async fn execute(&mut self, request: Request) -> Answer {
         match request {
             Request::Start { service } => match self.commands.get(&service).cloned() {
-                Some(command) => Answer::Done { changed: self.keep(service, command).await },
-                None => Answer::Failed { why: format!("no service {service} on this machine") },
+                Some(command) => Answer::Done {
+                    changed: self.keep(service, command).await,
+                },
+                None => Answer::Failed {
+                    why: format!("no service {service} on this machine"),
+                },
             },
             Request::Stop { service } => {
                 let services = self.services.remove(&service);
@@ -119,7 +141,9 @@ impl Table {
                 }
                 Answer::Done { changed }
             }
-            Request::Keep { service, command } => Answer::Done { changed: self.keep(service, command).await },
+            Request::Keep { service, command } => Answer::Done {
+                changed: self.keep(service, command).await,
+            },
         }
     }
 
@@ -132,8 +156,12 @@ impl Table {
             Some(other) => other.stop().await,
             None => {}
         }
-        let services =
-            SupervisedService::start(&service, command.clone(), RestartUntil::Stopped, self.reporter.clone());
+        let services = SupervisedService::start(
+            &service,
+            command.clone(),
+            RestartUntil::Stopped,
+            self.reporter.clone(),
+        );
         self.commands.insert(service.clone(), command);
         self.services.insert(service, services);
         true
@@ -142,7 +170,10 @@ impl Table {
     /// Stops all services, Docker last, because the others use it.
     async fn stop_all(&mut self) {
         let engine = self.services.remove(ENGINE);
-        for services in std::mem::take(&mut self.services).into_values().chain(engine) {
+        for services in std::mem::take(&mut self.services)
+            .into_values()
+            .chain(engine)
+        {
             services.stop().await;
         }
     }

@@ -19,17 +19,22 @@ const MAX_UNIT_BYTES: usize = 64 << 10;
 /// Directory with a link to each enabled unit.
 const WANTS: &str = "multi-user.target.wants";
 
-/// Docker's units, with the setting that requires the file [`super::MAY_START`]. A connection to the socket starts Docker, so both have one. If Docker
-/// is started too early, an assertion fails with an error that shows the file. The socket is skipped silently, because its error would hide that one.
-const ENGINE_UNITS: [(&str, &str); 2] =
-    [("docker.service", "AssertPathExists"), ("docker.socket", "ConditionPathExists")];
+/// Docker's units, with the setting that requires the file [`super::MAY_START`]. A connection to
+/// the socket starts Docker, so both have one. If Docker is started too early, an assertion fails
+/// with an error that shows the file. The socket is skipped silently, because its error would hide
+/// that one.
+const ENGINE_UNITS: [(&str, &str); 2] = [
+    ("docker.service", "AssertPathExists"),
+    ("docker.socket", "ConditionPathExists"),
+];
 
 const CONTAINERD: &str = "containerd.service";
 
 /// The default of containerd's setting `root`: images and the layers of containers.
 const CONTAINERD_DATA: &str = "/var/lib/containerd";
 
-/// Rule of udev that runs the boot again when a disk grows, because the boot also grows its file system. The kernel sets `RESIZE` since 5.11.
+/// Rule of udev that runs the boot again when a disk grows, because the boot also grows its file
+/// system. The kernel sets `RESIZE` since 5.11.
 const RULE: &str = "# Written by Kit. Grows the file system of a volume that grew.\n\
     ACTION==\"change\", SUBSYSTEM==\"block\", ENV{RESIZE}==\"1\", RUN+=\"/bin/systemctl --no-block restart kit-boot.service\"\n";
 
@@ -53,7 +58,8 @@ pub(super) struct Systemctl {
 }
 
 impl Systemctl {
-    /// Returns systemd with its unit files in `units`. It starts Docker only if the file `may_start` exists.
+    /// Returns systemd with its unit files in `units`. It starts Docker only if the file
+    /// `may_start` exists.
     pub(super) fn of_units(units: &Path, rules: &Path, may_start: &Path) -> Self {
         let engine = ServiceCommands::of_systemd();
         Self {
@@ -74,10 +80,15 @@ impl Systemctl {
         run_command(&[&[self.program, verb], words].concat()).await
     }
 
-    /// Enables a service, and reloads systemd if unit files `changed`. Returns false if it was enabled before. A reload runs all generators, which takes
-    /// seconds on a slow machine; `enable` includes one.
+    /// Enables a service, and reloads systemd if unit files `changed`. Returns false if it was
+    /// enabled before. A reload runs all generators, which takes seconds on a slow machine;
+    /// `enable` includes one.
     async fn enable(&self, name: &str, changed: bool) -> Result<bool, String> {
-        let is_new = !self.units.join(WANTS).join(format!("{name}.service")).exists();
+        let is_new = !self
+            .units
+            .join(WANTS)
+            .join(format!("{name}.service"))
+            .exists();
         if is_new {
             self.run("enable", &[name]).await?;
         } else if changed {
@@ -93,8 +104,12 @@ impl Systemctl {
             return Ok(());
         }
         self.run("disable", &["--now", &unit]).await?;
-        let rule = RULE.contains(&format!(" {unit}")).then(|| self.rules.join(RULE_FILE));
-        rule.into_iter().chain([self.units.join(unit)]).try_for_each(|path| atomic_file::remove(&path))
+        let rule = RULE
+            .contains(&format!(" {unit}"))
+            .then(|| self.rules.join(RULE_FILE));
+        rule.into_iter()
+            .chain([self.units.join(unit)])
+            .try_for_each(|path| atomic_file::remove(&path))
     }
 
     /// Writes a unit file. Returns false if it has this text already.
@@ -146,42 +161,62 @@ impl Services for Systemctl {
             return Ok(false);
         }
         self.enable(name, !same).await?;
-        self.run(if same { "start" } else { "restart" }, &[name]).await?;
+        self.run(if same { "start" } else { "restart" }, &[name])
+            .await?;
         Ok(true)
     }
 
-    async fn install_boot_service(&self, boot: &Service, storage: Storage) -> Result<Option<bool>, String> {
+    async fn install_boot_service(
+        &self,
+        boot: &Service,
+        storage: Storage,
+    ) -> Result<Option<bool>, String> {
         let unit = format!("{}.service", boot.name);
         let mut changed = self.write(&unit, &unit_of_boot(boot))?;
-        // Udev reads new rules by itself. On a host, the rule would kill a `setup` that grows a disk.
+        // Udev reads new rules by itself. On a host, the rule would kill a `setup` that grows a
+        // disk.
         if storage == Storage::Host {
             atomic_file::remove(&self.rules.join(RULE_FILE))?;
         } else {
             write_config(&self.rules.join(RULE_FILE), RULE)?;
         }
-        for (engine, needs) in ENGINE_UNITS.into_iter().filter(|_| storage == Storage::Docker) {
-            changed |= self.write(&format!("{engine}.d/{ADDED}"), &added_to_engine(needs, &self.may_start))?;
+        for (engine, needs) in ENGINE_UNITS
+            .into_iter()
+            .filter(|_| storage == Storage::Docker)
+        {
+            changed |= self.write(
+                &format!("{engine}.d/{ADDED}"),
+                &added_to_engine(needs, &self.may_start),
+            )?;
         }
         changed |= self.enable(boot.name, changed).await?;
         // Systemd skips a unit that it cannot load, and Docker would never start again.
         let state = self.output_of("show", &["-p", "LoadState", &unit]).await?;
         match state.trim().strip_prefix("LoadState=").unwrap_or_default() {
             "loaded" => Ok(Some(changed)),
-            other => Err(format!("systemd did not load it ({other}); `systemctl status {unit}` shows the reason")),
+            other => Err(format!(
+                "systemd did not load it ({other}); `systemctl status {unit}` shows the reason"
+            )),
         }
     }
 
     fn let_engine_start(&self) -> Result<(), String> {
         let failed = |error: io::Error| format!("{}: {error}", self.may_start.display());
-        self.may_start.parent().map_or(Ok(()), fs::create_dir_all).map_err(failed)?;
+        self.may_start
+            .parent()
+            .map_or(Ok(()), fs::create_dir_all)
+            .map_err(failed)?;
         fs::write(&self.may_start, "").map_err(failed)
     }
 
     async fn move_containerd(&self, on_volume: &Path) -> Result<bool, String> {
-        let state = self.output_of("show", &["-p", "LoadState", CONTAINERD]).await?;
+        let state = self
+            .output_of("show", &["-p", "LoadState", CONTAINERD])
+            .await?;
         let data = Path::new(CONTAINERD_DATA);
         let is_moved = is_mounted(data).map_err(|error| error.to_string())?;
-        // Without the unit, `setup` may still install containerd. Data in the directory then belongs to another program.
+        // Without the unit, `setup` may still install containerd. Data in the directory then
+        // belongs to another program.
         let has_unit = state.trim() == "LoadState=loaded";
         let has_data = fs::read_dir(data).is_ok_and(|mut entries| entries.next().is_some());
         if is_moved || (has_data && !has_unit) {
@@ -196,7 +231,12 @@ impl Services for Systemctl {
         if has_unit {
             self.run("start", &[CONTAINERD]).await?;
         }
-        moved.map_err(|error| format!("cannot mount {} at {CONTAINERD_DATA}: {error}", on_volume.display()))?;
+        moved.map_err(|error| {
+            format!(
+                "cannot mount {} at {CONTAINERD_DATA}: {error}",
+                on_volume.display()
+            )
+        })?;
         Ok(true)
     }
 
@@ -226,9 +266,10 @@ fn unit_of(service: &Service) -> String {
     )
 }
 
-/// Returns the unit file of the boot. The boot starts Docker itself, so it must not be ordered before Docker: each would wait for the other. It is no
-/// `oneshot`, because systemd before 244 refuses one with a restart. With `KillMode=mixed`, a stop first terminates only `kitc`, which waits until a file
-/// system is complete.
+/// Returns the unit file of the boot. The boot starts Docker itself, so it must not be ordered
+/// before Docker: each would wait for the other. It is no `oneshot`, because systemd before 244
+/// refuses one with a restart. With `KillMode=mixed`, a stop first terminates only `kitc`, which
+/// waits until a file system is complete.
 fn unit_of_boot(boot: &Service) -> String {
     format!(
         "[Unit]\nDescription={}\nAfter=network-online.target local-fs.target\nWants=network-online.target\n\
@@ -270,7 +311,13 @@ mod tests {
         );
         fs::write(&path, text).unwrap();
         fs::set_permissions(&path, fs::Permissions::from_mode(0o755)).unwrap();
-        let line = |verb: &str| vec![path.display().to_string(), verb.to_owned(), "docker".to_owned()];
+        let line = |verb: &str| {
+            vec![
+                path.display().to_string(),
+                verb.to_owned(),
+                "docker".to_owned(),
+            ]
+        };
         Systemctl {
             units: directory.join("units"),
             rules: directory.join("rules"),
@@ -286,18 +333,30 @@ mod tests {
     async fn refused_boot_unit_is_reported_each_time() {
         let directory = tempfile::tempdir().unwrap();
         let systemd = machine(directory.path());
-        let boot =
-            Service { name: "kit-boot", description: "Kit boots", command: vec!["/usr/local/bin/kitc".to_owned()] };
+        let boot = Service {
+            name: "kit-boot",
+            description: "Kit boots",
+            command: vec!["/usr/local/bin/kitc".to_owned()],
+        };
         for state in ["bad-setting", "error", "masked", ""] {
             fs::write(directory.path().join("load-state"), state).unwrap();
-            let why = systemd.install_boot_service(&boot, Storage::Docker).await.unwrap_err();
+            let why = systemd
+                .install_boot_service(&boot, Storage::Docker)
+                .await
+                .unwrap_err();
             assert!(why.contains(&format!("did not load it ({state})")), "{why}");
         }
         fs::write(directory.path().join("load-state"), "loaded").unwrap();
-        assert_eq!(systemd.install_boot_service(&boot, Storage::Docker).await, Ok(Some(false)));
+        assert_eq!(
+            systemd.install_boot_service(&boot, Storage::Docker).await,
+            Ok(Some(false))
+        );
         // Systemd before 244 refuses a oneshot service with a restart.
         let unit = fs::read_to_string(directory.path().join("units/kit-boot.service")).unwrap();
-        assert!(unit.contains("\nRestart=on-failure\n") && !unit.contains("oneshot"), "{unit}");
+        assert!(
+            unit.contains("\nRestart=on-failure\n") && !unit.contains("oneshot"),
+            "{unit}"
+        );
     }
 
     #[tokio::test]
@@ -313,29 +372,57 @@ mod tests {
         let boot = |file: &str| Service {
             name: "kit-boot",
             description: "Kit boots this machine",
-            command: ["/usr/local/bin/kitc", "boot", file].map(str::to_owned).to_vec(),
+            command: ["/usr/local/bin/kitc", "boot", file]
+                .map(str::to_owned)
+                .to_vec(),
         };
         assert_eq!(
-            systemd.install_boot_service(&boot("/var/lib/kit/boot.json"), Storage::Docker).await,
+            systemd
+                .install_boot_service(&boot("/var/lib/kit/boot.json"), Storage::Docker)
+                .await,
             Ok(Some(true))
         );
         assert_eq!(asked(), ["enable kit-boot", SHOW]);
         assert_eq!(
-            systemd.install_boot_service(&boot("/var/lib/kit/boot.json"), Storage::Docker).await,
+            systemd
+                .install_boot_service(&boot("/var/lib/kit/boot.json"), Storage::Docker)
+                .await,
             Ok(Some(false))
         );
         assert_eq!(asked(), [SHOW]);
         // The unit file was changed by another version of kitc or by a person.
-        assert_eq!(systemd.install_boot_service(&boot("/other.json"), Storage::Docker).await, Ok(Some(true)));
+        assert_eq!(
+            systemd
+                .install_boot_service(&boot("/other.json"), Storage::Docker)
+                .await,
+            Ok(Some(true))
+        );
         assert_eq!(asked(), ["daemon-reload", SHOW]);
-        fs::remove_file(directory.path().join("units").join(WANTS).join("kit-boot.service")).unwrap();
+        fs::remove_file(
+            directory
+                .path()
+                .join("units")
+                .join(WANTS)
+                .join("kit-boot.service"),
+        )
+        .unwrap();
         fs::remove_file(directory.path().join("units/docker.socket.d/kit.conf")).unwrap();
-        assert_eq!(systemd.install_boot_service(&boot("/other.json"), Storage::Docker).await, Ok(Some(true)));
+        assert_eq!(
+            systemd
+                .install_boot_service(&boot("/other.json"), Storage::Docker)
+                .await,
+            Ok(Some(true))
+        );
         assert_eq!(asked(), ["enable kit-boot", SHOW]);
         let may_start = directory.path().join("run/engine-may-start");
         for (unit, needs) in ENGINE_UNITS {
-            let added = fs::read_to_string(directory.path().join(format!("units/{unit}.d/kit.conf"))).unwrap();
-            assert!(added.contains(&format!("\n{needs}={}\n", may_start.display())), "{added}");
+            let added =
+                fs::read_to_string(directory.path().join(format!("units/{unit}.d/kit.conf")))
+                    .unwrap();
+            assert!(
+                added.contains(&format!("\n{needs}={}\n", may_start.display())),
+                "{added}"
+            );
         }
         // The file exists from a request to start Docker until Docker is stopped.
         assert!(!may_start.exists());

@@ -32,19 +32,29 @@ async fn until<T>(what: &str, mut observe: impl FnMut() -> Option<T>) -> T {
         if let Some(found) = observe() {
             return found;
         }
-        assert!(begun.elapsed() < TIME_LIMIT, "no {what} within {TIME_LIMIT:?}");
+        assert!(
+            begun.elapsed() < TIME_LIMIT,
+            "no {what} within {TIME_LIMIT:?}"
+        );
         sleep(Duration::from_millis(50)).await;
     }
 }
 
 /// Returns a script that writes its process ID to `file`, and a line when it is terminated.
 fn script(file: &Path, then: &str) -> Vec<String> {
-    let text = format!("echo $$ >> {0}; trap 'echo ended >> {0}; exit 0' TERM; {then}", file.display());
+    let text = format!(
+        "echo $$ >> {0}; trap 'echo ended >> {0}; exit 0' TERM; {then}",
+        file.display()
+    );
     ["sh", "-c", &text].map(str::to_owned).to_vec()
 }
 
 fn lines(file: &Path) -> Vec<String> {
-    fs::read_to_string(file).unwrap_or_default().lines().map(str::to_owned).collect()
+    fs::read_to_string(file)
+        .unwrap_or_default()
+        .lines()
+        .map(str::to_owned)
+        .collect()
 }
 
 /// Returns the process ID in the last line. None if it is another line, or the process `not`.
@@ -55,12 +65,14 @@ fn last_process(file: &Path, not: Option<Pid>) -> Option<Pid> {
 
 /// True if the process exists and is not a zombie.
 fn runs(process: Pid) -> bool {
-    let stat = fs::read_to_string(format!("/proc/{}/stat", process.as_raw_nonzero())).unwrap_or_default();
-    stat.rsplit_once(')').is_some_and(|(_, after_name)| !after_name.trim_start().starts_with('Z'))
+    let stat =
+        fs::read_to_string(format!("/proc/{}/stat", process.as_raw_nonzero())).unwrap_or_default();
+    stat.rsplit_once(')')
+        .is_some_and(|(_, after_name)| !after_name.trim_start().starts_with('Z'))
 }
 
-// A single test, because processes are found by the name of their service and its supervisor, and all tests share a
-// process.
+// A single test, because processes are found by the name of their service and its supervisor, and
+// all tests share a process.
 #[tokio::test]
 async fn services_are_supervised_and_stopped_in_order() {
     const WAITS: &str = "while :; do sleep 0.05; done";
@@ -72,10 +84,16 @@ async fn services_are_supervised_and_stopped_in_order() {
     // Docker's first process leaves a child process behind.
     let engine = script(
         &at("engine"),
-        &format!("(echo $(exec sh -c 'echo $PPID') > {}; {WAITS}) & {WAITS}", at("behind").display()),
+        &format!(
+            "(echo $(exec sh -c 'echo $PPID') > {}; {WAITS}) & {WAITS}",
+            at("behind").display()
+        ),
     );
     // The first boot fails and is repeated.
-    let boot = script(&at("boot"), &format!("[ $(wc -l < {}) -gt 1 ]; exit $?", at("boot").display()));
+    let boot = script(
+        &at("boot"),
+        &format!("[ $(wc -l < {}) -gt 1 ]; exit $?", at("boot").display()),
+    );
     let supervision = Supervision {
         socket: socket.clone(),
         engine,
@@ -86,7 +104,10 @@ async fn services_are_supervised_and_stopped_in_order() {
     let supervised = tokio::spawn(supervise(supervision, async {
         let _ = ended.await;
     }));
-    until("second boot", || (lines(&at("boot")).len() == 2).then_some(())).await;
+    until("second boot", || {
+        (lines(&at("boot")).len() == 2).then_some(())
+    })
+    .await;
     let services = Supervised::at(&socket);
     assert!(!at("engine").exists(), "the boot starts Docker");
 
@@ -98,22 +119,41 @@ async fn services_are_supervised_and_stopped_in_order() {
     let second = until("second engine", || last_process(&at("engine"), Some(first))).await;
     // Docker is restarted only after all its previous processes have ended.
     assert!(!runs(behind));
-    assert_eq!(lines(&at("engine")), [first, second].map(|process| process.as_raw_nonzero().to_string()));
+    assert_eq!(
+        lines(&at("engine")),
+        [first, second].map(|process| process.as_raw_nonzero().to_string())
+    );
 
-    let controller = |file: &str| Service { name: "kit", description: "", command: script(&at(file), WAITS) };
+    let controller = |file: &str| Service {
+        name: "kit",
+        description: "",
+        command: script(&at(file), WAITS),
+    };
     assert!(services.keep_running(&controller("replica")).await.unwrap());
     let kept = until("controller", || last_process(&at("replica"), None)).await;
     assert!(!services.keep_running(&controller("replica")).await.unwrap());
-    assert!(services.keep_running(&controller("another")).await.unwrap(), "a changed command restarts the service");
-    assert_eq!(lines(&at("replica")), [kept.as_raw_nonzero().to_string(), "ended".to_owned()]);
+    assert!(
+        services.keep_running(&controller("another")).await.unwrap(),
+        "a changed command restarts the service"
+    );
+    assert_eq!(
+        lines(&at("replica")),
+        [kept.as_raw_nonzero().to_string(), "ended".to_owned()]
+    );
     until("other controller", || last_process(&at("another"), None)).await;
 
     services.stop().await.unwrap();
-    assert_eq!(lines(&at("engine")).last().map(String::as_str), Some("ended"));
+    assert_eq!(
+        lines(&at("engine")).last().map(String::as_str),
+        Some("ended")
+    );
     assert!(!runs(second));
     // Docker is not restarted.
     sleep(Duration::from_millis(1500)).await;
-    assert_eq!(lines(&at("engine")).last().map(String::as_str), Some("ended"));
+    assert_eq!(
+        lines(&at("engine")).last().map(String::as_str),
+        Some("ended")
+    );
     services.start().await.unwrap();
     let third = until("third engine", || last_process(&at("engine"), Some(second))).await;
 
@@ -126,8 +166,18 @@ async fn services_are_supervised_and_stopped_in_order() {
     let why = services.start().await.unwrap_err();
     assert!(why.contains("services.sock"), "{why}");
     let lines = recorded.0.lock().unwrap().clone();
-    assert!(lines.iter().any(|line| line.starts_with("boot ended: exit status: 1")), "{lines:?}");
-    assert!(lines.iter().any(|line| line.contains("docker ended: signal: 9")), "{lines:?}");
+    assert!(
+        lines
+            .iter()
+            .any(|line| line.starts_with("boot ended: exit status: 1")),
+        "{lines:?}"
+    );
+    assert!(
+        lines
+            .iter()
+            .any(|line| line.contains("docker ended: signal: 9")),
+        "{lines:?}"
+    );
 }
 
 #[tokio::test]

@@ -5,9 +5,9 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
 use async_trait::async_trait;
 use kit_model::{
-    Action, Address, Admission, Authority, BootDocument, BootReport, CaDigest, CallId, ContentHash, Epoch, Generation,
-    JoinCredentials, LeaderDetector, Lease, MachineId, Provider, ProviderError, SwarmControl, SwarmPin, Ticket,
-    TicketKey, Token, VolumeId,
+    Action, Address, Admission, Authority, BootDocument, BootReport, CaDigest, CallId, ContentHash,
+    Epoch, Generation, JoinCredentials, LeaderDetector, Lease, MachineId, Provider, ProviderError,
+    SwarmControl, SwarmPin, Ticket, TicketKey, Token, VolumeId,
 };
 
 use super::*;
@@ -39,7 +39,10 @@ pub(crate) struct World {
 impl Clock for World {
     fn now(&self) -> Now {
         // The time advances with each reading, so that a controller that only waits continues.
-        Now { boot_ms: self.now_ms.fetch_add(self.tick_ms, Ordering::SeqCst), wall_ms: 0 }
+        Now {
+            boot_ms: self.now_ms.fetch_add(self.tick_ms, Ordering::SeqCst),
+            wall_ms: 0,
+        }
     }
 }
 
@@ -49,7 +52,9 @@ impl Provider for World {
         if self.hangs {
             std::future::pending::<()>().await;
         }
-        Ok(Some(ClusterClaim { uid: ClusterUid::from("u") }))
+        Ok(Some(ClusterClaim {
+            uid: ClusterUid::from("u"),
+        }))
     }
 
     async fn claim_cluster(&self, _: &str, uid: ClusterUid) -> Result<ClusterClaim, ProviderError> {
@@ -97,7 +102,10 @@ impl LeaderDetector for World {
         if self.hangs {
             std::future::pending::<()>().await;
         }
-        assert!(self.looks.fetch_add(1, Ordering::SeqCst) + 1 != self.look_that_panics, "an intended panic");
+        assert!(
+            self.looks.fetch_add(1, Ordering::SeqCst) + 1 != self.look_that_panics,
+            "an intended panic"
+        );
         Leadership::Leader
     }
 }
@@ -125,14 +133,20 @@ impl SwarmControl for World {
     }
 
     async fn join_credentials(&self, _: &BootDocument) -> Result<Option<JoinCredentials>, String> {
-        self.entry.clone().map(Some).ok_or_else(|| "no quorum".to_owned())
+        self.entry
+            .clone()
+            .map(Some)
+            .ok_or_else(|| "no quorum".to_owned())
     }
 }
 
 #[async_trait]
 impl Host for World {
     async fn state(&self) -> HostState {
-        assert!(self.states.fetch_add(1, Ordering::SeqCst) + 1 != self.state_that_panics, "an intended panic");
+        assert!(
+            self.states.fetch_add(1, Ordering::SeqCst) + 1 != self.state_that_panics,
+            "an intended panic"
+        );
         HostState::Running(kit_model::BootId::from("boot-1"))
     }
 
@@ -160,7 +174,12 @@ pub(crate) fn context(world: &Arc<World>, directory: &std::path::Path) -> Contex
 
 fn executor(world: &Arc<World>, directory: &std::path::Path) -> Arc<Executor> {
     let state = Arc::new(StateDirectory::open(directory).unwrap());
-    Arc::new(Executor::new(context(world, directory), state, Policy::default(), Some(ClusterUid::from("u"))))
+    Arc::new(Executor::new(
+        context(world, directory),
+        state,
+        Policy::default(),
+        Some(ClusterUid::from("u")),
+    ))
 }
 
 fn call(number: u64) -> Call {
@@ -169,12 +188,17 @@ fn call(number: u64) -> Call {
         address: Address::from("managers.m1"),
         authority: Authority::Lease(Epoch(1)),
         not_after_boot_ms: 10_000,
-        action: Action::StartMachine { machine: MachineId::from("i-1") },
+        action: Action::StartMachine {
+            machine: MachineId::from("i-1"),
+        },
     }
 }
 
 fn open() -> LeaseGuard {
-    LeaseGuard::lease(Lease { epoch: Epoch(1), not_after_boot_ms: 10_000 })
+    LeaseGuard::lease(Lease {
+        epoch: Epoch(1),
+        not_after_boot_ms: 10_000,
+    })
 }
 
 fn outcome(event: Event) -> Outcome {
@@ -187,17 +211,26 @@ fn outcome(event: Event) -> Outcome {
 #[tokio::test(start_paused = true)]
 async fn request_without_answer_has_unknown_outcome() {
     let directory = tempfile::tempdir().unwrap();
-    let world = Arc::new(World { hangs: true, ..World::default() });
+    let world = Arc::new(World {
+        hangs: true,
+        ..World::default()
+    });
     let executor = executor(&world, directory.path());
     executor.publish(open());
-    assert!(matches!(outcome(executor.send(call(1)).await), Outcome::Unknown(_)));
+    assert!(matches!(
+        outcome(executor.send(call(1)).await),
+        Outcome::Unknown(_)
+    ));
     assert_eq!(world.sent.load(Ordering::SeqCst), 1, "one attempt");
 }
 
 #[tokio::test(start_paused = true)]
 async fn lease_is_checked_right_before_sending() {
     let directory = tempfile::tempdir().unwrap();
-    let world = Arc::new(World { prepares: Duration::from_secs(2), ..World::default() });
+    let world = Arc::new(World {
+        prepares: Duration::from_secs(2),
+        ..World::default()
+    });
     let executor = executor(&world, directory.path());
     executor.publish(open());
     let sending = tokio::spawn({
@@ -212,14 +245,20 @@ async fn lease_is_checked_right_before_sending() {
     );
     executor.publish(open());
     world.now_ms.store(9_500, Ordering::SeqCst);
-    assert!(matches!(outcome(executor.send(call(2)).await), Outcome::NotSent(_)), "the lease expires too soon");
+    assert!(
+        matches!(outcome(executor.send(call(2)).await), Outcome::NotSent(_)),
+        "the lease expires too soon"
+    );
     assert_eq!(world.sent.load(Ordering::SeqCst), 0);
 }
 
 #[tokio::test(start_paused = true)]
 async fn concurrent_requests_are_limited() {
     let directory = tempfile::tempdir().unwrap();
-    let world = Arc::new(World { prepares: Duration::from_millis(100), ..World::default() });
+    let world = Arc::new(World {
+        prepares: Duration::from_millis(100),
+        ..World::default()
+    });
     let executor = executor(&world, directory.path());
     executor.publish(open());
     let mut calls = tokio::task::JoinSet::new();
@@ -227,7 +266,13 @@ async fn concurrent_requests_are_limited() {
         let executor = Arc::clone(&executor);
         calls.spawn(async move { executor.send(call(number)).await });
     }
-    assert!(calls.join_all().await.into_iter().all(|event| outcome(event) == Outcome::Done));
+    assert!(
+        calls
+            .join_all()
+            .await
+            .into_iter()
+            .all(|event| outcome(event) == Outcome::Done)
+    );
     assert_eq!(world.most.load(Ordering::SeqCst), MAX_CALLS);
     assert_eq!(world.sent.load(Ordering::SeqCst), 64);
 }
@@ -235,14 +280,26 @@ async fn concurrent_requests_are_limited() {
 #[tokio::test(start_paused = true)]
 async fn observation_times_out_with_errors() {
     let directory = tempfile::tempdir().unwrap();
-    let world = Arc::new(World { hangs: true, ..World::default() });
-    let Event::Observed(_, seen) = executor(&world, directory.path()).observe(EffectId(1), true, false).await else {
+    let world = Arc::new(World {
+        hangs: true,
+        ..World::default()
+    });
+    let Event::Observed(_, seen) = executor(&world, directory.path())
+        .observe(EffectId(1), true, false)
+        .await
+    else {
         panic!("no observation")
     };
     assert!(matches!(seen.leadership, Leadership::Unknown(_)));
-    assert!(matches!(seen.inventory, Some(Err(_))), "a failed listing is not an empty one");
+    assert!(
+        matches!(seen.inventory, Some(Err(_))),
+        "a failed listing is not an empty one"
+    );
     assert!(matches!(seen.swarm, Some(Err(_))));
-    assert!(seen.cluster_state.is_err(), "the Swarm is not asked without a leader");
+    assert!(
+        seen.cluster_state.is_err(),
+        "the Swarm is not asked without a leader"
+    );
 }
 
 #[tokio::test]
@@ -251,7 +308,10 @@ async fn observed_cluster_state_is_cached() {
     let world = Arc::new(World::default());
     let executor = executor(&world, directory.path());
     let cluster_state = ClusterState::first(ClusterUid::from("u"), RevisionId::from("sha256:00"));
-    assert!(matches!(executor.context.store.create_state(&cluster_state).await, CommitResult::Committed(_)));
+    assert!(matches!(
+        executor.context.store.create_state(&cluster_state).await,
+        CommitResult::Committed(_)
+    ));
     let _ = executor.observe(EffectId(1), false, false).await;
     assert_eq!(executor.state.cached_state().unwrap().value, cluster_state);
 }
@@ -261,8 +321,16 @@ async fn revision_with_another_graph_is_refused() {
     let directory = tempfile::tempdir().unwrap();
     let executor = executor(&Arc::new(World::default()), directory.path());
     let revision = RevisionId::from("sha256:00");
-    executor.context.store.put_revision(&revision, b"{}").await.unwrap();
-    assert!(matches!(executor.load(EffectId(1), revision).await, Event::Revision(_, _, Err(_))));
+    executor
+        .context
+        .store
+        .put_revision(&revision, b"{}")
+        .await
+        .unwrap();
+    assert!(matches!(
+        executor.load(EffectId(1), revision).await,
+        Event::Revision(_, _, Err(_))
+    ));
 }
 
 /// Returns a request to create the machine of `managers.m2`.
@@ -285,7 +353,10 @@ fn create_machine(authority: Authority) -> Call {
         health: false,
         join: None,
     };
-    let instance = kit_graph::Instance { kind: "sim.Machine".to_owned(), properties: kit_graph::Properties::new() };
+    let instance = kit_graph::Instance {
+        kind: "sim.Machine".to_owned(),
+        properties: kit_graph::Properties::new(),
+    };
     let request = MachineRequest {
         token: Token::of_generation(&"u".into(), &address, Generation(4)),
         hash: MachineRequest::hash_of(&address, Generation(4), &"c".into(), None, &boot),
@@ -297,13 +368,23 @@ fn create_machine(authority: Authority) -> Call {
         reserved_ips: Arc::default(),
         boot,
     };
-    Call { address, authority, action: Action::CreateMachine(Arc::new(request)), ..call(1) }
+    Call {
+        address,
+        authority,
+        action: Action::CreateMachine(Arc::new(request)),
+        ..call(1)
+    }
 }
 
 #[tokio::test]
 async fn new_machine_gets_ticket_except_during_recovery() {
     let directory = tempfile::tempdir().unwrap();
-    let ticket = Ticket::of(&TicketKey::new([1; 32]), &"u".into(), &"managers.m2".into(), Generation(4));
+    let ticket = Ticket::of(
+        &TicketKey::new([1; 32]),
+        &"u".into(),
+        &"managers.m2".into(),
+        Generation(4),
+    );
     let entry = JoinCredentials {
         ticket,
         pin: SwarmPin {
@@ -313,17 +394,28 @@ async fn new_machine_gets_ticket_except_during_recovery() {
             ips: Vec::new(),
         },
     };
-    let world = Arc::new(World { entry: Some(entry.clone()), ..World::default() });
+    let world = Arc::new(World {
+        entry: Some(entry.clone()),
+        ..World::default()
+    });
     let executor = executor(&world, directory.path());
     executor.publish(open());
     let call = create_machine(Authority::Lease(Epoch(1)));
     assert_eq!(outcome(executor.send(call.clone()).await), Outcome::Done);
-    let Action::CreateMachine(request) = &call.action else { panic!("expected a request for a machine") };
+    let Action::CreateMachine(request) = &call.action else {
+        panic!("expected a request for a machine")
+    };
     // Only the join data was added.
-    let expected = BootDocument { join: Some(Box::new(entry)), ..request.boot.clone() };
+    let expected = BootDocument {
+        join: Some(Box::new(entry)),
+        ..request.boot.clone()
+    };
     assert_eq!(world.told.lock().unwrap().take(), Some(expected));
     executor.publish(LeaseGuard::recovery(10_000));
-    assert_eq!(outcome(executor.send(create_machine(Authority::Recovery)).await), Outcome::Done);
+    assert_eq!(
+        outcome(executor.send(create_machine(Authority::Recovery)).await),
+        Outcome::Done
+    );
     assert_eq!(world.told.lock().unwrap().take().unwrap().join, None);
 }
 
@@ -333,8 +425,15 @@ async fn machine_without_ticket_is_not_created() {
     let world = Arc::new(World::default());
     let executor = executor(&world, directory.path());
     executor.publish(open());
-    let sent = outcome(executor.send(create_machine(Authority::Lease(Epoch(1)))).await);
-    assert!(matches!(&sent, Outcome::NotSent(why) if why.contains("no quorum")), "{sent:?}");
+    let sent = outcome(
+        executor
+            .send(create_machine(Authority::Lease(Epoch(1))))
+            .await,
+    );
+    assert!(
+        matches!(&sent, Outcome::NotSent(why) if why.contains("no quorum")),
+        "{sent:?}"
+    );
     assert_eq!(world.sent.load(Ordering::SeqCst), 0);
 }
 
@@ -349,7 +448,12 @@ impl EventSink for EventRecorder {
 
 impl EventRecorder {
     fn kinds(&self) -> Vec<String> {
-        self.0.lock().unwrap().iter().map(|event| event.report.kind.clone()).collect()
+        self.0
+            .lock()
+            .unwrap()
+            .iter()
+            .map(|event| event.report.kind.clone())
+            .collect()
     }
 }
 
@@ -369,25 +473,51 @@ async fn run_for(world: &Arc<World>, how_long: Duration) -> Arc<EventRecorder> {
     let running = tokio::spawn(controller.run(IfRunning::Exit, stopping));
     sleep(how_long).await;
     stop.send(true).unwrap();
-    assert!(matches!(running.await.unwrap().unwrap(), ControllerExit::Stopped));
+    assert!(matches!(
+        running.await.unwrap().unwrap(),
+        ControllerExit::Stopped
+    ));
     recorded
 }
 
 #[tokio::test(start_paused = true)]
 async fn panic_in_a_task_counts_as_a_failed_request() {
-    let world = Arc::new(World { look_that_panics: 1, tick_ms: 500, ..World::default() });
+    let world = Arc::new(World {
+        look_that_panics: 1,
+        tick_ms: 500,
+        ..World::default()
+    });
     let recorded = run_for(&world, Duration::from_secs(60)).await;
-    assert!(world.looks.load(Ordering::SeqCst) > 3, "it continues to observe");
-    assert!(!recorded.kinds().contains(&"restart".to_owned()), "{:?}", recorded.kinds());
+    assert!(
+        world.looks.load(Ordering::SeqCst) > 3,
+        "it continues to observe"
+    );
+    assert!(
+        !recorded.kinds().contains(&"restart".to_owned()),
+        "{:?}",
+        recorded.kinds()
+    );
 }
 
 #[tokio::test(start_paused = true)]
 async fn panic_in_the_main_loop_restarts_it() {
-    let world = Arc::new(World { state_that_panics: 5, tick_ms: 500, ..World::default() });
+    let world = Arc::new(World {
+        state_that_panics: 5,
+        tick_ms: 500,
+        ..World::default()
+    });
     let recorded = run_for(&world, Duration::from_secs(60)).await;
     let kinds = recorded.kinds();
-    assert_eq!(kinds.iter().filter(|kind| *kind == "restart").count(), 1, "{kinds:?}");
-    assert_eq!(kinds.iter().filter(|kind| *kind == "started").count(), 2, "{kinds:?}");
+    assert_eq!(
+        kinds.iter().filter(|kind| *kind == "restart").count(),
+        1,
+        "{kinds:?}"
+    );
+    assert_eq!(
+        kinds.iter().filter(|kind| *kind == "started").count(),
+        2,
+        "{kinds:?}"
+    );
     assert!(world.states.load(Ordering::SeqCst) > 10, "it continues");
 }
 
@@ -406,13 +536,22 @@ async fn only_one_controller_runs_for_a_member() {
     let first = tokio::spawn(controller().run(IfRunning::Exit, stopping.clone()));
     sleep(Duration::from_millis(50)).await;
     assert!(matches!(
-        controller().run(IfRunning::Exit, stopping.clone()).await.unwrap(),
+        controller()
+            .run(IfRunning::Exit, stopping.clone())
+            .await
+            .unwrap(),
         ControllerExit::AlreadyRunning
     ));
     let waits = tokio::spawn(controller().run(IfRunning::Wait, stopping));
     sleep(Duration::from_millis(50)).await;
     assert!(!waits.is_finished(), "it waits until the first one ends");
     stop.send(true).unwrap();
-    assert!(matches!(waits.await.unwrap().unwrap(), ControllerExit::Stopped));
-    assert!(matches!(first.await.unwrap().unwrap(), ControllerExit::Stopped));
+    assert!(matches!(
+        waits.await.unwrap().unwrap(),
+        ControllerExit::Stopped
+    ));
+    assert!(matches!(
+        first.await.unwrap().unwrap(),
+        ControllerExit::Stopped
+    ));
 }

@@ -7,7 +7,8 @@ use std::time::Duration;
 use kit_model::{Address, BootReport, Generation, ServiceReport};
 use tokio::time::Instant;
 
-/// Time for which a report is valid. A machine repeats it with each attempt to boot, about every half minute.
+/// Time for which a report is valid. A machine repeats it with each attempt to boot, about every
+/// half minute.
 const REPORT_LIFETIME: Duration = Duration::from_secs(120);
 
 /// Time for which the report of a stateful service is valid. Its machine repeats it every 5 s.
@@ -32,18 +33,39 @@ pub(crate) struct BootReports(Arc<Mutex<BTreeMap<Address, LastReport>>>);
 
 impl BootReports {
     /// Stores the report of a machine. Returns true if it is new and must be logged.
-    pub(crate) fn record(&self, address: &Address, generation: Generation, found: BootReport) -> bool {
+    pub(crate) fn record(
+        &self,
+        address: &Address,
+        generation: Generation,
+        found: BootReport,
+    ) -> bool {
         let mut reports = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         reports.retain(|_, reported| reported.is_valid());
-        let is_successor = |it: &LastReport| it.generation > generation && matches!(it.found, BootReport::Health(..));
+        let is_successor = |it: &LastReport| {
+            it.generation > generation && matches!(it.found, BootReport::Health(..))
+        };
         if reports.get(address).is_some_and(is_successor) {
             return false;
         }
         let now = Instant::now();
         let last = reports.remove(address).and_then(|reported| reported.last);
-        let is_notable = last.as_ref().is_none_or(|(at, before)| *before != found && at.elapsed() >= LOG_INTERVAL);
-        let last = if is_notable { Some((now, found.clone())) } else { last };
-        reports.insert(address.clone(), LastReport { received: now, generation, found, last });
+        let is_notable = last
+            .as_ref()
+            .is_none_or(|(at, before)| *before != found && at.elapsed() >= LOG_INTERVAL);
+        let last = if is_notable {
+            Some((now, found.clone()))
+        } else {
+            last
+        };
+        reports.insert(
+            address.clone(),
+            LastReport {
+                received: now,
+                generation,
+                found,
+                last,
+            },
+        );
         is_notable
     }
 
@@ -55,14 +77,19 @@ impl BootReports {
 
     /// Deletes the report of a member whose machine joins the Swarm.
     pub(crate) fn forget(&self, address: &Address) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).remove(address);
+        self.0
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .remove(address);
     }
 
     /// Returns all valid reports.
     pub(crate) fn all(&self) -> Vec<(Address, BootReport)> {
         let reports = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let valid = reports.iter().filter(|(_, reported)| reported.is_valid());
-        valid.map(|(address, reported)| (address.clone(), reported.found())).collect()
+        valid
+            .map(|(address, reported)| (address.clone(), reported.found()))
+            .collect()
     }
 }
 
@@ -75,10 +102,15 @@ impl LastReport {
     fn found(&self) -> BootReport {
         let silent = self.received.elapsed();
         match &self.found {
-            BootReport::Service(report) if silent >= SERVICE_REPORT_LIFETIME => BootReport::Service(ServiceReport {
-                failure: Some(format!("its machine has not reported since {} s", silent.as_secs())),
-                ..report.clone()
-            }),
+            BootReport::Service(report) if silent >= SERVICE_REPORT_LIFETIME => {
+                BootReport::Service(ServiceReport {
+                    failure: Some(format!(
+                        "its machine has not reported since {} s",
+                        silent.as_secs()
+                    )),
+                    ..report.clone()
+                })
+            }
             found => found.clone(),
         }
     }
@@ -95,7 +127,10 @@ mod tests {
         let (findings, address) = (BootReports::default(), Address::from("managers.m2"));
         let found = BootReport::Refused("it belongs to another member".to_owned());
         assert!(findings.record(&address, MADE, found.clone()));
-        assert!(!findings.clone().record(&address, MADE, found.clone()), "nothing has changed");
+        assert!(
+            !findings.clone().record(&address, MADE, found.clone()),
+            "nothing has changed"
+        );
         assert_eq!(findings.all(), [(address.clone(), found.clone())]);
         findings.retain(|_, generation| generation == MADE);
         assert_eq!(findings.all().len(), 1);
@@ -107,7 +142,10 @@ mod tests {
         findings.record(&address, MADE, found.clone());
         tokio::time::advance(REPORT_LIFETIME).await;
         assert_eq!(findings.all(), []);
-        assert!(findings.record(&address, MADE, found), "the minimum interval is over");
+        assert!(
+            findings.record(&address, MADE, found),
+            "the minimum interval is over"
+        );
     }
 
     #[tokio::test(start_paused = true)]
@@ -125,7 +163,8 @@ mod tests {
         let found = |number: u64| BootReport::Refused(format!("the disk {number}"));
         let mut reported = 0;
         for second in 0..180 {
-            reported += usize::from(findings.record(&address, Generation(second % 2), found(second)));
+            reported +=
+                usize::from(findings.record(&address, Generation(second % 2), found(second)));
             // Only the last report counts.
             assert_eq!(findings.all(), [(address.clone(), found(second))]);
             tokio::time::advance(Duration::from_secs(1)).await;

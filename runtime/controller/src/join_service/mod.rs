@@ -1,5 +1,6 @@
-//! Join service of a manager. A new machine sends its join ticket. It may join if this manager is the Swarm leader, the cluster state expects the
-//! machine, and the ticket was not used before. The use of the ticket is committed before the answer. The Swarm's join token is sent over TLS, and
+//! Join service of a manager. A new machine sends its join ticket. It may join if this manager is
+//! the Swarm leader, the cluster state expects the machine, and the ticket was not used before. The
+//! use of the ticket is committed before the answer. The Swarm's join token is sent over TLS, and
 //! never written to a file.
 
 mod boot_reports;
@@ -39,7 +40,8 @@ const LISTEN_EVERY: Duration = Duration::from_secs(5);
 /// Pause before a restart after a panic.
 const RESTART_AFTER: Duration = Duration::from_secs(5);
 
-/// Maximum number of waiting requests: far more than the shared places of the server, so that those from reserved addresses fit too.
+/// Maximum number of waiting requests: far more than the shared places of the server, so that those
+/// from reserved addresses fit too.
 const MAX_WAITING: usize = 512;
 
 /// Tokens and keys in the Swarm.
@@ -64,23 +66,36 @@ pub(crate) trait Tokens: Send + Sync {
 #[async_trait]
 impl Tokens for ManagerEngine {
     async fn ticket_key(&self) -> Result<TicketKey, String> {
-        ManagerEngine::ticket_key(self).await.map_err(|error| error.to_string())
+        ManagerEngine::ticket_key(self)
+            .await
+            .map_err(|error| error.to_string())
     }
 
     async fn pin(&self) -> Result<SwarmPin, String> {
-        self.engine().swarm_pin().await.map_err(|error| error.to_string())
+        self.engine()
+            .swarm_pin()
+            .await
+            .map_err(|error| error.to_string())
     }
 
     async fn token(&self, role: NodeRole) -> Result<SecretText, String> {
-        self.engine().join_token(role).await.map_err(|error| error.to_string())
+        self.engine()
+            .join_token(role)
+            .await
+            .map_err(|error| error.to_string())
     }
 
     async fn change(&self, roles: &std::collections::BTreeSet<NodeRole>) -> Result<(), String> {
-        self.engine().rotate_join_tokens(roles).await.map_err(|error| error.to_string())
+        self.engine()
+            .rotate_join_tokens(roles)
+            .await
+            .map_err(|error| error.to_string())
     }
 
     async fn secret(&self, fingerprint: &str) -> Result<Option<SecretText>, String> {
-        ManagerEngine::secret(self, fingerprint).await.map_err(|error| error.to_string())
+        ManagerEngine::secret(self, fingerprint)
+            .await
+            .map_err(|error| error.to_string())
     }
 }
 
@@ -101,8 +116,8 @@ pub struct JoinService {
 }
 
 impl JoinService {
-    /// Returns the service of `machine`, which is a manager. `spec` counts until the service has read the committed revision. Events go to
-    /// the log in `directory`, and to `events`.
+    /// Returns the service of `machine`, which is a manager. `spec` counts until the service has
+    /// read the committed revision. Events go to the log in `directory`, and to `events`.
     ///
     /// # Errors
     /// If Kit did not create the machine.
@@ -123,7 +138,12 @@ impl JoinService {
             tokens: manager,
             spec,
             policy: Policy::default(),
-            reporter: Arc::new(EventReporter { member, clock, log: EventLog::in_directory(directory), events }),
+            reporter: Arc::new(EventReporter {
+                member,
+                clock,
+                log: EventLog::in_directory(directory),
+                events,
+            }),
             context,
         })
     }
@@ -136,8 +156,12 @@ impl JoinService {
             let mut work = JoinSet::new();
             work.spawn(Arc::clone(&join_service).work());
             if let Some(Err(error)) = work.join_next().await {
-                let what = format!("the join service crashed because of a bug in kitc; restarting it: {error}");
-                join_service.reporter.emit(Level::Error, "restart", None, what);
+                let what = format!(
+                    "the join service crashed because of a bug in kitc; restarting it: {error}"
+                );
+                join_service
+                    .reporter
+                    .emit(Level::Error, "restart", None, what);
             }
             sleep(RESTART_AFTER).await;
         }
@@ -157,8 +181,11 @@ impl JoinService {
             Arc::clone(&refusals),
             self.findings.clone(),
         );
-        let peers =
-            Arc::new(PeerEvents::new(self.document.clone(), Arc::clone(&self.tokens), Arc::clone(&self.reporter)));
+        let peers = Arc::new(PeerEvents::new(
+            self.document.clone(),
+            Arc::clone(&self.tokens),
+            Arc::clone(&self.reporter),
+        ));
         let spec = join_worker.watch_spec();
         let queue = Arc::new(JoinQueue {
             requests: request_sender,
@@ -181,7 +208,9 @@ impl JoinService {
             let failed = match own_address::of_manager(&self.document) {
                 Ok(own) => match TcpListener::bind((own, PORT)).await {
                     Ok(listener) => return (own, listener),
-                    Err(error) => format!("cannot listen on {}: {error}", SocketAddr::new(own, PORT)),
+                    Err(error) => {
+                        format!("cannot listen on {}: {error}", SocketAddr::new(own, PORT))
+                    }
                 },
                 Err(error) => error.message,
             };
@@ -213,9 +242,20 @@ impl JoinHandler for JoinQueue {
             return peers.answer(&request, after_wall_ms, from, &spec).await;
         }
         let (answer, answered) = oneshot::channel();
-        let busy =
-            || Answer::Refused { code: "busy".to_owned(), message: "the manager is busy".to_owned(), passes: true };
-        if self.requests.try_send(QueuedRequest { request, from, answer }).is_err() {
+        let busy = || Answer::Refused {
+            code: "busy".to_owned(),
+            message: "the manager is busy".to_owned(),
+            passes: true,
+        };
+        if self
+            .requests
+            .try_send(QueuedRequest {
+                request,
+                from,
+                answer,
+            })
+            .is_err()
+        {
             return busy();
         }
         answered.await.unwrap_or_else(|_| busy())
@@ -225,16 +265,24 @@ impl JoinHandler for JoinQueue {
         self.refusals.emit(None, from, why.code(), &why.to_string());
     }
 
-    /// Kit repairs a stateful member that stops reporting, and needs its managers most. Workers are left out, because any task can use their address.
+    /// Kit repairs a stateful member that stops reporting, and needs its managers most. Workers are
+    /// left out, because any task can use their address.
     fn is_reserved(&self, from: IpAddr) -> bool {
         let spec = self.spec.borrow();
-        let groups = spec.groups.values().filter(|group| matches!(group.role, Role::Manager | Role::Stateful));
-        let mut members = groups.flat_map(|group| &group.members).filter_map(|address| spec.members.get(address));
+        let groups = spec
+            .groups
+            .values()
+            .filter(|group| matches!(group.role, Role::Manager | Role::Stateful));
+        let mut members = groups
+            .flat_map(|group| &group.members)
+            .filter_map(|address| spec.members.get(address));
         members.any(|member| member.ip == Some(from))
     }
 
     fn program(&self, sha256: &str) -> Option<PathBuf> {
-        own_sha256().is_ok_and(|own| own == sha256).then(|| OWN_PROGRAM.into())
+        own_sha256()
+            .is_ok_and(|own| own == sha256)
+            .then(|| OWN_PROGRAM.into())
     }
 }
 
@@ -251,10 +299,18 @@ impl EventReporter {
         self.report_with_code(level, kind, address, what, None);
     }
 
-    fn report_with_code(&self, level: Level, kind: &str, address: Option<&Address>, what: String, code: Option<&str>) {
+    fn report_with_code(
+        &self,
+        level: Level,
+        kind: &str,
+        address: Option<&Address>,
+        what: String,
+        code: Option<&str>,
+    ) {
         let mut report = report(level, kind, what);
         report.address = address.cloned();
-        let mut record = EventRecord::new(self.clock.now().wall_ms, Some(self.member.clone()), report);
+        let mut record =
+            EventRecord::new(self.clock.now().wall_ms, Some(self.member.clone()), report);
         record.code = code.map(str::to_owned);
         self.log.event(&record);
         self.events.event(&record);

@@ -1,4 +1,5 @@
-//! Copies of the events of the other managers, so that each manager can show those of the whole cluster, also of a manager that is gone.
+//! Copies of the events of the other managers, so that each manager can show those of the whole
+//! cluster, also of a manager that is gone.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -16,10 +17,12 @@ use super::{EventReporter, Tokens};
 /// Interval between two copies.
 const COPY_EVERY: Duration = Duration::from_secs(5);
 
-/// Age in milliseconds from which an event is sent. The next request continues after its time, so all events of that time must be written.
+/// Age in milliseconds from which an event is sent. The next request continues after its time, so
+/// all events of that time must be written.
 const COMPLETE_AFTER_MS: u64 = 1_000;
 
-/// Both sides of the exchange. A manager proves who it is with the join ticket of its member, and with its IP address.
+/// Both sides of the exchange. A manager proves who it is with the join ticket of its member, and
+/// with its IP address.
 pub(crate) struct PeerEvents {
     document: BootDocument,
     tokens: Arc<dyn Tokens>,
@@ -29,33 +32,72 @@ pub(crate) struct PeerEvents {
 
 /// Returns the managers of a revision.
 fn managers(spec: &Spec) -> impl Iterator<Item = &MemberSpec> {
-    spec.manager_group().into_iter().flat_map(|group| &group.members).filter_map(|address| spec.members.get(address))
+    spec.manager_group()
+        .into_iter()
+        .flat_map(|group| &group.members)
+        .filter_map(|address| spec.members.get(address))
 }
 
 impl PeerEvents {
-    pub(super) fn new(document: BootDocument, tokens: Arc<dyn Tokens>, reporter: Arc<EventReporter>) -> Self {
-        Self { document, tokens, reporter, key: OnceCell::new() }
+    pub(super) fn new(
+        document: BootDocument,
+        tokens: Arc<dyn Tokens>,
+        reporter: Arc<EventReporter>,
+    ) -> Self {
+        Self {
+            document,
+            tokens,
+            reporter,
+            key: OnceCell::new(),
+        }
     }
 
     async fn key(&self) -> Option<&TicketKey> {
-        self.key.get_or_try_init(|| self.tokens.ticket_key()).await.ok()
+        self.key
+            .get_or_try_init(|| self.tokens.ticket_key())
+            .await
+            .ok()
     }
 
     /// Answers the request of another manager of `spec` for the events after a time.
-    pub(super) async fn answer(&self, request: &Request, after_wall_ms: u64, from: IpAddr, spec: &Spec) -> Answer {
-        let is_manager = managers(spec).any(|member| member.address == request.address && member.ip == Some(from));
-        let has_ticket = |key| request.ticket.is_of(key, &self.document.uid, &request.address, request.generation);
+    pub(super) async fn answer(
+        &self,
+        request: &Request,
+        after_wall_ms: u64,
+        from: IpAddr,
+        spec: &Spec,
+    ) -> Answer {
+        let is_manager = managers(spec)
+            .any(|member| member.address == request.address && member.ip == Some(from));
+        let has_ticket = |key| {
+            request.ticket.is_of(
+                key,
+                &self.document.uid,
+                &request.address,
+                request.generation,
+            )
+        };
         if !is_manager || !self.key().await.is_some_and(has_ticket) {
             let message = "only managers may read events".to_owned();
-            return Answer::Refused { code: "wrong-ticket".to_owned(), message, passes: true };
+            return Answer::Refused {
+                code: "wrong-ticket".to_owned(),
+                message,
+                passes: true,
+            };
         }
-        let until_wall_ms = self.reporter.clock.now().wall_ms.saturating_sub(COMPLETE_AFTER_MS);
+        let until_wall_ms = self
+            .reporter
+            .clock
+            .now()
+            .wall_ms
+            .saturating_sub(COMPLETE_AFTER_MS);
         let mut events = self.reporter.log.newest();
         events.retain(|event| after_wall_ms < event.wall_ms && event.wall_ms <= until_wall_ms);
         Answer::Events(events)
     }
 
-    /// Copies the new events of all other managers, until it is dropped. One that does not answer is asked again in the next round.
+    /// Copies the new events of all other managers, until it is dropped. One that does not answer
+    /// is asked again in the next round.
     pub(super) async fn copy(&self, own: IpAddr, spec: watch::Receiver<Arc<Spec>>) {
         let mut copies: BTreeMap<IpAddr, (EventLog, u64)> = BTreeMap::new();
         let mut pin: Option<SwarmPin> = None;
@@ -63,15 +105,33 @@ impl PeerEvents {
             sleep(COPY_EVERY).await;
             if pin.is_none() {
                 // Managers come and go, so any certificate of a manager of this Swarm is good.
-                pin = self.tokens.pin().await.ok().map(|pin| SwarmPin { managers: Vec::new(), ..pin });
+                pin = self.tokens.pin().await.ok().map(|pin| SwarmPin {
+                    managers: Vec::new(),
+                    ..pin
+                });
             }
-            let (Some(key), Some(trusted)) = (self.key().await, pin.clone()) else { continue };
-            let BootDocument { uid, address, generation, .. } = &self.document;
+            let (Some(key), Some(trusted)) = (self.key().await, pin.clone()) else {
+                continue;
+            };
+            let BootDocument {
+                uid,
+                address,
+                generation,
+                ..
+            } = &self.document;
             let ticket = Ticket::of(key, uid, address, *generation);
-            let request = Request::new(uid.clone(), address.clone(), *generation, ticket, Nonce::new([0; 16]));
+            let request = Request::new(
+                uid.clone(),
+                address.clone(),
+                *generation,
+                ticket,
+                Nonce::new([0; 16]),
+            );
             let spec = Arc::clone(&spec.borrow());
             for peer in managers(&spec) {
-                let Some(ip) = peer.ip.filter(|ip| *ip != own) else { continue };
+                let Some(ip) = peer.ip.filter(|ip| *ip != own) else {
+                    continue;
+                };
                 let (copy, last_wall_ms) = copies.entry(ip).or_insert_with(|| {
                     let copy = self.reporter.log.copy_of(&peer.address);
                     let last_wall_ms = copy.newest().last().map_or(0, |event| event.wall_ms);
@@ -80,7 +140,10 @@ impl PeerEvents {
                 let request = request.clone().for_events(*last_wall_ms);
                 match ask(SocketAddr::new(ip, PORT), Some(own), &trusted, &request).await {
                     Ok(Answer::Events(events)) => {
-                        *last_wall_ms = events.iter().map(|event| event.wall_ms).fold(*last_wall_ms, u64::max);
+                        *last_wall_ms = events
+                            .iter()
+                            .map(|event| event.wall_ms)
+                            .fold(*last_wall_ms, u64::max);
                         events.iter().for_each(|event| copy.event(event));
                     }
                     // The Swarm's CA may have been rotated.

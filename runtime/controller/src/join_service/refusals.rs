@@ -26,10 +26,14 @@ pub(crate) struct Refusals {
 
 impl Refusals {
     pub(crate) fn of(reporter: Arc<EventReporter>) -> Self {
-        Self { reporter, reported: Mutex::default() }
+        Self {
+            reporter,
+            reported: Mutex::default(),
+        }
     }
 
-    /// Logs the refusal of a request from `from`. `address` is the member if the request had a valid ticket.
+    /// Logs the refusal of a request from `from`. `address` is the member if the request had a
+    /// valid ticket.
     pub(crate) fn emit(&self, address: Option<&Address>, from: IpAddr, code: &str, why: &str) {
         let now_ms = self.reporter.clock.now().boot_ms;
         {
@@ -42,6 +46,12 @@ impl Refusals {
             reported.insert(key, now_ms);
         }
         let what = format!("refused the join request from {from}: {why} ({code})");
-        self.reporter.report_with_code(Level::Warn, "ticket-refused", address, what, Some(codes::TICKET_REFUSED));
+        self.reporter.report_with_code(
+            Level::Warn,
+            "ticket-refused",
+            address,
+            what,
+            Some(codes::TICKET_REFUSED),
+        );
     }
 }

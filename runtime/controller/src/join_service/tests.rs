@@ -1,18 +1,20 @@
-//! Tests of the join service over TLS on the loopback interface, with a simulated cluster. Each machine has its own
-//! address.
+//! Tests of the join service over TLS on the loopback interface, with a simulated cluster. Each
+//! machine has its own address.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use kit_graph::{Cluster, FORMAT_VERSION, Graph, Group, Instance, Member, Population, Properties, Script, Value};
+use kit_graph::{
+    Cluster, FORMAT_VERSION, Graph, Group, Instance, Member, Population, Properties, Script, Value,
+};
 use kit_model::{
-    Admission, Attachment, Availability, BootDocument, BootReport, Call, Claim, ClusterClaim, ClusterState, ClusterUid,
-    CommitResult, Generation, Host, HostState, Inventory, LeaderDetector, Leadership, Machine, MachineState, Node,
-    NodeState, Nonce, Now, Operation, Outcome, OwnershipTags, Provider, ProviderError, RevisionId, StateStore,
-    StateVersion, StoreError, SwarmControl, SwarmPin, SwarmView, Ticket, Token, Versioned, Volume, VolumeId,
-    VolumeState,
+    Admission, Attachment, Availability, BootDocument, BootReport, Call, Claim, ClusterClaim,
+    ClusterState, ClusterUid, CommitResult, Generation, Host, HostState, Inventory, LeaderDetector,
+    Leadership, Machine, MachineState, Node, NodeState, Nonce, Now, Operation, Outcome,
+    OwnershipTags, Provider, ProviderError, RevisionId, StateStore, StateVersion, StoreError,
+    SwarmControl, SwarmPin, SwarmView, Ticket, Token, Versioned, Volume, VolumeId, VolumeState,
 };
 use kit_system::clock::Clock;
 use tokio::task::JoinHandle;
@@ -46,7 +48,10 @@ struct World {
 impl Clock for World {
     fn now(&self) -> Now {
         let wall_ms = self.wall_ms.load(Ordering::SeqCst);
-        Now { boot_ms: wall_ms, wall_ms }
+        Now {
+            boot_ms: wall_ms,
+            wall_ms,
+        }
     }
 }
 
@@ -179,11 +184,19 @@ impl Tokens for World {
     }
 
     async fn pin(&self) -> Result<SwarmPin, String> {
-        Ok(SwarmPin { swarm: "s".to_owned(), ca: Vec::new(), managers: Vec::new(), ips: Vec::new() })
+        Ok(SwarmPin {
+            swarm: "s".to_owned(),
+            ca: Vec::new(),
+            managers: Vec::new(),
+            ips: Vec::new(),
+        })
     }
 
     async fn token(&self, role: NodeRole) -> Result<SecretText, String> {
-        Ok(SecretText::new(format!("{TOKEN}-{role:?}-{}", self.changed.lock().unwrap().len())))
+        Ok(SecretText::new(format!(
+            "{TOKEN}-{role:?}-{}",
+            self.changed.lock().unwrap().len()
+        )))
     }
 
     async fn change(&self, roles: &BTreeSet<NodeRole>) -> Result<(), String> {
@@ -196,16 +209,27 @@ impl Tokens for World {
     }
 }
 
-/// Three managers at 127.0.0.101 and the following addresses, and workers whose `setup` reads the secret `token`.
+/// Three managers at 127.0.0.101 and the following addresses, and workers whose `setup` reads the
+/// secret `token`.
 fn graph() -> Graph {
-    let instance = |kind: &str| Instance { kind: kind.to_owned(), properties: Properties::new() };
-    let variables = Properties::from_iter([("TOKEN".to_owned(), Value::Secret("token".to_owned()))]);
-    let setup = Value::Script(Box::new(Script { text: "login".to_owned(), variables }));
+    let instance = |kind: &str| Instance {
+        kind: kind.to_owned(),
+        properties: Properties::new(),
+    };
+    let variables =
+        Properties::from_iter([("TOKEN".to_owned(), Value::Secret("token".to_owned()))]);
+    let setup = Value::Script(Box::new(Script {
+        text: "login".to_owned(),
+        variables,
+    }));
     let members = (1..=3)
         .map(|n| Member {
             id: format!("m{n}"),
             ip: format!("127.0.0.{}", 100 + n).parse().ok(),
-            volume: Some(Arc::new(Properties::from_iter([("size".to_owned(), Value::String("20GiB".to_owned()))]))),
+            volume: Some(Arc::new(Properties::from_iter([(
+                "size".to_owned(),
+                Value::String("20GiB".to_owned()),
+            )]))),
             machine: Properties::new(),
         })
         .collect();
@@ -237,7 +261,11 @@ fn graph() -> Graph {
         ],
         outputs: Properties::new(),
         lookups: BTreeMap::new(),
-        fingerprints: [("token".to_owned(), FINGERPRINT.to_owned()), ("other".to_owned(), "0".repeat(32))].into(),
+        fingerprints: [
+            ("token".to_owned(), FINGERPRINT.to_owned()),
+            ("other".to_owned(), "0".repeat(32)),
+        ]
+        .into(),
         provenance: BTreeMap::new(),
     };
     graph.hash = graph.content_hash();
@@ -247,7 +275,13 @@ fn graph() -> Graph {
 fn ownership(address: &str) -> OwnershipTags {
     let (uid, address) = (ClusterUid::from(UID), Address::from(address));
     let token = Token::of_generation(&uid, &address, Generation(4));
-    OwnershipTags { uid, address, generation: Generation(4), content: "c".into(), token }
+    OwnershipTags {
+        uid,
+        address,
+        generation: Generation(4),
+        content: "c".into(),
+        token,
+    }
 }
 
 fn machine(address: &str, last: u8) -> Machine {
@@ -279,8 +313,8 @@ impl Drop for TestService {
 }
 
 impl TestService {
-    /// Starts the service. The machines of m2 and of one worker were created in generation 4, at 1000 ms. The time is
-    /// 2000 ms.
+    /// Starts the service. The machines of m2 and of one worker were created in generation 4, at
+    /// 1000 ms. The time is 2000 ms.
     async fn begin() -> Self {
         Self::with_graph(graph()).await
     }
@@ -289,17 +323,34 @@ impl TestService {
         let directory = tempfile::tempdir().unwrap();
         let store = FileStore::open(directory.path().join("store")).unwrap();
         let revision = RevisionId::new(graph.hash.as_str());
-        store.put_revision(&revision, &graph.to_canonical_bytes()).await.unwrap();
+        store
+            .put_revision(&revision, &graph.to_canonical_bytes())
+            .await
+            .unwrap();
         let mut cluster_state = ClusterState::first(UID.into(), revision.clone());
         for address in ["managers.m2", "workers.1"] {
             let operation = serde_json::json!({
                 "kind": "create", "generation": 4, "revision": revision, "begun_wall_ms": 1000,
             });
-            cluster_state.operations.insert(address.into(), serde_json::from_value::<Operation>(operation).unwrap());
+            cluster_state.operations.insert(
+                address.into(),
+                serde_json::from_value::<Operation>(operation).unwrap(),
+            );
         }
-        assert!(matches!(store.create_state(&cluster_state).await, CommitResult::Committed(_)));
-        let held = VolumeState::Held(Attachment { machine: "i-managers.m2".into(), attached: true });
-        let volume = Volume { id: "v".into(), ownership: ownership("managers.m2"), state: held, formed: false };
+        assert!(matches!(
+            store.create_state(&cluster_state).await,
+            CommitResult::Committed(_)
+        ));
+        let held = VolumeState::Held(Attachment {
+            machine: "i-managers.m2".into(),
+            attached: true,
+        });
+        let volume = Volume {
+            id: "v".into(),
+            ownership: ownership("managers.m2"),
+            state: held,
+            formed: false,
+        };
         let world = Arc::new(World {
             wall_ms: AtomicU64::new(2000),
             leadership: Mutex::new(Leadership::Leader),
@@ -353,14 +404,31 @@ impl TestService {
         let serving = kit_join::serve(
             listener,
             directory.path().to_owned(),
-            Arc::new(JoinQueue { requests: asked, refusals, spec: join_worker.watch_spec(), peers: None }) as _,
+            Arc::new(JoinQueue {
+                requests: asked,
+                refusals,
+                spec: join_worker.watch_spec(),
+                peers: None,
+            }) as _,
         );
-        let running = vec![tokio::spawn(join_worker.work(asking)), tokio::spawn(serving)];
-        Self { world, at, pin, findings, running, _directory: directory }
+        let running = vec![
+            tokio::spawn(join_worker.work(asking)),
+            tokio::spawn(serving),
+        ];
+        Self {
+            world,
+            at,
+            pin,
+            findings,
+            running,
+            _directory: directory,
+        }
     }
 
     async fn ask(&self, from: u8, request: &Request) -> Answer {
-        kit_join::ask(self.at, Some(ip(from)), &self.pin, request).await.unwrap()
+        kit_join::ask(self.at, Some(ip(from)), &self.pin, request)
+            .await
+            .unwrap()
     }
 
     /// Returns the error code of a refused `request`, and whether it is temporary.
@@ -372,20 +440,32 @@ impl TestService {
     }
 
     async fn cluster_state(&self) -> ClusterState {
-        self.world.store.cluster_state().await.unwrap().unwrap().value
+        self.world
+            .store
+            .cluster_state()
+            .await
+            .unwrap()
+            .unwrap()
+            .value
     }
 
     /// Changes the cluster state, as an operator or another controller does.
     async fn journal(&self, change: impl FnOnce(&mut ClusterState)) {
-        let Versioned { version, mut value } = self.world.store.cluster_state().await.unwrap().unwrap();
+        let Versioned { version, mut value } =
+            self.world.store.cluster_state().await.unwrap().unwrap();
         change(&mut value);
-        assert!(matches!(self.world.store.update_state(version, &value).await, CommitResult::Committed(_)));
+        assert!(matches!(
+            self.world.store.update_state(version, &value).await,
+            CommitResult::Committed(_)
+        ));
     }
 
     /// Returns the logged refusals: member, code and message.
     fn reported(&self) -> Vec<(Option<String>, Option<String>, String)> {
         let events = self.world.events.lock().unwrap();
-        let refused = events.iter().filter(|event| event.report.kind == "ticket-refused");
+        let refused = events
+            .iter()
+            .filter(|event| event.report.kind == "ticket-refused");
         refused
             .map(|event| {
                 let address = event.report.address.as_ref().map(ToString::to_string);
@@ -408,13 +488,22 @@ fn request(address: &str, ticket_of: (&str, u64), nonce: u8) -> Request {
 fn request_of(generation: u64, address: &str, ticket_of: (&str, u64), nonce: u8) -> Request {
     let (uid, generation) = (ClusterUid::from(UID), Generation(generation));
     let ticket = Ticket::of(&key(), &uid, &ticket_of.0.into(), Generation(ticket_of.1));
-    Request::new(uid, address.into(), generation, ticket, Nonce::new([nonce; 16]))
+    Request::new(
+        uid,
+        address.into(),
+        generation,
+        ticket,
+        Nonce::new([nonce; 16]),
+    )
 }
 
 fn node(address: &str) -> Node {
     Node {
         id: "n".into(),
-        claim: Some(Claim { address: address.into(), generation: Generation(4) }),
+        claim: Some(Claim {
+            address: address.into(),
+            generation: Generation(4),
+        }),
         address: None,
         generation: None,
         ip: None,
@@ -434,29 +523,65 @@ const M2: (&str, u64) = ("managers.m2", 4);
 async fn ticket_use_is_committed_before_the_answer() {
     let service = TestService::begin().await;
     // If the result of the write is unknown, the machine gets no token.
-    service.world.results_are_unknown.store(true, Ordering::SeqCst);
-    assert_eq!(service.refused(102, &request("managers.m2", M2, 1)).await, ("not-known".to_owned(), true));
-    service.world.results_are_unknown.store(false, Ordering::SeqCst);
-    let Answer::Granted(grant) = service.ask(102, &request("managers.m2", M2, 1)).await else { panic!("refused") };
+    service
+        .world
+        .results_are_unknown
+        .store(true, Ordering::SeqCst);
+    assert_eq!(
+        service.refused(102, &request("managers.m2", M2, 1)).await,
+        ("not-known".to_owned(), true)
+    );
+    service
+        .world
+        .results_are_unknown
+        .store(false, Ordering::SeqCst);
+    let Answer::Granted(grant) = service.ask(102, &request("managers.m2", M2, 1)).await else {
+        panic!("refused")
+    };
     assert_eq!(grant.token.expose(), "SWMTKN-1-x-Manager-0");
-    assert_eq!((grant.ip, grant.managers), (ip(102), vec![ip(101), ip(102), ip(103)]));
+    assert_eq!(
+        (grant.ip, grant.managers),
+        (ip(102), vec![ip(101), ip(102), ip(103)])
+    );
     let cluster_state = service.cluster_state().await;
-    assert_eq!(cluster_state.redeemed[&"managers.m2".into()].nonce, Nonce::new([1; 16]).hash());
+    assert_eq!(
+        cluster_state.redeemed[&"managers.m2".into()].nonce,
+        Nonce::new([1; 16]).hash()
+    );
     // The same machine may repeat its request. Another one is refused.
-    assert!(matches!(service.ask(102, &request("managers.m2", M2, 1)).await, Answer::Granted(_)));
-    assert_eq!(service.cluster_state().await, cluster_state, "the cluster state does not change again");
-    assert_eq!(service.refused(102, &request("managers.m2", M2, 2)).await, ("other-nonce".to_owned(), false));
+    assert!(matches!(
+        service.ask(102, &request("managers.m2", M2, 1)).await,
+        Answer::Granted(_)
+    ));
+    assert_eq!(
+        service.cluster_state().await,
+        cluster_state,
+        "the cluster state does not change again"
+    );
+    assert_eq!(
+        service.refused(102, &request("managers.m2", M2, 2)).await,
+        ("other-nonce".to_owned(), false)
+    );
     let reported = service.reported();
     let (address, code) = (Some("managers.m2".to_owned()), Some("KIT8047".to_owned()));
     assert!(
-        reported.iter().any(|one| one.0 == address && one.1 == code && one.2.contains("(other-nonce)")),
+        reported
+            .iter()
+            .any(|one| one.0 == address && one.1 == code && one.2.contains("(other-nonce)")),
         "{reported:?}"
     );
-    assert!(reported.iter().all(|one| one.2.contains("127.0.0.102")), "{reported:?}");
+    assert!(
+        reported.iter().all(|one| one.2.contains("127.0.0.102")),
+        "{reported:?}"
+    );
     // Neither the log nor the cluster state has a secret.
     let everything = service.all_events() + &serde_json::to_string(&cluster_state).unwrap();
     let shown = serde_json::to_value(request("managers.m2", M2, 1)).unwrap();
-    for secret in ["SWMTKN", shown["ticket"].as_str().unwrap(), shown["nonce"].as_str().unwrap()] {
+    for secret in [
+        "SWMTKN",
+        shown["ticket"].as_str().unwrap(),
+        shown["nonce"].as_str().unwrap(),
+    ] {
         assert!(!everything.contains(secret), "{everything}");
     }
 }
@@ -489,17 +614,39 @@ async fn invalid_tickets_are_refused_and_logged() {
     assert!(service.cluster_state().await.redeemed.is_empty());
     // Without a valid ticket, the member in the request is not logged.
     let reported = service.reported();
-    let named = |word: &str| reported.iter().filter(|one| one.2.contains(word)).all(|one| one.0.is_some());
-    assert!(named("(other-address)") && named("(not-intended)") && !named("(wrong-ticket)"), "{reported:?}");
+    let named = |word: &str| {
+        reported
+            .iter()
+            .filter(|one| one.2.contains(word))
+            .all(|one| one.0.is_some())
+    };
+    assert!(
+        named("(other-address)") && named("(not-intended)") && !named("(wrong-ticket)"),
+        "{reported:?}"
+    );
     // An expired ticket is refused without listing the machines.
-    service.world.wall_ms.store(1001 + Policy::default().ticket_ms, Ordering::SeqCst);
+    service
+        .world
+        .wall_ms
+        .store(1001 + Policy::default().ticket_ms, Ordering::SeqCst);
     let listed = service.world.listed.load(Ordering::SeqCst);
-    assert_eq!(service.refused(102, &request("managers.m2", M2, 1)).await, never("too-late"));
+    assert_eq!(
+        service.refused(102, &request("managers.m2", M2, 1)).await,
+        never("too-late")
+    );
     assert_eq!(service.world.listed.load(Ordering::SeqCst), listed);
-    assert!(service.reported().iter().any(|one| one.2.contains("(too-late)")));
+    assert!(
+        service
+            .reported()
+            .iter()
+            .any(|one| one.2.contains("(too-late)"))
+    );
     // A repeated refusal is not logged again.
     let before = service.reported().len();
-    assert_eq!(service.refused(102, &request("managers.m2", M2, 1)).await, never("too-late"));
+    assert_eq!(
+        service.refused(102, &request("managers.m2", M2, 1)).await,
+        never("too-late")
+    );
     assert_eq!(service.reported().len(), before);
 }
 
@@ -508,25 +655,62 @@ async fn only_the_leader_grants_requests() {
     let service = TestService::begin().await;
     let asks = request("managers.m2", M2, 1);
     *service.world.leadership.lock().unwrap() = Leadership::Follower(Some("managers.m3".into()));
-    assert_eq!(service.ask(102, &asks).await, Answer::NotLeader { leader: Some(ip(103)) });
+    assert_eq!(
+        service.ask(102, &asks).await,
+        Answer::NotLeader {
+            leader: Some(ip(103))
+        }
+    );
     *service.world.leadership.lock().unwrap() = Leadership::NoLeader("a test".to_owned());
-    assert_eq!(service.ask(102, &asks).await, Answer::NotLeader { leader: None });
+    assert_eq!(
+        service.ask(102, &asks).await,
+        Answer::NotLeader { leader: None }
+    );
     assert!(service.cluster_state().await.redeemed.is_empty());
 }
 
 #[tokio::test]
 async fn concurrent_requests_share_one_write() {
     let service = TestService::begin().await;
-    let before = service.world.store.cluster_state().await.unwrap().unwrap().version;
+    let before = service
+        .world
+        .store
+        .cluster_state()
+        .await
+        .unwrap()
+        .unwrap()
+        .version;
     // The first request starts a batch. The others wait for the next one.
-    let (one, two) = (request("managers.m2", M2, 1), request("workers.1", ("workers.1", 4), 2));
+    let (one, two) = (
+        request("managers.m2", M2, 1),
+        request("workers.1", ("workers.1", 4), 2),
+    );
     let answers = tokio::join!(service.ask(102, &one), service.ask(7, &two));
-    let (Answer::Granted(manager), Answer::Granted(worker)) = answers else { panic!("{answers:?}") };
+    let (Answer::Granted(manager), Answer::Granted(worker)) = answers else {
+        panic!("{answers:?}")
+    };
     assert!(manager.token.expose().contains("Manager") && worker.token.expose().contains("Worker"));
-    assert_eq!(worker.ip, ip(7), "a slot has the IP address of its listed machine");
+    assert_eq!(
+        worker.ip,
+        ip(7),
+        "a slot has the IP address of its listed machine"
+    );
     let cluster_state = service.cluster_state().await;
-    assert_eq!((cluster_state.redeemed.len(), cluster_state.tokens_used.len()), (2, 2));
-    let after = service.world.store.cluster_state().await.unwrap().unwrap().version;
+    assert_eq!(
+        (
+            cluster_state.redeemed.len(),
+            cluster_state.tokens_used.len()
+        ),
+        (2, 2)
+    );
+    let after = service
+        .world
+        .store
+        .cluster_state()
+        .await
+        .unwrap()
+        .unwrap()
+        .version;
     assert!(after.0 - before.0 <= 2, "{} writes", after.0 - before.0);
 }
 
@@ -534,22 +718,48 @@ async fn concurrent_requests_share_one_write() {
 async fn used_token_is_rotated_after_the_machine_joined() {
     let service = TestService::begin().await;
     let changed = || service.world.changed.lock().unwrap().clone();
-    let (manager, worker) = (request("managers.m2", M2, 1), request("workers.1", ("workers.1", 4), 2));
+    let (manager, worker) = (
+        request("managers.m2", M2, 1),
+        request("workers.1", ("workers.1", 4), 2),
+    );
     let answers = tokio::join!(service.ask(102, &manager), service.ask(7, &worker));
-    assert!(matches!(answers, (Answer::Granted(_), Answer::Granted(_))), "{answers:?}");
+    assert!(
+        matches!(answers, (Answer::Granted(_), Answer::Granted(_))),
+        "{answers:?}"
+    );
     sleep(Duration::from_secs(5)).await;
     assert!(changed().is_empty(), "both are still joining");
-    service.world.nodes.lock().unwrap().nodes.push(node("managers.m2"));
+    service
+        .world
+        .nodes
+        .lock()
+        .unwrap()
+        .nodes
+        .push(node("managers.m2"));
     // While the cluster is paused, no token is rotated.
-    service.journal(|cluster_state| cluster_state.paused = Some("a test".to_owned())).await;
+    service
+        .journal(|cluster_state| cluster_state.paused = Some("a test".to_owned()))
+        .await;
     sleep(Duration::from_secs(5)).await;
     assert!(changed().is_empty());
-    service.journal(|cluster_state| cluster_state.paused = None).await;
+    service
+        .journal(|cluster_state| cluster_state.paused = None)
+        .await;
     sleep(Duration::from_secs(5)).await;
-    assert_eq!(changed(), [BTreeSet::from([NodeRole::Manager])], "only the managers' token, once");
+    assert_eq!(
+        changed(),
+        [BTreeSet::from([NodeRole::Manager])],
+        "only the managers' token, once"
+    );
     // A machine that is still joining gets the new token.
     assert!(matches!(service.ask(7, &worker).await, Answer::Granted(_)));
-    service.world.nodes.lock().unwrap().nodes.push(node("workers.1"));
+    service
+        .world
+        .nodes
+        .lock()
+        .unwrap()
+        .nodes
+        .push(node("workers.1"));
     sleep(Duration::from_secs(5)).await;
     assert_eq!(changed().last(), Some(&BTreeSet::from([NodeRole::Worker])));
     let cluster_state = service.cluster_state().await;
@@ -562,21 +772,39 @@ async fn used_token_is_rotated_after_the_machine_joined() {
 async fn machine_gets_only_the_secrets_of_its_setup() {
     let service = TestService::begin().await;
     let worker = |nonce: u8| request("workers.1", ("workers.1", 4), nonce);
-    let Answer::Secrets(secrets) = service.ask(7, &worker(1).for_secrets()).await else { panic!("refused") };
-    let names: Vec<(&str, &str)> = secrets.iter().map(|(name, text)| (name, text.expose())).collect();
+    let Answer::Secrets(secrets) = service.ask(7, &worker(1).for_secrets()).await else {
+        panic!("refused")
+    };
+    let names: Vec<(&str, &str)> = secrets
+        .iter()
+        .map(|(name, text)| (name, text.expose()))
+        .collect();
     assert_eq!(names, [("token", SECRET)]);
-    let Answer::Secrets(none) = service.ask(102, &request("managers.m2", M2, 1).for_secrets()).await else {
+    let Answer::Secrets(none) = service
+        .ask(102, &request("managers.m2", M2, 1).for_secrets())
+        .await
+    else {
         panic!("refused")
     };
     assert!(none.is_empty(), "the managers have no setup");
     // From now on, the ticket belongs to this machine, which can still join.
-    assert_eq!(service.refused(7, &worker(2).for_secrets()).await, ("other-nonce".to_owned(), false));
-    assert_eq!(service.refused(8, &worker(1).for_secrets()).await, ("other-address".to_owned(), true));
+    assert_eq!(
+        service.refused(7, &worker(2).for_secrets()).await,
+        ("other-nonce".to_owned(), false)
+    );
+    assert_eq!(
+        service.refused(8, &worker(1).for_secrets()).await,
+        ("other-address".to_owned(), true)
+    );
     assert!(service.cluster_state().await.tokens_used.is_empty());
-    assert!(matches!(service.ask(7, &worker(1)).await, Answer::Granted(_)));
+    assert!(matches!(
+        service.ask(7, &worker(1)).await,
+        Answer::Granted(_)
+    ));
     let reported = service.all_events();
     assert!(
-        reported.contains("got the secrets of its setup script: token") && !reported.contains(SECRET),
+        reported.contains("got the secrets of its setup script: token")
+            && !reported.contains(SECRET),
         "{reported}"
     );
 }
@@ -585,11 +813,25 @@ async fn machine_gets_only_the_secrets_of_its_setup() {
 async fn ticket_gets_no_secrets_once_its_node_is_listed() {
     let service = TestService::begin().await;
     let worker = |nonce: u8| request("workers.1", ("workers.1", 4), nonce);
-    assert!(matches!(service.ask(7, &worker(1)).await, Answer::Granted(_)));
-    service.world.nodes.lock().unwrap().nodes.push(node("workers.1"));
+    assert!(matches!(
+        service.ask(7, &worker(1)).await,
+        Answer::Granted(_)
+    ));
+    service
+        .world
+        .nodes
+        .lock()
+        .unwrap()
+        .nodes
+        .push(node("workers.1"));
     // The rotation of the join token forgets the nonce, while the operation is still open.
-    service.journal(|state| *state = *kit_planner::tokens_rotated(state, &[NodeRole::Worker].into())).await;
-    assert_eq!(service.refused(7, &worker(2).for_secrets()).await.0, "listed");
+    service
+        .journal(|state| *state = *kit_planner::tokens_rotated(state, &[NodeRole::Worker].into()))
+        .await;
+    assert_eq!(
+        service.refused(7, &worker(2).for_secrets()).await.0,
+        "listed"
+    );
 }
 
 #[tokio::test]
@@ -599,40 +841,82 @@ async fn boot_report_is_stored_and_changes_nothing() {
     let refused = BootReport::Refused(format!("the disk \u{1b}[2Jvol1 {}", "x".repeat(2000)));
     let journal = service.cluster_state().await;
     // A ticket proves the identity of the machine even after it has expired.
-    service.world.wall_ms.store(1001 + Policy::default().ticket_ms, Ordering::SeqCst);
+    service
+        .world
+        .wall_ms
+        .store(1001 + Policy::default().ticket_ms, Ordering::SeqCst);
     let report = |found: &BootReport| request("managers.m2", M2, 1).reporting(found.clone());
     assert_eq!(service.ask(102, &report(&lost)).await, Answer::Stored);
-    assert_eq!(service.findings.all(), [("managers.m2".into(), lost.clone())]);
+    assert_eq!(
+        service.findings.all(),
+        [("managers.m2".into(), lost.clone())]
+    );
     assert_eq!(service.ask(102, &report(&lost)).await, Answer::Stored);
     assert_eq!(service.ask(102, &report(&refused)).await, Answer::Stored);
-    let [(_, BootReport::Refused(why))] = &service.findings.all()[..] else { panic!("{:?}", service.findings) };
-    assert!(why.starts_with("the disk  [2Jvol1 xx") && why.len() == 500, "{why}");
+    let [(_, BootReport::Refused(why))] = &service.findings.all()[..] else {
+        panic!("{:?}", service.findings)
+    };
+    assert!(
+        why.starts_with("the disk  [2Jvol1 xx") && why.len() == 500,
+        "{why}"
+    );
     let reported: Vec<String> = {
         let events = service.world.events.lock().unwrap();
-        let of_it = events.iter().filter(|event| event.report.kind == "boot-finding");
+        let of_it = events
+            .iter()
+            .filter(|event| event.report.kind == "boot-finding");
         of_it.map(|event| event.report.message.clone()).collect()
     };
-    assert_eq!(reported.len(), 1, "logged once a minute for each machine: {reported:?}");
-    assert_eq!(reported[0], "machine does not start Docker: its Raft state is lost");
+    assert_eq!(
+        reported.len(),
+        1,
+        "logged once a minute for each machine: {reported:?}"
+    );
+    assert_eq!(
+        reported[0],
+        "machine does not start Docker: its Raft state is lost"
+    );
     // Other machines cannot report for it.
     let never = |word: &str| (word.to_owned(), false);
-    assert_eq!(service.refused(103, &report(&lost)).await, never("other-address"));
+    assert_eq!(
+        service.refused(103, &report(&lost)).await,
+        never("other-address")
+    );
     let forged = request("managers.m2", ("managers.m3", 4), 1).reporting(lost.clone());
     assert_eq!(service.refused(102, &forged).await, never("wrong-ticket"));
     // A machine without a fixed address has no volume.
     assert_eq!(
-        service.refused(7, &request("workers.1", ("workers.1", 4), 1).reporting(lost.clone())).await,
+        service
+            .refused(
+                7,
+                &request("workers.1", ("workers.1", 4), 1).reporting(lost.clone())
+            )
+            .await,
         never("other-address")
     );
     assert_eq!(service.findings.all().len(), 1);
-    assert_eq!((service.cluster_state().await, service.world.listed.load(Ordering::SeqCst)), (journal, 0));
+    assert_eq!(
+        (
+            service.cluster_state().await,
+            service.world.listed.load(Ordering::SeqCst)
+        ),
+        (journal, 0)
+    );
     // A follower returns the address of the leader.
     *service.world.leadership.lock().unwrap() = Leadership::Follower(Some("managers.m3".into()));
-    assert_eq!(service.ask(102, &report(&lost)).await, Answer::NotLeader { leader: Some(ip(103)) });
+    assert_eq!(
+        service.ask(102, &report(&lost)).await,
+        Answer::NotLeader {
+            leader: Some(ip(103))
+        }
+    );
     // The report is deleted once the machine joins.
     *service.world.leadership.lock().unwrap() = Leadership::Leader;
     service.world.wall_ms.store(2000, Ordering::SeqCst);
-    assert!(matches!(service.ask(102, &request("managers.m2", M2, 1)).await, Answer::Granted(_)));
+    assert!(matches!(
+        service.ask(102, &request("managers.m2", M2, 1)).await,
+        Answer::Granted(_)
+    ));
     assert_eq!(service.findings.all(), []);
 }
 
@@ -640,14 +924,28 @@ async fn boot_report_is_stored_and_changes_nothing() {
 async fn only_the_current_machine_may_report() {
     let service = TestService::begin().await;
     let lost = BootReport::NewNode(kit_model::NewNodeReason::RaftLost);
-    let report = |made: u64| request_of(made, "managers.m2", ("managers.m2", made), 1).reporting(lost.clone());
+    let report = |made: u64| {
+        request_of(made, "managers.m2", ("managers.m2", made), 1).reporting(lost.clone())
+    };
     let listed = || service.world.listed.load(Ordering::SeqCst);
     // A request without a valid ticket does not read the cluster state.
-    service.world.state_is_unreadable.store(true, Ordering::SeqCst);
+    service
+        .world
+        .state_is_unreadable
+        .store(true, Ordering::SeqCst);
     let forged = request("managers.m2", ("managers.m3", 4), 1).reporting(lost.clone());
-    assert_eq!(service.refused(102, &forged).await, ("wrong-ticket".to_owned(), false));
-    assert_eq!(service.refused(102, &report(4)).await, ("not-known".to_owned(), true));
-    service.world.state_is_unreadable.store(false, Ordering::SeqCst);
+    assert_eq!(
+        service.refused(102, &forged).await,
+        ("wrong-ticket".to_owned(), false)
+    );
+    assert_eq!(
+        service.refused(102, &report(4)).await,
+        ("not-known".to_owned(), true)
+    );
+    service
+        .world
+        .state_is_unreadable
+        .store(false, Ordering::SeqCst);
     // Tickets of a replaced machine, and of one that does not exist, are still valid.
     let (no_machine, at_once) = (("no-machine".to_owned(), false), listed());
     for made in [3, 5] {
@@ -657,12 +955,16 @@ async fn only_the_current_machine_may_report() {
     // A machine with an open operation need not be listed, and a listed one needs no operation.
     assert_eq!(service.ask(102, &report(4)).await, Answer::Stored);
     assert_eq!(listed(), at_once + 2);
-    service.journal(|cluster_state| cluster_state.operations.clear()).await;
+    service
+        .journal(|cluster_state| cluster_state.operations.clear())
+        .await;
     assert_eq!(service.ask(102, &report(4)).await, Answer::Stored);
     assert_eq!((service.findings.all().len(), listed()), (1, at_once + 3));
-    // Reports of one batch share a listing. The report of a replaced machine is refused, and its earlier one is
-    // deleted.
-    service.world.inventory.lock().unwrap().machines[0].ownership.generation = Generation(5);
+    // Reports of one batch share a listing. The report of a replaced machine is refused, and its
+    // earlier one is deleted.
+    service.world.inventory.lock().unwrap().machines[0]
+        .ownership
+        .generation = Generation(5);
     let (former, other) = (report(4), report(3));
     let answers = tokio::join!(service.refused(102, &former), service.refused(102, &other));
     assert_eq!(answers, (no_machine.clone(), no_machine));
@@ -677,9 +979,14 @@ async fn only_the_current_machine_may_report() {
 #[tokio::test]
 async fn rebalance_report_needs_the_listed_address() {
     let service = TestService::begin().await;
-    let report = |of| request("workers.1", ("workers.1", 4), 1).reporting(BootReport::Rebalance(Generation(of)));
+    let report = |of| {
+        request("workers.1", ("workers.1", 4), 1).reporting(BootReport::Rebalance(Generation(of)))
+    };
     for (from, generation) in [(8, 4), (7, 5)] {
-        assert_eq!(service.refused(from, &report(generation)).await, ("other-address".to_owned(), false));
+        assert_eq!(
+            service.refused(from, &report(generation)).await,
+            ("other-address".to_owned(), false)
+        );
     }
     assert_eq!(service.ask(7, &report(4)).await, Answer::Stored);
 }
@@ -689,7 +996,10 @@ async fn counted_machine_reports_its_setup_from_the_listed_address() {
     let service = TestService::begin().await;
     let setup = BootReport::Stage(Generation(4), kit_model::BootStage::Setup);
     let report = request("workers.1", ("workers.1", 4), 1).reporting(setup.clone());
-    assert_eq!(service.refused(8, &report).await, ("other-address".to_owned(), false));
+    assert_eq!(
+        service.refused(8, &report).await,
+        ("other-address".to_owned(), false)
+    );
     assert_eq!(service.ask(7, &report).await, Answer::Stored);
     assert_eq!(service.findings.all(), [("workers.1".into(), setup)]);
 }
@@ -697,20 +1007,33 @@ async fn counted_machine_reports_its_setup_from_the_listed_address() {
 #[tokio::test]
 async fn ticket_lasts_ten_minutes_longer_than_the_start_timeout() {
     let mut graph = graph();
-    graph.groups[0].role.properties.insert("start_timeout".to_owned(), "20min".into());
+    graph.groups[0]
+        .role
+        .properties
+        .insert("start_timeout".to_owned(), "20min".into());
     let service = TestService::with_graph(graph.sealed()).await;
     let expiry_ms = 1000 + 30 * 60 * 1000;
     service.world.wall_ms.store(expiry_ms + 1, Ordering::SeqCst);
-    assert_eq!(service.refused(102, &request("managers.m2", M2, 1)).await.0, "too-late");
+    assert_eq!(
+        service.refused(102, &request("managers.m2", M2, 1)).await.0,
+        "too-late"
+    );
     service.world.wall_ms.store(expiry_ms, Ordering::SeqCst);
-    assert!(matches!(service.ask(102, &request("managers.m2", M2, 1)).await, Answer::Granted(_)));
+    assert!(matches!(
+        service.ask(102, &request("managers.m2", M2, 1)).await,
+        Answer::Granted(_)
+    ));
 }
 
 #[tokio::test]
 async fn health_report_needs_the_listed_address_and_one_listing() {
     let service = TestService::begin().await;
-    let report = request("workers.1", ("workers.1", 4), 1).reporting(BootReport::Health(Generation(4), None));
-    assert_eq!(service.refused(8, &report).await, ("other-address".to_owned(), false));
+    let report = request("workers.1", ("workers.1", 4), 1)
+        .reporting(BootReport::Health(Generation(4), None));
+    assert_eq!(
+        service.refused(8, &report).await,
+        ("other-address".to_owned(), false)
+    );
     assert_eq!(service.ask(7, &report).await, Answer::Stored);
     let listings = service.world.listed.load(Ordering::SeqCst);
     assert_eq!(service.ask(7, &report).await, Answer::Stored);

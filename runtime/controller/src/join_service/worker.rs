@@ -1,5 +1,6 @@
-//! Worker of the join service. It answers all waiting requests together: one observation, one write of the cluster state, and then the answers.
-//! Between these batches, it rotates join tokens that were used.
+//! Worker of the join service. It answers all waiting requests together: one observation, one write
+//! of the cluster state, and then the answers. Between these batches, it rotates join tokens that
+//! were used.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -9,13 +10,13 @@ use std::time::Duration;
 use kit_graph::{Graph, Script, Secrets};
 use kit_join::{Answer, JoinGrant, Request};
 use kit_model::{
-    Address, BootReport, BootStage, ClusterState, CommitResult, Generation, Inventory, Leadership, Level, NodeRole,
-    OperationKind, Policy, RevisionId, ServiceOrders, ServiceReport, Spec, StoppedUpdate, SwarmPin, SwarmView,
-    TicketKey, Versioned,
+    Address, BootReport, BootStage, ClusterState, CommitResult, Generation, Inventory, Leadership,
+    Level, NodeRole, OperationKind, Policy, RevisionId, ServiceOrders, ServiceReport, Spec,
+    StoppedUpdate, SwarmPin, SwarmView, TicketKey, Versioned,
 };
 use kit_planner::{
-    JoinDenied, JoinPurpose, JoinRequest, TicketRejected, identify_nodes, membership, precheck, redeem,
-    service_reports, tokens_rotated, tokens_to_rotate,
+    JoinDenied, JoinPurpose, JoinRequest, TicketRejected, identify_nodes, membership, precheck,
+    redeem, service_reports, tokens_rotated, tokens_to_rotate,
 };
 use kit_swarm::failpoints::{Point, fail_point};
 use tokio::sync::{mpsc, oneshot, watch};
@@ -26,7 +27,8 @@ use super::refusals::Refusals;
 use super::{EventReporter, Tokens};
 use crate::controller::Context;
 
-/// Pause between batches, so that more requests share one write, and the controller can write the cluster state in between.
+/// Pause between batches, so that more requests share one write, and the controller can write the
+/// cluster state in between.
 const ROUND_EVERY: Duration = Duration::from_secs(1);
 
 /// Interval for checking if a token must be rotated.
@@ -90,7 +92,10 @@ pub(crate) struct JoinWorker {
 }
 
 impl JoinWorker {
-    #[allow(clippy::too_many_arguments, reason = "each is one thing that the desk has, and there is one desk")]
+    #[allow(
+        clippy::too_many_arguments,
+        reason = "each is one thing that the desk has, and there is one desk"
+    )]
     pub(crate) fn new(
         own: IpAddr,
         context: Context,
@@ -161,7 +166,9 @@ impl JoinWorker {
     async fn answer_batch(&mut self, waiting: Vec<QueuedRequest>) {
         let not_here = match self.context.detector.observe().await {
             Leadership::Leader => None,
-            Leadership::Follower(leader) => Some(leader.and_then(|leader| self.spec.members.get(&leader)?.ip)),
+            Leadership::Follower(leader) => {
+                Some(leader.and_then(|leader| self.spec.members.get(&leader)?.ip))
+            }
             Leadership::NoLeader(_) | Leadership::NotManager | Leadership::Unknown(_) => Some(None),
         };
         if let Some(leader) = not_here {
@@ -170,8 +177,9 @@ impl JoinWorker {
             }
             return;
         }
-        let (reports, waiting): (Vec<QueuedRequest>, Vec<QueuedRequest>) =
-            waiting.into_iter().partition(|queued| queued.request.found.is_some());
+        let (reports, waiting): (Vec<QueuedRequest>, Vec<QueuedRequest>) = waiting
+            .into_iter()
+            .partition(|queued| queued.request.found.is_some());
         // Join requests first.
         self.let_in(waiting).await;
         self.handle_reports(reports).await;
@@ -183,7 +191,10 @@ impl JoinWorker {
         }
         let found = match self.found(&waiting).await {
             Ok(found) => found,
-            Err(why) => waiting.iter().map(|_| RequestResult::Failed(why.clone())).collect(),
+            Err(why) => waiting
+                .iter()
+                .map(|_| RequestResult::Failed(why.clone()))
+                .collect(),
         };
         for (queued, found) in waiting.into_iter().zip(found) {
             let answer = self.answer(&queued, found).await;
@@ -194,7 +205,10 @@ impl JoinWorker {
 
     /// Returns the policy with the lifetime of tickets that the committed revision needs.
     fn ticket_policy(&self) -> Policy {
-        Policy { ticket_ms: self.spec.ticket_lifetime_ms(self.policy.ticket_ms), ..self.policy.clone() }
+        Policy {
+            ticket_ms: self.spec.ticket_lifetime_ms(self.policy.ticket_ms),
+            ..self.policy.clone()
+        }
     }
 
     /// Returns the key of the join tickets.
@@ -211,23 +225,38 @@ impl JoinWorker {
         for queued in reports {
             let answer = match self.handle_report(&queued, &mut context).await {
                 Ok(answer) => answer,
-                Err(message) => Answer::Refused { code: "not-known".to_owned(), message, passes: true },
+                Err(message) => Answer::Refused {
+                    code: "not-known".to_owned(),
+                    message,
+                    passes: true,
+                },
             };
             let _ = queued.answer.send(answer);
         }
     }
 
-    /// Handles the report of one machine. Its ticket proves its identity, even if it is old. The report is only stored: a person must approve what
-    /// follows from it.
-    async fn handle_report(&mut self, queued: &QueuedRequest, context: &mut BatchContext) -> Result<Answer, String> {
+    /// Handles the report of one machine. Its ticket proves its identity, even if it is old. The
+    /// report is only stored: a person must approve what follows from it.
+    async fn handle_report(
+        &mut self,
+        queued: &QueuedRequest,
+        context: &mut BatchContext,
+    ) -> Result<Answer, String> {
         let key = self.key().await?;
         let join_request = join_request_of(queued, &key);
         if let Some(why) = self.report_refusal(&join_request, queued, context).await? {
             let proven = Some(&join_request.address).filter(|_| why != TicketRejected::WrongTicket);
-            self.refusals.emit(proven, queued.from, why.code(), &why.to_string());
-            return Ok(Answer::Refused { code: why.code().to_owned(), message: why.to_string(), passes: false });
+            self.refusals
+                .emit(proven, queued.from, why.code(), &why.to_string());
+            return Ok(Answer::Refused {
+                code: why.code().to_owned(),
+                message: why.to_string(),
+                passes: false,
+            });
         }
-        let Some(found) = queued.request.found.clone().map(presentable) else { return Ok(Answer::Stored) };
+        let Some(found) = queued.request.found.clone().map(presentable) else {
+            return Ok(Answer::Stored);
+        };
         let mut script = None;
         if let BootReport::Health(..) = found {
             script = self.awaited_health_script(&join_request, context);
@@ -242,23 +271,35 @@ impl JoinWorker {
             BootReport::NewNode(reason) => format!("machine does not start Docker: {reason}"),
             BootReport::Refused(why) => format!("machine does not start Docker: {why}"),
             BootReport::DockerFails(why) => format!("Docker fails at every start: {why}"),
-            BootReport::Service(ServiceReport { failure: Some(why), .. }) => format!("service is not healthy: {why}"),
+            BootReport::Service(ServiceReport {
+                failure: Some(why), ..
+            }) => format!("service is not healthy: {why}"),
             BootReport::Service(_) => "service is healthy".to_owned(),
-            BootReport::Rebalance(_) => "the provider recommends replacing this spot instance".to_owned(),
+            BootReport::Rebalance(_) => {
+                "the provider recommends replacing this spot instance".to_owned()
+            }
             BootReport::Stage(_, BootStage::Setup) => "the setup script is running".to_owned(),
             BootReport::Stage(_, BootStage::SetupDone) => "the setup script succeeded".to_owned(),
             BootReport::Stage(_, BootStage::Warning(why)) => why.clone(),
-            BootReport::Stage(_, BootStage::Failed(why)) => format!("boot failed, and is repeated: {why}"),
+            BootReport::Stage(_, BootStage::Failed(why)) => {
+                format!("boot failed, and is repeated: {why}")
+            }
         };
         let is_service = matches!(found, BootReport::Service(_));
         let (level, kind) = match found {
             BootReport::Service(_) => (Level::Info, "service"),
             BootReport::Health(..) => (Level::Info, "health"),
-            BootReport::Stage(_, BootStage::Setup | BootStage::SetupDone) => (Level::Info, "boot-setup"),
+            BootReport::Stage(_, BootStage::Setup | BootStage::SetupDone) => {
+                (Level::Info, "boot-setup")
+            }
             _ => (Level::Warn, "boot-finding"),
         };
-        if self.boot_reports.record(&join_request.address, join_request.generation, found) {
-            self.reporter.emit(level, kind, Some(&join_request.address), what);
+        if self
+            .boot_reports
+            .record(&join_request.address, join_request.generation, found)
+        {
+            self.reporter
+                .emit(level, kind, Some(&join_request.address), what);
         }
         if is_service {
             return self.service_orders(&join_request.address, context).await;
@@ -267,19 +308,40 @@ impl JoinWorker {
     }
 
     /// Returns the `health` script of the committed revision, if an update waits for this machine.
-    fn awaited_health_script(&self, machine: &JoinRequest, context: &BatchContext) -> Option<Box<Script>> {
-        let intent = context.cluster_state.as_ref()?.as_ref().ok()?.value.intent(&machine.address)?;
-        let is_awaited = intent.kind == OperationKind::Update && intent.generation == machine.generation;
-        let script = self.spec.group_of(&machine.address)?.health.as_deref().filter(|_| is_awaited)?;
+    fn awaited_health_script(
+        &self,
+        machine: &JoinRequest,
+        context: &BatchContext,
+    ) -> Option<Box<Script>> {
+        let intent = context
+            .cluster_state
+            .as_ref()?
+            .as_ref()
+            .ok()?
+            .value
+            .intent(&machine.address)?;
+        let is_awaited =
+            intent.kind == OperationKind::Update && intent.generation == machine.generation;
+        let script = self
+            .spec
+            .group_of(&machine.address)?
+            .health
+            .as_deref()
+            .filter(|_| is_awaited)?;
         Some(Box::new(script.clone()))
     }
 
     /// Returns the orders for the machine of a stateful service.
-    async fn service_orders(&mut self, address: &Address, context: &mut BatchContext) -> Result<Answer, String> {
+    async fn service_orders(
+        &mut self,
+        address: &Address,
+        context: &mut BatchContext,
+    ) -> Result<Answer, String> {
         if context.pin.is_none() {
             context.pin = Some(self.tokens.pin().await?);
         }
-        let (Some(Ok(cluster_state)), Some(pin)) = (&context.cluster_state, context.pin.clone()) else {
+        let (Some(Ok(cluster_state)), Some(pin)) = (&context.cluster_state, context.pin.clone())
+        else {
             return Err("cannot read the cluster state".to_owned());
         };
         let services = service_reports(&self.boot_reports.all());
@@ -287,19 +349,37 @@ impl JoinWorker {
         // While an update is stopped, machines are created from the last good revision.
         let is_stopped = |stopped: &StoppedUpdate| stopped.revision == cluster_state.value.revision;
         let last_good = cluster_state.value.last_good.get(address.group());
-        let revision =
-            last_good.filter(|_| cluster_state.value.stopped_updates.get(address.group()).is_some_and(is_stopped));
-        let (managers, revision) = (self.spec.manager_ips(), revision.unwrap_or(&cluster_state.value.revision).clone());
+        let revision = last_good.filter(|_| {
+            cluster_state
+                .value
+                .stopped_updates
+                .get(address.group())
+                .is_some_and(is_stopped)
+        });
+        let (managers, revision) = (
+            self.spec.manager_ips(),
+            revision.unwrap_or(&cluster_state.value.revision).clone(),
+        );
         let spec = self.spec_of(&revision).await?;
-        let service = spec.group_of(address).and_then(|group| group.service.as_ref());
+        let service = spec
+            .group_of(address)
+            .and_then(|group| group.service.as_ref());
         let (Some(membership), Some(service)) = (membership, service) else {
-            return Err("the cluster state does not have the members of this service yet".to_owned());
+            return Err(
+                "the cluster state does not have the members of this service yet".to_owned(),
+            );
         };
         let scripts = service.scripts.clone();
-        Ok(Answer::Orders(Box::new(ServiceOrders { membership, scripts, managers, pin })))
+        Ok(Answer::Orders(Box::new(ServiceOrders {
+            membership,
+            scripts,
+            managers,
+            pin,
+        })))
     }
 
-    /// Returns the reason if a report is refused. A request without a valid ticket is refused before any observation.
+    /// Returns the reason if a report is refused. A request without a valid ticket is refused
+    /// before any observation.
     async fn report_refusal(
         &mut self,
         join_request: &JoinRequest,
@@ -325,7 +405,11 @@ impl JoinWorker {
         if let Ok(spec) = self.spec_of(&cluster_state.revision).await {
             self.spec = spec;
         }
-        let member = self.spec.members.get(&join_request.address).and_then(|member| member.ip);
+        let member = self
+            .spec
+            .members
+            .get(&join_request.address)
+            .and_then(|member| member.ip);
         // A member that leaves its service still reports.
         let leaving = || {
             let members = cluster_state.services.get(join_request.address.group())?;
@@ -337,11 +421,14 @@ impl JoinWorker {
                 return Ok(Some(TicketRejected::OtherAddress));
             }
             // These reports are frequent, so only the first one needs a listing.
-            if member == Some(queued.from) || self.listed_senders.get(&join_request.address) == Some(&sender) {
+            if member == Some(queued.from)
+                || self.listed_senders.get(&join_request.address) == Some(&sender)
+            {
                 return Ok(None);
             }
         }
-        // Machines without a fixed address send these reports too. The provider's listing has their address.
+        // Machines without a fixed address send these reports too. The provider's listing has their
+        // address.
         let needs_listing = match queued.request.found {
             Some(BootReport::Rebalance(generation)) => generation == join_request.generation,
             Some(BootReport::Stage(generation, _) | BootReport::Health(generation, _)) => {
@@ -353,10 +440,15 @@ impl JoinWorker {
             return Ok(Some(TicketRejected::OtherAddress));
         }
         if let Some(BootReport::Service(report)) = &queued.request.found {
-            // No listing for these frequent reports. The planner compares the generation with that of the machine.
+            // No listing for these frequent reports. The planner compares the generation with that
+            // of the machine.
             let is_own = report.generation == join_request.generation;
-            let has_service = self.spec.group_of(&join_request.address).is_some_and(|group| group.service.is_some());
-            return Ok((!is_own || !has_service).then_some(TicketRejected::Denied(JoinDenied::NotIntended)));
+            let has_service = self
+                .spec
+                .group_of(&join_request.address)
+                .is_some_and(|group| group.service.is_some());
+            return Ok((!is_own || !has_service)
+                .then_some(TicketRejected::Denied(JoinDenied::NotIntended)));
         }
         // The ticket of a replaced machine is still valid, and the machine may boot once more.
         if !needs_listing
@@ -369,28 +461,47 @@ impl JoinWorker {
         if context.seen.is_none() {
             context.seen = Some(self.observe(cluster_state).await);
         }
-        let Some(seen) = &context.seen else { return Err("cannot list the machines".to_owned()) };
+        let Some(seen) = &context.seen else {
+            return Err("cannot list the machines".to_owned());
+        };
         let (inventory, _) = seen.as_ref().map_err(Clone::clone)?;
         if needs_listing {
             let mut machines = inventory.machines_of(&join_request.address);
-            if !machines.any(|machine| machine.ip.is_some_and(|ip| (machine.ownership.generation, ip) == sender)) {
+            if !machines.any(|machine| {
+                machine
+                    .ip
+                    .is_some_and(|ip| (machine.ownership.generation, ip) == sender)
+            }) {
                 return Ok(Some(TicketRejected::OtherAddress));
             }
-            self.listed_senders.insert(join_request.address.clone(), sender);
+            self.listed_senders
+                .insert(join_request.address.clone(), sender);
         }
-        Ok(match (is_listed(inventory, &join_request.address, join_request.generation), inventory.complete) {
-            (true, _) => None,
-            (false, true) => Some(TicketRejected::NoMachine),
-            (false, false) => Some(TicketRejected::PartialListing),
-        })
+        Ok(
+            match (
+                is_listed(inventory, &join_request.address, join_request.generation),
+                inventory.complete,
+            ) {
+                (true, _) => None,
+                (false, true) => Some(TicketRejected::NoMachine),
+                (false, false) => Some(TicketRejected::PartialListing),
+            },
+        )
     }
 
     /// Decides about join requests, and writes the cluster state before it returns.
     async fn found(&mut self, waiting: &[QueuedRequest]) -> Result<Vec<RequestResult>, String> {
         let key = self.key().await?;
-        let requests: Vec<JoinRequest> = waiting.iter().map(|queued| join_request_of(queued, &key)).collect();
+        let requests: Vec<JoinRequest> = waiting
+            .iter()
+            .map(|queued| join_request_of(queued, &key))
+            .collect();
         for _ in 0..MAX_WRITES {
-            let Some(Versioned { version, value: before }) = self.cluster_state().await? else {
+            let Some(Versioned {
+                version,
+                value: before,
+            }) = self.cluster_state().await?
+            else {
                 return Err("the cluster state does not exist yet".to_owned());
             };
             let (found, after) = self.judged(&before, &requests).await?;
@@ -405,7 +516,9 @@ impl JoinWorker {
                 }
                 CommitResult::Stale => {}
                 CommitResult::Unknown(why) => {
-                    return Err(format!("cannot tell if the cluster state was written: {why}"));
+                    return Err(format!(
+                        "cannot tell if the cluster state was written: {why}"
+                    ));
                 }
             }
         }
@@ -418,7 +531,8 @@ impl JoinWorker {
         cluster_state: &ClusterState,
         requests: &[JoinRequest],
     ) -> Result<(Vec<RequestResult>, ClusterState), String> {
-        // The committed revision has the managers. If it cannot be read, the last known one is used.
+        // The committed revision has the managers. If it cannot be read, the last known one is
+        // used.
         if let Ok(spec) = self.spec_of(&cluster_state.revision).await {
             self.spec = spec;
         }
@@ -429,14 +543,18 @@ impl JoinWorker {
         for one in requests {
             let now = self.context.clock.now();
             let intent = match precheck(&after, one, &policy, now) {
-                Ok(()) => after.intent(&one.address).map(|intent| intent.revision.clone()),
+                Ok(()) => after
+                    .intent(&one.address)
+                    .map(|intent| intent.revision.clone()),
                 Err(why) => {
                     found.push(RequestResult::Refused(why));
                     continue;
                 }
             };
             let Some(revision) = intent else {
-                found.push(RequestResult::Failed("the cluster state changed".to_owned()));
+                found.push(RequestResult::Failed(
+                    "the cluster state changed".to_owned(),
+                ));
                 continue;
             };
             let spec = match self.spec_of(&revision).await {
@@ -460,7 +578,9 @@ impl JoinWorker {
                     }
                     found.push(match one.purpose {
                         JoinPurpose::ToJoin => RequestResult::Redeemed(redeemed.role),
-                        JoinPurpose::Secrets => RequestResult::Secrets(fingerprints_of(&spec, &one.address)),
+                        JoinPurpose::Secrets => {
+                            RequestResult::Secrets(fingerprints_of(&spec, &one.address))
+                        }
                     });
                 }
                 Err(why) => found.push(RequestResult::Refused(why)),
@@ -470,7 +590,11 @@ impl JoinWorker {
     }
 
     async fn answer(&self, queued: &QueuedRequest, found: RequestResult) -> Answer {
-        let failed = |message: String| Answer::Refused { code: "not-known".to_owned(), message, passes: true };
+        let failed = |message: String| Answer::Refused {
+            code: "not-known".to_owned(),
+            message,
+            passes: true,
+        };
         let address = &queued.request.address;
         let role = match found {
             RequestResult::Redeemed(role) => role,
@@ -478,9 +602,12 @@ impl JoinWorker {
                 return match self.secrets(&fingerprints).await {
                     Ok(secrets) => {
                         let names = fingerprints.into_keys().collect::<Vec<_>>().join(", ");
-                        let event_text =
-                            format!("machine at {} got the secrets of its setup script: {names}", queued.from);
-                        self.reporter.emit(Level::Info, "secrets", Some(address), event_text);
+                        let event_text = format!(
+                            "machine at {} got the secrets of its setup script: {names}",
+                            queued.from
+                        );
+                        self.reporter
+                            .emit(Level::Info, "secrets", Some(address), event_text);
                         Answer::Secrets(secrets)
                     }
                     Err(why) => failed(why),
@@ -489,8 +616,13 @@ impl JoinWorker {
             RequestResult::Refused(why) => {
                 // Without a valid ticket, the member in the request is not logged.
                 let proven = Some(address).filter(|_| why != TicketRejected::WrongTicket);
-                self.refusals.emit(proven, queued.from, why.code(), &why.to_string());
-                return Answer::Refused { code: why.code().to_owned(), message: why.to_string(), passes: why.passes() };
+                self.refusals
+                    .emit(proven, queued.from, why.code(), &why.to_string());
+                return Answer::Refused {
+                    code: why.code().to_owned(),
+                    message: why.to_string(),
+                    passes: why.passes(),
+                };
             }
             RequestResult::Failed(why) => return failed(why),
         };
@@ -500,21 +632,35 @@ impl JoinWorker {
                     NodeRole::Manager => "a manager",
                     NodeRole::Worker => "a worker",
                 };
-                let event_text =
-                    format!("machine at {} used its join ticket, and joins the Swarm as {what}", queued.from);
-                self.reporter.emit(Level::Info, "let-in", Some(address), event_text);
+                let event_text = format!(
+                    "machine at {} used its join ticket, and joins the Swarm as {what}",
+                    queued.from
+                );
+                self.reporter
+                    .emit(Level::Info, "let-in", Some(address), event_text);
                 self.boot_reports.forget(address);
                 // Docker only tries the first address, so it must be that of the leader.
-                let others = self.spec.manager_ips().into_iter().filter(|ip| *ip != self.own);
+                let others = self
+                    .spec
+                    .manager_ips()
+                    .into_iter()
+                    .filter(|ip| *ip != self.own);
                 let managers = std::iter::once(self.own).chain(others).collect();
-                Answer::Granted(JoinGrant { token, managers, ip: queued.from })
+                Answer::Granted(JoinGrant {
+                    token,
+                    managers,
+                    ip: queued.from,
+                })
             }
             Err(why) => failed(why),
         }
     }
 
     /// Returns the secrets with these names and fingerprints.
-    async fn secrets(&self, fingerprints: &BTreeMap<String, Option<String>>) -> Result<Secrets, String> {
+    async fn secrets(
+        &self,
+        fingerprints: &BTreeMap<String, Option<String>>,
+    ) -> Result<Secrets, String> {
         let mut secrets = Vec::new();
         for (name, fingerprint) in fingerprints {
             let secret = match fingerprint {
@@ -522,31 +668,53 @@ impl JoinWorker {
                 None => None,
             };
             let missing = || {
-                format!("the Swarm does not have the secret {name}; commit the file again with `--secret {name}=@FILE`")
+                format!(
+                    "the Swarm does not have the secret {name}; commit the file again with `--secret {name}=@FILE`"
+                )
             };
             secrets.push((name.clone(), secret.ok_or_else(missing)?));
         }
         Ok(secrets.into_iter().collect())
     }
 
-    /// Rotates join tokens that were used, once no machine is joining with them. If a machine still is, it has to ask again.
+    /// Rotates join tokens that were used, once no machine is joining with them. If a machine still
+    /// is, it has to ask again.
     async fn change_tokens(&self) -> Result<(), String> {
         if self.context.detector.observe().await != Leadership::Leader {
             return Ok(());
         }
         // After an error, the next call tries again.
-        let Ok(Some(Versioned { version, value: cluster_state })) = self.cluster_state().await else { return Ok(()) };
-        if cluster_state.tokens_used.is_empty() || cluster_state.paused.is_some() || cluster_state.destroying {
+        let Ok(Some(Versioned {
+            version,
+            value: cluster_state,
+        })) = self.cluster_state().await
+        else {
+            return Ok(());
+        };
+        if cluster_state.tokens_used.is_empty()
+            || cluster_state.paused.is_some()
+            || cluster_state.destroying
+        {
             return Ok(());
         }
         let (_, nodes) = self.observe(&cluster_state).await?;
-        let roles = tokens_to_rotate(&cluster_state, &nodes, &self.ticket_policy(), self.context.clock.now());
+        let roles = tokens_to_rotate(
+            &cluster_state,
+            &nodes,
+            &self.ticket_policy(),
+            self.context.clock.now(),
+        );
         if roles.is_empty() {
             return Ok(());
         }
         self.tokens.change(&roles).await?;
         fail_point(Point::TokensChanged, &names_of(&roles));
-        match self.context.store.update_state(version, &tokens_rotated(&cluster_state, &roles)).await {
+        match self
+            .context
+            .store
+            .update_state(version, &tokens_rotated(&cluster_state, &roles))
+            .await
+        {
             CommitResult::Committed(_) => {
                 let what = format!("rotated the Swarm's join tokens for {}", names_of(&roles));
                 self.reporter.emit(Level::Info, "tokens", None, what);
@@ -557,7 +725,8 @@ impl JoinWorker {
         Ok(())
     }
 
-    /// Reads the committed revision every [`SPEC_EVERY`], so that a manager that does not lead learns of new managers, too.
+    /// Reads the committed revision every [`SPEC_EVERY`], so that a manager that does not lead
+    /// learns of new managers, too.
     async fn refresh_spec(&mut self) {
         if self.spec_read.elapsed() < SPEC_EVERY {
             return;
@@ -572,20 +741,34 @@ impl JoinWorker {
     }
 
     async fn cluster_state(&self) -> Result<Option<Versioned<ClusterState>>, String> {
-        self.context.store.cluster_state().await.map_err(|error| error.to_string())
+        self.context
+            .store
+            .cluster_state()
+            .await
+            .map_err(|error| error.to_string())
     }
 
-    async fn observe(&self, cluster_state: &ClusterState) -> Result<(Inventory, SwarmView), String> {
+    async fn observe(
+        &self,
+        cluster_state: &ClusterState,
+    ) -> Result<(Inventory, SwarmView), String> {
         let time_limit = Duration::from_millis(self.policy.call_timeout_ms);
         let listed = timeout(time_limit, async {
-            tokio::join!(self.context.provider.list(&cluster_state.uid, &[]), self.context.swarm.nodes())
+            tokio::join!(
+                self.context.provider.list(&cluster_state.uid, &[]),
+                self.context.swarm.nodes()
+            )
         });
-        let (inventory, nodes) = listed.await.map_err(|_| "the provider did not answer in time".to_owned())?;
+        let (inventory, nodes) = listed
+            .await
+            .map_err(|_| "the provider did not answer in time".to_owned())?;
         let inventory = inventory.map_err(|error| error.to_string())?;
         if inventory.complete {
             // Reports of machines that were replaced are deleted.
             self.boot_reports.retain(|address, generation| {
-                let intended = cluster_state.intent(address).is_some_and(|intent| intent.generation == generation);
+                let intended = cluster_state
+                    .intent(address)
+                    .is_some_and(|intent| intent.generation == generation);
                 intended || is_listed(&inventory, address, generation)
             });
         }
@@ -597,7 +780,12 @@ impl JoinWorker {
         if let Some((_, spec)) = self.specs.iter().find(|(cached, _)| cached == revision) {
             return Ok(Arc::clone(spec));
         }
-        let bytes = self.context.store.revision(revision).await.map_err(|error| error.to_string())?;
+        let bytes = self
+            .context
+            .store
+            .revision(revision)
+            .await
+            .map_err(|error| error.to_string())?;
         let graph = Graph::from_bytes(&bytes).map_err(|error| error.to_string())?;
         let spec = Arc::new(Spec::from_graph(&graph).map_err(|error| error.to_string())?);
         if self.specs.len() >= MAX_SPECS {
@@ -610,17 +798,34 @@ impl JoinWorker {
 
 fn join_request_of(queued: &QueuedRequest, key: &TicketKey) -> JoinRequest {
     let request = &queued.request;
-    let (uid, address, generation): (_, Address, _) =
-        (request.uid.clone(), request.address.clone(), request.generation);
+    let (uid, address, generation): (_, Address, _) = (
+        request.uid.clone(),
+        request.address.clone(),
+        request.generation,
+    );
     let has_valid_ticket = request.ticket.is_of(key, &uid, &address, generation);
-    let purpose = if request.secrets { JoinPurpose::Secrets } else { JoinPurpose::ToJoin };
-    JoinRequest { uid, address, generation, has_valid_ticket, nonce: request.nonce.hash(), from: queued.from, purpose }
+    let purpose = if request.secrets {
+        JoinPurpose::Secrets
+    } else {
+        JoinPurpose::ToJoin
+    };
+    JoinRequest {
+        uid,
+        address,
+        generation,
+        has_valid_ticket,
+        nonce: request.nonce.hash(),
+        from: queued.from,
+        purpose,
+    }
 }
 
 /// Returns the secrets that the `setup` of the machine of `address` reads, with their fingerprints.
 fn fingerprints_of(spec: &Spec, address: &Address) -> BTreeMap<String, Option<String>> {
     let names = spec.secrets_of(address).into_iter();
-    names.map(|name| (name.to_owned(), spec.fingerprints.get(name).cloned())).collect()
+    names
+        .map(|name| (name.to_owned(), spec.fingerprints.get(name).cloned()))
+        .collect()
 }
 
 /// True if the machine of this generation exists.
@@ -630,26 +835,35 @@ fn is_listed(inventory: &Inventory, address: &Address, generation: Generation) -
         .any(|machine| machine.ownership.generation == generation && !machine.state.is_terminal())
 }
 
-/// Shortens a machine's error message, and removes control characters. It is untrusted, and shown on terminals.
+/// Shortens a machine's error message, and removes control characters. It is untrusted, and shown
+/// on terminals.
 fn presentable(found: BootReport) -> BootReport {
     let plain = |text: String| {
-        let letters = text.chars().map(|letter| if letter.is_control() { ' ' } else { letter });
+        let letters = text
+            .chars()
+            .map(|letter| if letter.is_control() { ' ' } else { letter });
         letters.take(MAX_FINDING_LETTERS).collect()
     };
     match found {
         BootReport::Refused(why) => BootReport::Refused(plain(why)),
         BootReport::DockerFails(why) => BootReport::DockerFails(plain(why)),
-        BootReport::Health(generation, failure) => BootReport::Health(generation, failure.map(plain)),
-        BootReport::Service(report) => {
-            BootReport::Service(ServiceReport { failure: report.failure.map(plain), ..report })
+        BootReport::Health(generation, failure) => {
+            BootReport::Health(generation, failure.map(plain))
         }
+        BootReport::Service(report) => BootReport::Service(ServiceReport {
+            failure: report.failure.map(plain),
+            ..report
+        }),
         BootReport::Stage(generation, BootStage::Warning(why)) => {
             BootReport::Stage(generation, BootStage::Warning(plain(why)))
         }
         BootReport::Stage(generation, BootStage::Failed(why)) => {
             BootReport::Stage(generation, BootStage::Failed(plain(why)))
         }
-        BootReport::CanRejoin | BootReport::NewNode(_) | BootReport::Rebalance(_) | BootReport::Stage(..) => found,
+        BootReport::CanRejoin
+        | BootReport::NewNode(_)
+        | BootReport::Rebalance(_)
+        | BootReport::Stage(..) => found,
     }
 }
 

@@ -7,7 +7,9 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use kit_controller::{Context, Controller, IfRunning, StateDirectory};
 use kit_graph::Graph;
-use kit_model::{Address, BootDocument, BootId, BootReport, ClusterUid, Host, HostState, Policy, Spec};
+use kit_model::{
+    Address, BootDocument, BootId, BootReport, ClusterUid, Host, HostState, Policy, Spec,
+};
 use kit_swarm::{Engine, ManagerEngine, ServiceCommands};
 use kit_system::clock::SystemClock;
 use kit_system::event_log::{EventRecord, EventSink};
@@ -22,12 +24,28 @@ const CHILD: &str = "KIT_GATE_REPLICA";
 const GRAPH: &str = "graph.json";
 
 /// Starts the controller of `member`.
-pub(crate) fn start(member: &Address, uid: &ClusterUid, socket: &Path, directory: &Path, graph: &Graph) -> Child {
+pub(crate) fn start(
+    member: &Address,
+    uid: &ClusterUid,
+    socket: &Path,
+    directory: &Path,
+    graph: &Graph,
+) -> Child {
     std::fs::create_dir_all(directory).expect("a directory");
     std::fs::write(directory.join(GRAPH), graph.to_canonical_bytes()).expect("written");
-    let what = format!("{member}\n{uid}\n{}\n{}", socket.display(), directory.display());
+    let what = format!(
+        "{member}\n{uid}\n{}\n{}",
+        socket.display(),
+        directory.display()
+    );
     Command::new(std::env::current_exe().expect("this program"))
-        .args(["--exact", "controller::runs_a_controller_as_child_process", "--nocapture", "--test-threads", "1"])
+        .args([
+            "--exact",
+            "controller::runs_a_controller_as_child_process",
+            "--nocapture",
+            "--test-threads",
+            "1",
+        ])
         .env(CHILD, what)
         .stdin(Stdio::null())
         .stdout(Stdio::piped())
@@ -62,14 +80,26 @@ impl Host for Machine {
 
 #[tokio::test]
 async fn runs_a_controller_as_child_process() {
-    let Ok(what) = std::env::var(CHILD) else { return };
-    let [member, uid, socket, directory] = what.lines().collect::<Vec<_>>()[..] else { panic!("{what}") };
-    let (member, uid, directory) = (Address::from(member), ClusterUid::from(uid), PathBuf::from(directory));
+    let Ok(what) = std::env::var(CHILD) else {
+        return;
+    };
+    let [member, uid, socket, directory] = what.lines().collect::<Vec<_>>()[..] else {
+        panic!("{what}")
+    };
+    let (member, uid, directory) = (
+        Address::from(member),
+        ClusterUid::from(uid),
+        PathBuf::from(directory),
+    );
     let graph = std::fs::read(directory.join(GRAPH)).expect("a graph");
     let graph = Graph::from_bytes(&graph).expect("a graph");
     let spec = Spec::from_graph(&graph).expect("a spec");
-    let beside =
-        ManagerEngine::new(Engine::at(socket), uid.clone(), Arc::new(ServiceCommands::of_systemd())).expect("it fits");
+    let beside = ManagerEngine::new(
+        Engine::at(socket),
+        uid.clone(),
+        Arc::new(ServiceCommands::of_systemd()),
+    )
+    .expect("it fits");
     let beside = Arc::new(beside);
     let controller = Controller {
         context: Context {
@@ -88,5 +118,8 @@ async fn runs_a_controller_as_child_process() {
         member,
     };
     let (_stop, stopping) = watch::channel(false);
-    controller.run(IfRunning::Exit, stopping).await.expect("it runs");
+    controller
+        .run(IfRunning::Exit, stopping)
+        .await
+        .expect("it runs");
 }

@@ -1,6 +1,6 @@
-//! Tests of leases on a real Swarm. Three controllers run in separate processes, each at one manager, with a fake
-//! provider that accepts requests without end. The network, the engine or the controller of the leader then fails.
-//! Needs root and the lab; see `lab.rs` of kit-swarm.
+//! Tests of leases on a real Swarm. Three controllers run in separate processes, each at one
+//! manager, with a fake provider that accepts requests without end. The network, the engine or the
+//! controller of the leader then fails. Needs root and the lab; see `lab.rs` of kit-swarm.
 
 mod cloud;
 mod controller;
@@ -16,33 +16,40 @@ use kit_model::Address;
 use tokio::time::sleep;
 use witness::{Witness, boot_ms};
 
-/// Timeout for the first request after a start or a failure of the leader: an election, the time until the lease
-/// expires, and a reserve for a busy machine.
+/// Timeout for the first request after a start or a failure of the leader: an election, the time
+/// until the lease expires, and a reserve for a busy machine.
 const MAX_SILENCE: Duration = Duration::from_secs(120);
 
 /// Duration of a failure: longer than a lease, and than the time that a new leader waits.
 const FAULT_DURATION: Duration = Duration::from_secs(40);
 
-/// Applies a fault to the controller that sends requests, waits until another one sends some, removes the fault, and
-/// checks all requests.
+/// Applies a fault to the controller that sends requests, waits until another one sends some,
+/// removes the fault, and checks all requests.
 async fn test_failover(
     what: &str,
     fail: impl AsyncFn(&lab::Lab, &Witness, &Address),
     restore: impl AsyncFn(&lab::Lab, &Witness, &Address),
 ) {
-    let Some(lab) = lab::swarm().await else { return };
+    let Some(lab) = lab::swarm().await else {
+        return;
+    };
     let witness = Witness::of(&lab).await;
     let old = witness.sender_after(0, None, MAX_SILENCE).await;
     // Some time later, so that it has sent several batches.
     sleep(Duration::from_secs(8)).await;
     let failed_at = boot_ms();
     fail(&lab, &witness, &old).await;
-    let new = witness.sender_after(failed_at, Some(&old), MAX_SILENCE).await;
+    let new = witness
+        .sender_after(failed_at, Some(&old), MAX_SILENCE)
+        .await;
     let took = boot_ms() - failed_at;
     sleep(FAULT_DURATION.saturating_sub(Duration::from_millis(took))).await;
     restore(&lab, &witness, &old).await;
     sleep(Duration::from_secs(20)).await;
-    lab::say(&format!("{what}: {new} sends {:.1} s after {old} failed", took as f64 / 1000.0));
+    lab::say(&format!(
+        "{what}: {new} sends {:.1} s after {old} failed",
+        took as f64 / 1000.0
+    ));
     witness.judge(&old, failed_at).await;
 }
 

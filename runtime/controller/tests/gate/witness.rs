@@ -1,4 +1,5 @@
-//! Records the requests of all controllers and the cluster states that the managers return, and compares them.
+//! Records the requests of all controllers and the cluster states that the managers return, and
+//! compares them.
 
 use std::collections::BTreeMap;
 use std::io::{BufRead as _, BufReader};
@@ -8,7 +9,10 @@ use std::time::Duration;
 
 use kit_conformance::SwarmWorld as _;
 use kit_graph::{Cluster, Graph, Group, Instance, Member, Population, Properties, Value};
-use kit_model::{Address, ClusterState, ClusterUid, CommitResult, Policy, RevisionId, StateStore as _, StoreError};
+use kit_model::{
+    Address, ClusterState, ClusterUid, CommitResult, Policy, RevisionId, StateStore as _,
+    StoreError,
+};
 use kit_swarm::{ManagerEngine, SwarmMembership};
 use kit_system::clock::{Clock as _, SystemClock};
 use tokio::task::JoinSet;
@@ -20,10 +24,12 @@ use crate::lab::{Lab, UID, say};
 /// Number of missing workers: enough for several batches of requests.
 const MISSING: u32 = 30;
 
-/// Minimum number of sent requests for a conclusive test. About 24 are usual, and fewer on a busy machine.
+/// Minimum number of sent requests for a conclusive test. About 24 are usual, and fewer on a busy
+/// machine.
 const MIN_CALLS: usize = 12;
 
-/// Returns the time of the clock that leases are measured with. It is the same for all processes of one kernel.
+/// Returns the time of the clock that leases are measured with. It is the same for all processes of
+/// one kernel.
 pub(crate) fn boot_ms() -> u64 {
     SystemClock.now().boot_ms
 }
@@ -70,20 +76,33 @@ impl Witness {
         let uid = ClusterUid::from(UID);
         let revision = RevisionId::new(graph.hash.as_str());
         let store = &lab.managers()[0].1;
-        store.put_revision(&revision, &graph.to_canonical_bytes()).await.expect("kept");
-        let current = store.cluster_state().await.expect("readable").expect("there is a head");
+        store
+            .put_revision(&revision, &graph.to_canonical_bytes())
+            .await
+            .expect("kept");
+        let current = store
+            .cluster_state()
+            .await
+            .expect("readable")
+            .expect("there is a head");
         let mut first = ClusterState::first(uid.clone(), revision.clone());
-        first.last_good =
-            ["managers", "workers"].map(|group| (group.to_owned(), Some(revision.clone()))).into_iter().collect();
+        first.last_good = ["managers", "workers"]
+            .map(|group| (group.to_owned(), Some(revision.clone())))
+            .into_iter()
+            .collect();
         let written = store.update_state(current.version, &first).await;
         assert!(matches!(written, CommitResult::Committed(_)), "{written:?}");
 
         let directory = tempfile::tempdir().expect("a directory");
-        let (sent, epochs) = (Arc::new(Mutex::new(Vec::new())), Arc::new(Mutex::new(BTreeMap::new())));
+        let (sent, epochs) = (
+            Arc::new(Mutex::new(Vec::new())),
+            Arc::new(Mutex::new(BTreeMap::new())),
+        );
         let (mut children, mut watchers) = (Vec::new(), JoinSet::new());
         for (member, beside) in lab.managers() {
             let place = directory.path().join(member.as_str());
-            let mut child = controller::start(member, &uid, beside.engine().socket(), &place, &graph);
+            let mut child =
+                controller::start(member, &uid, beside.engine().socket(), &place, &graph);
             let lines = BufReader::new(child.stdout.take().expect("its output")).lines();
             let (by, sent_log) = (member.clone(), Arc::clone(&sent));
             // The thread ends with the child process.
@@ -91,7 +110,10 @@ impl Witness {
                 for line in lines.map_while(Result::ok) {
                     let words: Vec<&str> = line.split(' ').collect();
                     if let [verdict @ ("SENT" | "HELD"), epoch, at, ..] = words.as_slice() {
-                        let (epoch, at_ms) = (epoch.parse().expect("an epoch"), at.parse().expect("a time"));
+                        let (epoch, at_ms) = (
+                            epoch.parse().expect("an epoch"),
+                            at.parse().expect("a time"),
+                        );
                         sent_log.lock().unwrap().push(Sent {
                             by: by.clone(),
                             epoch,
@@ -105,18 +127,36 @@ impl Witness {
             watchers.spawn(watch_state(beside, seen));
             children.push((member.clone(), child));
         }
-        Self { children, sent, epochs, _watchers: watchers, _directory: directory }
+        Self {
+            children,
+            sent,
+            epochs,
+            _watchers: watchers,
+            _directory: directory,
+        }
     }
 
     /// Sends a signal to the controller of a member.
     pub(crate) fn signal(&self, member: &Address, signal: &str) {
-        let child = &self.children.iter().find(|(address, _)| address == member).expect("a replica").1;
-        let sent = Command::new("kill").args([&format!("-{signal}"), &child.id().to_string()]).status();
+        let child = &self
+            .children
+            .iter()
+            .find(|(address, _)| address == member)
+            .expect("a replica")
+            .1;
+        let sent = Command::new("kill")
+            .args([&format!("-{signal}"), &child.id().to_string()])
+            .status();
         assert!(sent.expect("kill runs").success());
     }
 
     /// Waits until a controller other than `not` has sent a request after `since_ms`.
-    pub(crate) async fn sender_after(&self, since_ms: u64, not: Option<&Address>, time_limit: Duration) -> Address {
+    pub(crate) async fn sender_after(
+        &self,
+        since_ms: u64,
+        not: Option<&Address>,
+        time_limit: Duration,
+    ) -> Address {
         let until = boot_ms() + u64::try_from(time_limit.as_millis()).expect("a short time");
         while boot_ms() < until {
             let found = self
@@ -125,18 +165,23 @@ impl Witness {
                 .unwrap()
                 .iter()
                 .rev()
-                .find(|sent| sent.admitted && sent.at_ms > since_ms && not.is_none_or(|not| *not != sent.by))
+                .find(|sent| {
+                    sent.admitted && sent.at_ms > since_ms && not.is_none_or(|not| *not != sent.by)
+                })
                 .map(|sent| sent.by.clone());
             if let Some(by) = found {
                 return by;
             }
             sleep(Duration::from_millis(200)).await;
         }
-        panic!("no request within {time_limit:?}: {:?}", self.sent.lock().unwrap());
+        panic!(
+            "no request within {time_limit:?}: {:?}",
+            self.sent.lock().unwrap()
+        );
     }
 
-    /// Checks that each request was sent during the lease of its epoch, and none with an older epoch after one with a
-    /// newer epoch.
+    /// Checks that each request was sent during the lease of its epoch, and none with an older
+    /// epoch after one with a newer epoch.
     pub(crate) async fn judge(&self, old: &Address, failed_at: u64) {
         let policy = Policy::default();
         let mut sent: Vec<Sent> = self.sent.lock().unwrap().clone();
@@ -147,20 +192,46 @@ impl Witness {
         let mut checked = 0;
         for call in &admitted {
             // A cluster state that was replaced too quickly was not seen.
-            let Some(held) = epochs.get(&call.epoch) else { continue };
+            let Some(held) = epochs.get(&call.epoch) else {
+                continue;
+            };
             checked += 1;
-            assert_eq!(held.by, call.by, "epoch {} has another holder: {call:?}", call.epoch);
+            assert_eq!(
+                held.by, call.by,
+                "epoch {} has another holder: {call:?}",
+                call.epoch
+            );
             // The lease begins with the write, which is before the state was first seen.
             let end_ms = held.first_seen_ms + policy.lease_ms - policy.lease_margin_ms;
-            assert!(call.at_ms <= end_ms, "{call:?} was sent {} ms after its lease", call.at_ms - end_ms);
+            assert!(
+                call.at_ms <= end_ms,
+                "{call:?} was sent {} ms after its lease",
+                call.at_ms - end_ms
+            );
         }
-        assert!(checked * 2 > admitted.len(), "only {checked} of {} epochs were seen", admitted.len());
+        assert!(
+            checked * 2 > admitted.len(),
+            "only {checked} of {} epochs were seen",
+            admitted.len()
+        );
         for pair in admitted.windows(2) {
-            assert!(pair[0].epoch <= pair[1].epoch, "{:?} was sent before {:?}", pair[0], pair[1]);
+            assert!(
+                pair[0].epoch <= pair[1].epoch,
+                "{:?} was sent before {:?}",
+                pair[0],
+                pair[1]
+            );
         }
-        assert!(admitted.len() < sent.len(), "no request was held back, so the lease check was not tested");
-        let last = admitted.iter().rfind(|call| call.by == *old && call.at_ms < failed_at + 10_000);
-        let next = admitted.iter().find(|call| call.by != *old && call.at_ms > failed_at);
+        assert!(
+            admitted.len() < sent.len(),
+            "no request was held back, so the lease check was not tested"
+        );
+        let last = admitted
+            .iter()
+            .rfind(|call| call.by == *old && call.at_ms < failed_at + 10_000);
+        let next = admitted
+            .iter()
+            .find(|call| call.by != *old && call.at_ms > failed_at);
         if let (Some(last), Some(next)) = (last, next) {
             let apart = next.at_ms.saturating_sub(last.at_ms);
             say(&format!(
@@ -179,8 +250,14 @@ async fn watch_state(beside: ManagerEngine, seen: Arc<Mutex<BTreeMap<u64, Held>>
         match beside.cluster_state().await {
             Ok(Some(cluster_state)) => {
                 if let Some(holder) = cluster_state.value.holder {
-                    let held = Held { by: holder.member, first_seen_ms: boot_ms() };
-                    seen.lock().unwrap().entry(cluster_state.value.epoch.0).or_insert(held);
+                    let held = Held {
+                        by: holder.member,
+                        first_seen_ms: boot_ms(),
+                    };
+                    seen.lock()
+                        .unwrap()
+                        .entry(cluster_state.value.epoch.0)
+                        .or_insert(held);
                 }
             }
             Ok(None) => panic!("the head is gone"),
@@ -195,13 +272,17 @@ async fn watch_state(beside: ManagerEngine, seen: Arc<Mutex<BTreeMap<u64, Held>>
 async fn graph(lab: &Lab) -> Graph {
     let mut ips = BTreeMap::new();
     for (address, manager) in lab.managers() {
-        let Ok(SwarmMembership::Active { ip: Some(ip), .. }) = manager.engine().part(Duration::from_secs(3)).await
+        let Ok(SwarmMembership::Active { ip: Some(ip), .. }) =
+            manager.engine().part(Duration::from_secs(3)).await
         else {
             panic!("{address}: no IP")
         };
         ips.insert(address.clone(), ip);
     }
-    let instance = |kind: &str| Instance { kind: kind.to_owned(), properties: Properties::new() };
+    let instance = |kind: &str| Instance {
+        kind: kind.to_owned(),
+        properties: Properties::new(),
+    };
     let size = Properties::from_iter([("size".to_owned(), Value::Int(20 << 30))]);
     let members = lab.managers().iter().map(|(address, _)| Member {
         id: address.within_group().expect("a member").to_owned(),
@@ -226,7 +307,11 @@ async fn graph(lab: &Lab) -> Graph {
         },
         resources: Vec::new(),
         groups: vec![
-            group("managers", "swarm.Manager", Population::Members(members.collect())),
+            group(
+                "managers",
+                "swarm.Manager",
+                Population::Members(members.collect()),
+            ),
             group("workers", "swarm.Worker", Population::Count(1 + MISSING)),
         ],
         outputs: Properties::new(),

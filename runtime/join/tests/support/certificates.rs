@@ -4,8 +4,8 @@ use std::path::Path;
 
 use kit_model::{CaDigest, SwarmPin};
 use rcgen::{
-    BasicConstraints, CertificateParams, CertifiedIssuer, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa,
-    KeyPair, KeyUsagePurpose,
+    BasicConstraints, CertificateParams, CertifiedIssuer, DistinguishedName, DnType,
+    ExtendedKeyUsagePurpose, IsCa, KeyPair, KeyUsagePurpose,
 };
 
 pub(crate) const SWARM: &str = "uy7blzdq36d0omg72t2mp5kw5";
@@ -19,7 +19,9 @@ pub(crate) fn ca() -> Ca {
 pub(crate) fn ca_parameters() -> CertificateParams {
     let mut parameters = CertificateParams::default();
     parameters.distinguished_name = DistinguishedName::new();
-    parameters.distinguished_name.push(DnType::CommonName, "swarm-ca");
+    parameters
+        .distinguished_name
+        .push(DnType::CommonName, "swarm-ca");
     parameters.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     parameters.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
     parameters
@@ -34,25 +36,47 @@ pub(crate) struct Node<'a> {
     pub(crate) until: i32,
 }
 
-pub(crate) const MANAGER: Node<'static> =
-    Node { id: "n1", swarm: SWARM, unit: "swarm-manager", names: &["swarm-manager", "n1", "swarm-ca"], until: 2090 };
+pub(crate) const MANAGER: Node<'static> = Node {
+    id: "n1",
+    swarm: SWARM,
+    unit: "swarm-manager",
+    names: &["swarm-manager", "n1", "swarm-ca"],
+    until: 2090,
+};
 
-/// Writes a node's certificate files as Docker does. `shown` is the CA that the node sends to clients.
+/// Writes a node's certificate files as Docker does. `shown` is the CA that the node sends to
+/// clients.
 pub(crate) fn write(directory: &Path, node: &Node<'_>, signer: &Ca, shown: &str) {
     let names: Vec<String> = node.names.iter().map(|name| (*name).to_owned()).collect();
     let mut parameters = CertificateParams::new(names).unwrap();
     parameters.distinguished_name = DistinguishedName::new();
-    parameters.distinguished_name.push(DnType::OrganizationName, node.swarm);
-    parameters.distinguished_name.push(DnType::OrganizationalUnitName, node.unit);
-    parameters.distinguished_name.push(DnType::CommonName, node.id);
+    parameters
+        .distinguished_name
+        .push(DnType::OrganizationName, node.swarm);
+    parameters
+        .distinguished_name
+        .push(DnType::OrganizationalUnitName, node.unit);
+    parameters
+        .distinguished_name
+        .push(DnType::CommonName, node.id);
     parameters.not_before = rcgen::date_time_ymd(2020, 1, 1);
     parameters.not_after = rcgen::date_time_ymd(node.until, 1, 1);
-    parameters.key_usages = vec![KeyUsagePurpose::DigitalSignature, KeyUsagePurpose::KeyEncipherment];
-    parameters.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
+    parameters.key_usages = vec![
+        KeyUsagePurpose::DigitalSignature,
+        KeyUsagePurpose::KeyEncipherment,
+    ];
+    parameters.extended_key_usages = vec![
+        ExtendedKeyUsagePurpose::ServerAuth,
+        ExtendedKeyUsagePurpose::ClientAuth,
+    ];
     let key = KeyPair::generate().unwrap();
     let certificate = parameters.signed_by(&key, signer).unwrap();
     // Docker stores other keys in the headers of this file.
-    let pem = key.serialize_pem().replacen("-----\n", "-----\nkek-version: 0\nraft-dek: CiAB+/8=\n\n", 1);
+    let pem = key.serialize_pem().replacen(
+        "-----\n",
+        "-----\nkek-version: 0\nraft-dek: CiAB+/8=\n\n",
+        1,
+    );
     std::fs::write(directory.join("swarm-node.crt"), certificate.pem()).unwrap();
     std::fs::write(directory.join("swarm-node.key"), pem).unwrap();
     std::fs::write(directory.join("swarm-root-ca.crt"), shown).unwrap();

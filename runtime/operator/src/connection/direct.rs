@@ -1,13 +1,14 @@
-//! The Swarm through the machine of one member. Each request connects again, because a manager may come and go.
+//! The Swarm through the machine of one member. Each request connects again, because a manager may
+//! come and go.
 
 use std::sync::Arc;
 
 use async_trait::async_trait;
 use kit_controller::Context;
 use kit_model::{
-    Address, Admission, BootDocument, BootReport, Call, ClusterState, CommitResult, Host, HostState, IpNet,
-    LeaderDetector, Leadership, Outcome, Provider, RevisionId, StateStore, StateVersion, StoreError, SwarmControl,
-    SwarmView, Versioned,
+    Address, Admission, BootDocument, BootReport, Call, ClusterState, CommitResult, Host,
+    HostState, IpNet, LeaderDetector, Leadership, Outcome, Provider, RevisionId, StateStore,
+    StateVersion, StoreError, SwarmControl, SwarmView, Versioned,
 };
 use kit_provider::MachineAccess;
 use kit_swarm::{Engine, ManagerEngine};
@@ -31,7 +32,12 @@ impl MemberMachine {
         machines: Result<Arc<dyn MachineAccess>, String>,
     ) -> Self {
         let (cluster, provider) = (connection.cluster.clone(), Arc::clone(&connection.provider));
-        Self { cluster, member: member.clone(), provider, machines }
+        Self {
+            cluster,
+            member: member.clone(),
+            provider,
+            machines,
+        }
     }
 
     pub(super) fn into_context(self) -> Context {
@@ -47,11 +53,18 @@ impl MemberMachine {
         }
     }
 
-    /// Returns its Docker Engine. Reads the cluster's ID each time, because the name may belong to a new cluster.
+    /// Returns its Docker Engine. Reads the cluster's ID each time, because the name may belong to
+    /// a new cluster.
     pub(super) async fn manager(&self) -> Result<ManagerEngine, String> {
         let machines = self.machines.clone()?;
-        let claim = self.provider.cluster_claim(&self.cluster).await.map_err(|error| error.to_string())?;
-        let uid = claim.ok_or_else(|| format!("cluster {} does not exist", self.cluster))?.uid;
+        let claim = self
+            .provider
+            .cluster_claim(&self.cluster)
+            .await
+            .map_err(|error| error.to_string())?;
+        let uid = claim
+            .ok_or_else(|| format!("cluster {} does not exist", self.cluster))?
+            .uid;
         let engine = Engine::at(machines.engine_socket(&self.member).await?);
         ManagerEngine::without_service(engine, uid).map_err(|error| error.to_string())
     }

@@ -1,5 +1,5 @@
-//! Connections through the Docker Engine of one manager, which has the cluster state, the revisions and the nodes. The engine runs on this
-//! machine, or is reached over SSH.
+//! Connections through the Docker Engine of one manager, which has the cluster state, the revisions
+//! and the nodes. The engine runs on this machine, or is reached over SSH.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -11,8 +11,9 @@ use async_trait::async_trait;
 use kit_controller::{Context, JoinService, StateDirectory, ThisMachine};
 use kit_graph::Graph;
 use kit_model::{
-    Address, BootDocument, BootId, BootReport, Call, ClusterClaim, ClusterUid, Host, HostState, Inventory,
-    LeaderDetector, Leadership, Outcome, Provider, ProviderError, Spec, StateStore as _, StoreError,
+    Address, BootDocument, BootId, BootReport, Call, ClusterClaim, ClusterUid, Host, HostState,
+    Inventory, LeaderDetector, Leadership, Outcome, Provider, ProviderError, Spec, StateStore as _,
+    StoreError,
 };
 use kit_provider::{Registry, Revision, damaged};
 use kit_swarm::{Engine, EngineService, ManagerEngine};
@@ -39,7 +40,10 @@ pub(super) struct Manager {
 
 impl Manager {
     pub(super) fn ip_of(&self, member: &Address) -> Option<IpAddr> {
-        self.peers.iter().find(|(_, address)| *address == member).map(|(ip, _)| *ip)
+        self.peers
+            .iter()
+            .find(|(_, address)| *address == member)
+            .map(|(ip, _)| *ip)
     }
 }
 
@@ -52,8 +56,9 @@ pub enum EngineLocation {
 }
 
 impl Connection {
-    /// Opens the cluster of the manager `through`. If `wanted` is set, the cluster must have that name. Its files on this machine are in
-    /// `directory`, or in a subdirectory with its name if the manager is another machine.
+    /// Opens the cluster of the manager `through`. If `wanted` is set, the cluster must have that
+    /// name. Its files on this machine are in `directory`, or in a subdirectory with its name if
+    /// the manager is another machine.
     ///
     /// # Errors
     /// If the manager does not answer, or is not a manager of the cluster.
@@ -64,10 +69,19 @@ impl Connection {
         providers: &'static Registry,
     ) -> Result<Self, OperatorError> {
         let (engine, host, tunnel): (Engine, Arc<dyn Host>, _) = match through {
-            EngineLocation::Local(engine) => (engine, Arc::new(ThisMachine::new(BOOT_DOCUMENT)), None),
-            EngineLocation::Remote(tunnel) => (Engine::at(tunnel.socket()), Arc::new(RemoteMachine), Some(tunnel)),
+            EngineLocation::Local(engine) => {
+                (engine, Arc::new(ThisMachine::new(BOOT_DOCUMENT)), None)
+            }
+            EngineLocation::Remote(tunnel) => (
+                Engine::at(tunnel.socket()),
+                Arc::new(RemoteMachine),
+                Some(tunnel),
+            ),
         };
-        let at = tunnel.as_ref().map_or_else(|| "this machine".to_owned(), |tunnel| tunnel.to().to_owned());
+        let at = tunnel.as_ref().map_or_else(
+            || "this machine".to_owned(),
+            |tunnel| tunnel.to().to_owned(),
+        );
         let silent = |why: String| match &tunnel {
             // The error names the local end of the tunnel, which means nothing to the operator.
             Some(tunnel) => {
@@ -81,7 +95,10 @@ impl Connection {
             None => OperatorError::new(codes::NO_MANAGER_ANSWERS, why)
                 .with_help("`docker info` must show a Swarm with a leader"),
         };
-        let identity = engine.identity(DOCKER_TIMEOUT).await.map_err(|error| silent(error.to_string()))?;
+        let identity = engine
+            .identity(DOCKER_TIMEOUT)
+            .await
+            .map_err(|error| silent(error.to_string()))?;
         let no_manager = |why: &str| {
             OperatorError::new(codes::NOT_A_MANAGER, format!("{at} {why}"))
                 .with_help("choose a manager of the cluster with `--via ssh://USER@MANAGER`")
@@ -89,12 +106,25 @@ impl Connection {
         if !identity.is_manager {
             return Err(no_manager("is not a Swarm manager"));
         }
-        let known = engine.clusters().await.map_err(|error| silent(error.to_string()))?;
-        let uid = match identity.uid.filter(|uid| known.contains(uid)).or_else(|| only(known)) {
+        let known = engine
+            .clusters()
+            .await
+            .map_err(|error| silent(error.to_string()))?;
+        let uid = match identity
+            .uid
+            .filter(|uid| known.contains(uid))
+            .or_else(|| only(known))
+        {
             Some(uid) => uid,
-            None => return Err(no_manager("is a manager of a Swarm that Kit did not create")),
+            None => {
+                return Err(no_manager(
+                    "is a manager of a Swarm that Kit did not create",
+                ));
+            }
         };
-        let unfit = |error: kit_swarm::InvalidUid| no_manager(&format!("has an invalid cluster state: {error}"));
+        let unfit = |error: kit_swarm::InvalidUid| {
+            no_manager(&format!("has an invalid cluster state: {error}"))
+        };
         let manager = ManagerEngine::without_service(engine, uid).map_err(unfit)?;
         let graph = committed(&manager).await.map_err(|error| match error.code {
             codes::NO_MANAGER_ANSWERS => silent(error.message),
@@ -103,14 +133,31 @@ impl Connection {
             ),
         })?;
         // A manager without the label of its member can answer, too.
-        let member = identity.address.unwrap_or_else(|| Address::from("this-manager"));
+        let member = identity
+            .address
+            .unwrap_or_else(|| Address::from("this-manager"));
         let managers = managers_of(&graph);
         if let Some(tunnel) = &tunnel {
-            tunnel.add_managers(managers.iter().filter(|(_, other)| **other != member).map(|(ip, _)| *ip).collect());
+            tunnel.add_managers(
+                managers
+                    .iter()
+                    .filter(|(_, other)| **other != member)
+                    .map(|(ip, _)| *ip)
+                    .collect(),
+            );
         }
-        let manager = Manager { member, engine: Arc::new(manager), host, peers: managers };
+        let manager = Manager {
+            member,
+            engine: Arc::new(manager),
+            host,
+            peers: managers,
+        };
         let (provider, directory, endpoints) = match tunnel {
-            None => (providers.for_manager(&graph.cluster), directory.to_owned(), Endpoints::OnManager(manager)),
+            None => (
+                providers.for_manager(&graph.cluster),
+                directory.to_owned(),
+                Endpoints::OnManager(manager),
+            ),
             Some(tunnel) => (
                 operator_provider(providers, &graph).map(|opened| opened.provider),
                 directory.join(file_name::of(&graph.cluster.name)),
@@ -118,13 +165,21 @@ impl Connection {
             ),
         };
         let provider = provider.unwrap_or_else(|error| Arc::new(UnavailableProvider(error)));
-        let connection = Self { cluster: graph.cluster.name, directory, provider, bootstrap: None, endpoints };
+        let connection = Self {
+            cluster: graph.cluster.name,
+            directory,
+            provider,
+            bootstrap: None,
+            endpoints,
+        };
         connection.must_be(wanted)?;
         Ok(connection)
     }
 
-    /// Opens the cluster of this machine, which must be one of its managers. Also returns the committed graph. If the Swarm does not answer,
-    /// the graph comes from the cache in `directory`, or from the files for the machine's first boot. `service` stops and starts `engine`.
+    /// Opens the cluster of this machine, which must be one of its managers. Also returns the
+    /// committed graph. If the Swarm does not answer, the graph comes from the cache in
+    /// `directory`, or from the files for the machine's first boot. `service` stops and starts
+    /// `engine`.
     ///
     /// # Errors
     /// If this machine is not a manager, or no graph is available yet: then try again.
@@ -138,16 +193,29 @@ impl Connection {
         let directory = directory.into();
         let boot = machine.read_boot_document()?;
         if !boot.manager {
-            let why = format!("this machine is {}, which is not a manager, so it runs no controller", boot.address);
+            let why = format!(
+                "this machine is {}, which is not a manager, so it runs no controller",
+                boot.address
+            );
             return Err(OperatorError::new(codes::NOT_A_MANAGER, why));
         }
-        let unfit = |error: kit_swarm::InvalidUid| OperatorError::new(codes::NOT_A_MANAGER, error.to_string());
+        let unfit = |error: kit_swarm::InvalidUid| {
+            OperatorError::new(codes::NOT_A_MANAGER, error.to_string())
+        };
         let manager = ManagerEngine::new(engine, boot.uid.clone(), service).map_err(unfit)?;
         let graph = match committed(&manager).await {
             Ok(graph) => graph,
-            Err(error) => match cached(&directory, &boot).await.or_else(|| machine.boot_revision(&boot.revision)) {
+            Err(error) => match cached(&directory, &boot)
+                .await
+                .or_else(|| machine.boot_revision(&boot.revision))
+            {
                 Some(graph) => graph,
-                None => return Err(OperatorError::new(codes::NO_MANAGER_ANSWERS, error.to_string())),
+                None => {
+                    return Err(OperatorError::new(
+                        codes::NO_MANAGER_ANSWERS,
+                        error.to_string(),
+                    ));
+                }
             },
         };
         let manager = Manager {
@@ -166,8 +234,9 @@ impl Connection {
         Ok((connection, graph))
     }
 
-    /// Prepares the controller of `machine`, whose connection this is, and returns the service that lets new machines join while it leads.
-    /// On the first manager, copies the first revision from the boot files: the controller writes it into the Swarm.
+    /// Prepares the controller of `machine`, whose connection this is, and returns the service that
+    /// lets new machines join while it leads. On the first manager, copies the first revision from
+    /// the boot files: the controller writes it into the Swarm.
     ///
     /// # Errors
     /// If the graph is invalid, a file cannot be written, or this machine is not a manager.
@@ -178,14 +247,25 @@ impl Connection {
         events: Arc<dyn EventSink>,
     ) -> Result<JoinService, OperatorError> {
         let Endpoints::OnManager(Manager { member, engine, .. }) = &self.endpoints else {
-            return Err(OperatorError::new(codes::NOT_A_MANAGER, "this machine is not a manager"));
+            return Err(OperatorError::new(
+                codes::NOT_A_MANAGER,
+                "this machine is not a manager",
+            ));
         };
         let boot = machine.read_boot_document()?;
         if let Some(first) = machine.boot_revision(&boot.revision).filter(|_| boot.seed) {
-            self.cache_first_revision(member, &Revision::of(&first)?).await?;
+            self.cache_first_revision(member, &Revision::of(&first)?)
+                .await?;
         }
         let (spec, directory) = (Revision::of(graph)?.spec, self.member_directory(member));
-        JoinService::new(machine, self.context_of(member), Arc::clone(engine), spec, &directory, events)
+        JoinService::new(
+            machine,
+            self.context_of(member),
+            Arc::clone(engine),
+            spec,
+            &directory,
+            events,
+        )
     }
 
     /// Checks the cluster's name.
@@ -200,18 +280,22 @@ impl Connection {
                     Endpoints::ThroughManager(_, tunnel) => tunnel.to(),
                     _ => "this machine",
                 };
-                let why = format!("{at} is a manager of cluster {}, not of {wanted}", self.cluster);
+                let why = format!(
+                    "{at} is a manager of cluster {}, not of {wanted}",
+                    self.cluster
+                );
                 Err(OperatorError::new(codes::NO_CLUSTER, why))
             }
         }
     }
 
     pub(super) fn context_through(&self, manager: &Manager, member: &Address) -> Context {
-        let (host, detector): (Arc<dyn Host>, Arc<dyn LeaderDetector>) = if self.manager() == Some(member) {
-            (Arc::clone(&manager.host), Arc::clone(&manager.engine) as _)
-        } else {
-            (Arc::new(UnreachableHost), Arc::new(UnreachableHost))
-        };
+        let (host, detector): (Arc<dyn Host>, Arc<dyn LeaderDetector>) =
+            if self.manager() == Some(member) {
+                (Arc::clone(&manager.host), Arc::clone(&manager.engine) as _)
+            } else {
+                (Arc::new(UnreachableHost), Arc::new(UnreachableHost))
+            };
         Context {
             cluster: self.cluster.clone(),
             provider: Arc::clone(&self.provider),
@@ -225,9 +309,16 @@ impl Connection {
 }
 
 fn managers_of(graph: &Graph) -> BTreeMap<IpAddr, Address> {
-    let Ok(spec) = Spec::from_graph(graph) else { return BTreeMap::new() };
-    let managers = spec.manager_group().into_iter().flat_map(|group| &group.members);
-    managers.filter_map(|address| Some((spec.members.get(address)?.ip?, address.clone()))).collect()
+    let Ok(spec) = Spec::from_graph(graph) else {
+        return BTreeMap::new();
+    };
+    let managers = spec
+        .manager_group()
+        .into_iter()
+        .flat_map(|group| &group.members);
+    managers
+        .filter_map(|address| Some((spec.members.get(address)?.ip?, address.clone())))
+        .collect()
 }
 
 fn only(mut known: Vec<ClusterUid>) -> Option<ClusterUid> {
@@ -239,18 +330,37 @@ async fn cached(directory: &Path, boot: &BootDocument) -> Option<Graph> {
     let place = directory.join("members").join(boot.address.as_str());
     // Opening a missing directory would create it.
     let state = StateDirectory::open(Some(place).filter(|place| place.exists())?).ok()?;
-    let cluster_state = state.cached_state().filter(|cluster_state| cluster_state.value.uid == boot.uid)?;
-    let bytes = state.revisions().revision(&cluster_state.value.revision).await.ok()?;
+    let cluster_state = state
+        .cached_state()
+        .filter(|cluster_state| cluster_state.value.uid == boot.uid)?;
+    let bytes = state
+        .revisions()
+        .revision(&cluster_state.value.revision)
+        .await
+        .ok()?;
     Graph::from_bytes(&bytes).ok()
 }
 
 /// Returns the committed graph.
 async fn committed(manager: &ManagerEngine) -> Result<Graph, OperatorError> {
-    let silent = |error: StoreError| OperatorError::new(codes::NO_MANAGER_ANSWERS, error.to_string());
-    let nothing = || silent(StoreError::Unavailable("the cluster state is missing from the Swarm".to_owned()));
-    let revision = manager.cluster_state().await.map_err(silent)?.ok_or_else(nothing)?.value.revision;
+    let silent =
+        |error: StoreError| OperatorError::new(codes::NO_MANAGER_ANSWERS, error.to_string());
+    let nothing = || {
+        silent(StoreError::Unavailable(
+            "the cluster state is missing from the Swarm".to_owned(),
+        ))
+    };
+    let revision = manager
+        .cluster_state()
+        .await
+        .map_err(silent)?
+        .ok_or_else(nothing)?
+        .value
+        .revision;
     match manager.revision(&revision).await {
-        Ok(bytes) => Graph::from_bytes(&bytes).map_err(|error| damaged(&revision, &error.to_string())),
+        Ok(bytes) => {
+            Graph::from_bytes(&bytes).map_err(|error| damaged(&revision, &error.to_string()))
+        }
         Err(StoreError::Corrupt(why)) => Err(damaged(&revision, &why)),
         Err(StoreError::NoRevision(_)) => Err(damaged(&revision, "the Swarm no longer has it")),
         Err(error) => Err(silent(error)),
@@ -303,7 +413,8 @@ impl Host for UnreachableHost {
     }
 }
 
-/// A provider that cannot be used on this machine. The cluster state and the revisions are still available.
+/// A provider that cannot be used on this machine. The cluster state and the revisions are still
+/// available.
 struct UnavailableProvider(OperatorError);
 
 impl UnavailableProvider {
@@ -318,27 +429,52 @@ impl Provider for UnavailableProvider {
         Err(self.provider_error())
     }
 
-    async fn claim_cluster(&self, _cluster: &str, _uid: ClusterUid) -> Result<ClusterClaim, ProviderError> {
+    async fn claim_cluster(
+        &self,
+        _cluster: &str,
+        _uid: ClusterUid,
+    ) -> Result<ClusterClaim, ProviderError> {
         Err(self.provider_error())
     }
 
-    async fn release_cluster(&self, _cluster: &str, _uid: &ClusterUid) -> Result<(), ProviderError> {
+    async fn release_cluster(
+        &self,
+        _cluster: &str,
+        _uid: &ClusterUid,
+    ) -> Result<(), ProviderError> {
         Err(self.provider_error())
     }
 
-    async fn list(&self, _uid: &ClusterUid, _ips: &[std::net::IpAddr]) -> Result<Inventory, ProviderError> {
+    async fn list(
+        &self,
+        _uid: &ClusterUid,
+        _ips: &[std::net::IpAddr],
+    ) -> Result<Inventory, ProviderError> {
         Err(self.provider_error())
     }
 
-    async fn send(&self, _uid: &ClusterUid, _call: &Call, _admission: kit_model::Admission<'_>) -> Outcome {
+    async fn send(
+        &self,
+        _uid: &ClusterUid,
+        _call: &Call,
+        _admission: kit_model::Admission<'_>,
+    ) -> Outcome {
         Outcome::NotSent(self.0.message.clone())
     }
 
-    async fn remove_resource(&self, _uid: &ClusterUid, _address: &Address) -> Result<(), ProviderError> {
+    async fn remove_resource(
+        &self,
+        _uid: &ClusterUid,
+        _address: &Address,
+    ) -> Result<(), ProviderError> {
         Err(self.provider_error())
     }
 
-    async fn remove_volume(&self, _uid: &ClusterUid, _volume: &kit_model::VolumeId) -> Result<(), ProviderError> {
+    async fn remove_volume(
+        &self,
+        _uid: &ClusterUid,
+        _volume: &kit_model::VolumeId,
+    ) -> Result<(), ProviderError> {
         Err(self.provider_error())
     }
 }

@@ -7,14 +7,17 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use kit_controller::{Context, spec_of};
 use kit_graph::Graph;
-use kit_model::{Address, BootDocument, BootReport, Host, HostState, MachineState, Now, Policy, StateStore as _};
+use kit_model::{
+    Address, BootDocument, BootReport, Host, HostState, MachineState, Now, Policy, StateStore as _,
+};
 use kit_sim::{CloudFault, Engine, SimCloud, SimFile, SimFileError, SimMember, SimSettings};
 use kit_system::clock::Clock;
 use kit_system::{OperatorError, atomic_file, codes, file_name, private_directory, random};
 
 use super::{Connection, Endpoints};
 
-/// Maximum speed of a simulated cloud, compared to a real one. A lease must still last much longer than writing a file.
+/// Maximum speed of a simulated cloud, compared to a real one. A lease must still last much longer
+/// than writing a file.
 pub const MAX_PACE: u32 = 20;
 
 /// The provider's type in a graph.
@@ -53,13 +56,16 @@ pub fn check_pace(graph: &Graph, clouds: &Path, pace: u32) -> Result<(), Operato
     }
     Err(OperatorError::new(
         codes::SIM_REFUSED,
-        format!("the simulated cloud of {} already has --pace {known}", graph.cluster.name),
+        format!(
+            "the simulated cloud of {} already has --pace {known}",
+            graph.cluster.name
+        ),
     )
     .with_help("the pace cannot be changed later; leave out `--pace`"))
 }
 
-/// Sets the speed of the simulated cloud of `graph` and its controllers, compared to a real one. Only possible before it is created: controllers with
-/// different lease times would not be safe.
+/// Sets the speed of the simulated cloud of `graph` and its controllers, compared to a real one.
+/// Only possible before it is created: controllers with different lease times would not be safe.
 ///
 /// # Errors
 /// If the cloud exists with another speed, or the directory cannot be written.
@@ -72,12 +78,22 @@ pub fn set_pace(graph: &Graph, clouds: &Path, pace: u32) -> Result<(), OperatorE
     let path = directory.join("pace");
     private_directory::create(&directory)
         .and_then(|()| atomic_file::replace(&path, pace.clamp(1, MAX_PACE).to_string().as_bytes()))
-        .map_err(|error| OperatorError::new(codes::STATE_UNREADABLE, format!("{}: {error}", path.display())))
+        .map_err(|error| {
+            OperatorError::new(
+                codes::STATE_UNREADABLE,
+                format!("{}: {error}", path.display()),
+            )
+        })
 }
 
 fn pace_in(directory: &Path) -> Result<u32, OperatorError> {
     let path = directory.join("pace");
-    let unreadable = |why: String| OperatorError::new(codes::STATE_UNREADABLE, format!("{}: {why}", path.display()));
+    let unreadable = |why: String| {
+        OperatorError::new(
+            codes::STATE_UNREADABLE,
+            format!("{}: {why}", path.display()),
+        )
+    };
     match atomic_file::read_limited(&path, 16).map_err(|error| unreadable(error.to_string()))? {
         None => Ok(1),
         Some(bytes) => std::str::from_utf8(&bytes)
@@ -117,12 +133,17 @@ fn policy_at(pace: u32) -> Policy {
 }
 
 fn unusable(error: &SimFileError) -> OperatorError {
-    let code = if matches!(error, SimFileError::Missing(_)) { codes::NO_CLUSTER } else { codes::STATE_UNREADABLE };
+    let code = if matches!(error, SimFileError::Missing(_)) {
+        codes::NO_CLUSTER
+    } else {
+        codes::STATE_UNREADABLE
+    };
     OperatorError::new(code, error.to_string())
 }
 
 impl SimulatedCloud {
-    /// Returns the cloud of `graph`. `clouds` is the directory for simulated clouds. Creates a missing one.
+    /// Returns the cloud of `graph`. `clouds` is the directory for simulated clouds. Creates a
+    /// missing one.
     ///
     /// # Errors
     /// If the simulated cloud cannot be read or written.
@@ -136,13 +157,24 @@ impl SimulatedCloud {
         let pace = pace_in(&directory)?;
         settings.scale(1, u64::from(pace));
         let seed = random::bytes().map(u64::from_le_bytes).map_err(|error| {
-            OperatorError::new(codes::STATE_UNREADABLE, format!("cannot get a random seed: {error}"))
+            OperatorError::new(
+                codes::STATE_UNREADABLE,
+                format!("cannot get a random seed: {error}"),
+            )
         })?;
         private_directory::create(&directory).map_err(|error| {
-            OperatorError::new(codes::STATE_UNREADABLE, format!("{}: {error}", directory.display()))
+            OperatorError::new(
+                codes::STATE_UNREADABLE,
+                format!("{}: {error}", directory.display()),
+            )
         })?;
         let file = SimFile::open(&directory, settings, seed).map_err(|error| unusable(&error))?;
-        Ok(SimulatedCloud { cluster: graph.cluster.name.clone(), directory, file, policy: policy_at(pace) })
+        Ok(SimulatedCloud {
+            cluster: graph.cluster.name.clone(),
+            directory,
+            file,
+            policy: policy_at(pace),
+        })
     }
 
     /// Returns the cloud of an existing simulated cluster.
@@ -153,13 +185,22 @@ impl SimulatedCloud {
         let directory = clouds.join(file_name::of(name));
         let pace = pace_in(&directory)?;
         let file = SimFile::open_existing(&directory).map_err(|error| unusable(&error))?;
-        Ok(SimulatedCloud { cluster: name.to_owned(), directory, file, policy: policy_at(pace) })
+        Ok(SimulatedCloud {
+            cluster: name.to_owned(),
+            directory,
+            file,
+            policy: policy_at(pace),
+        })
     }
 
     /// Returns the operator's connection to it.
     #[must_use]
     pub fn connection(self) -> Connection {
-        let (cluster, directory, provider) = (self.cluster.clone(), self.directory.clone(), self.file.provider());
+        let (cluster, directory, provider) = (
+            self.cluster.clone(),
+            self.directory.clone(),
+            self.file.provider(),
+        );
         Connection {
             cluster,
             directory,
@@ -178,7 +219,9 @@ impl SimulatedCloud {
             swarm: Arc::clone(&on_member) as _,
             store: Arc::clone(&on_member) as _,
             host: Arc::new(SimulatedHost { on_member }),
-            clock: Arc::new(SimulatedClock { file: self.file.clone() }),
+            clock: Arc::new(SimulatedClock {
+                file: self.file.clone(),
+            }),
         }
     }
 }
@@ -208,7 +251,10 @@ impl Host for SimulatedHost {
 
     async fn boot_reports(&self) -> Vec<(Address, BootReport)> {
         let findings = self.on_member.boot_reports().unwrap_or_default();
-        if findings.iter().any(|(_, found)| matches!(found, BootReport::Service(_))) {
+        if findings
+            .iter()
+            .any(|(_, found)| matches!(found, BootReport::Service(_)))
+        {
             self.order_services(&findings).await;
         }
         findings
@@ -216,13 +262,24 @@ impl Host for SimulatedHost {
 }
 
 impl SimulatedHost {
-    /// Lets the simulated machines of stateful services follow the orders of this leader, as its join service does for real ones.
+    /// Lets the simulated machines of stateful services follow the orders of this leader, as its
+    /// join service does for real ones.
     async fn order_services(&self, findings: &[(Address, BootReport)]) {
-        let Ok(Some(cluster_state)) = self.on_member.cluster_state().await else { return };
-        let Ok(bytes) = self.on_member.revision(&cluster_state.value.revision).await else { return };
-        let Ok(spec) = spec_of(&bytes, &cluster_state.value.revision) else { return };
+        let Ok(Some(cluster_state)) = self.on_member.cluster_state().await else {
+            return;
+        };
+        let Ok(bytes) = self.on_member.revision(&cluster_state.value.revision).await else {
+            return;
+        };
+        let Ok(spec) = spec_of(&bytes, &cluster_state.value.revision) else {
+            return;
+        };
         // After an error, the next observation tries again.
-        let _ = self.on_member.order_services(&kit_planner::memberships(&cluster_state.value, &spec, findings));
+        let _ = self.on_member.order_services(&kit_planner::memberships(
+            &cluster_state.value,
+            &spec,
+            findings,
+        ));
     }
 }
 
@@ -246,7 +303,9 @@ impl SimulatedCloud {
         self.file
             .with(|cloud| cloud.leader())
             .map_err(|error| unusable(&error))?
-            .ok_or_else(|| OperatorError::new(codes::SIM_REFUSED, "the simulated Swarm has no leader"))
+            .ok_or_else(|| {
+                OperatorError::new(codes::SIM_REFUSED, "the simulated Swarm has no leader")
+            })
     }
 
     fn inflict(&self, fault: &CloudFault) -> Result<(), OperatorError> {
@@ -264,7 +323,11 @@ impl SimulatedCloud {
     ///
     /// # Errors
     /// If the machine does not exist, or its state does not allow this fault.
-    pub fn inject(&self, text: &str, fault: impl FnOnce(Address) -> CloudFault) -> Result<Address, OperatorError> {
+    pub fn inject(
+        &self,
+        text: &str,
+        fault: impl FnOnce(Address) -> CloudFault,
+    ) -> Result<Address, OperatorError> {
         let address = self.resolve_address(text)?;
         self.inflict(&fault(address.clone()))?;
         Ok(address)
@@ -274,14 +337,23 @@ impl SimulatedCloud {
     ///
     /// # Errors
     /// If it has no IP address, or the address does not allow this fault.
-    pub fn inject_at_ip(&self, text: &str, fault: impl FnOnce(IpAddr) -> CloudFault) -> Result<IpAddr, OperatorError> {
+    pub fn inject_at_ip(
+        &self,
+        text: &str,
+        fault: impl FnOnce(IpAddr) -> CloudFault,
+    ) -> Result<IpAddr, OperatorError> {
         let ip = match text.parse() {
             Ok(ip) => ip,
             Err(_) => {
                 let address = self.resolve_address(text)?;
                 let ip = self
                     .file
-                    .with(|cloud| cloud.machines_at(&address).last().and_then(|machine| machine.ip))
+                    .with(|cloud| {
+                        cloud
+                            .machines_at(&address)
+                            .last()
+                            .and_then(|machine| machine.ip)
+                    })
                     .map_err(|error| unusable(&error))?;
                 ip.ok_or_else(|| {
                     OperatorError::new(
@@ -295,12 +367,15 @@ impl SimulatedCloud {
         Ok(ip)
     }
 
-    /// Describes the simulated cloud for the operator. Includes terminated machines only with `all`.
+    /// Describes the simulated cloud for the operator. Includes terminated machines only with
+    /// `all`.
     ///
     /// # Errors
     /// If it cannot be read.
     pub fn truth(&self, all: bool) -> Result<Vec<String>, OperatorError> {
-        self.file.with(|cloud| truth_of(cloud, all)).map_err(|error| unusable(&error))
+        self.file
+            .with(|cloud| truth_of(cloud, all))
+            .map_err(|error| unusable(&error))
     }
 
     /// Returns all addresses that a machine or volume in the simulated cloud ever had.
@@ -310,8 +385,12 @@ impl SimulatedCloud {
     pub fn addresses(&self) -> Result<std::collections::BTreeSet<Address>, OperatorError> {
         self.file
             .with(|cloud| {
-                let machines = cloud.machines().map(|machine| machine.ownership.address.clone());
-                let volumes = cloud.volumes().map(|volume| volume.ownership.address.clone());
+                let machines = cloud
+                    .machines()
+                    .map(|machine| machine.ownership.address.clone());
+                let volumes = cloud
+                    .volumes()
+                    .map(|volume| volume.ownership.address.clone());
                 machines.chain(volumes).collect()
             })
             .map_err(|error| unusable(&error))
@@ -320,10 +399,16 @@ impl SimulatedCloud {
 
 fn truth_of(cloud: &SimCloud, all: bool) -> Vec<String> {
     let mut lines = Vec::new();
-    let leader = cloud.leader().map_or_else(|| "none".to_owned(), |leader| leader.to_string());
+    let leader = cloud
+        .leader()
+        .map_or_else(|| "none".to_owned(), |leader| leader.to_string());
     let voters = cloud.voters();
     let healthy = voters.iter().filter(|voter| voter.healthy).count();
-    lines.push(format!("leader: {leader}; managers: {healthy} of {} ready, {} needed", voters.len(), cloud.majority()));
+    lines.push(format!(
+        "leader: {leader}; managers: {healthy} of {} ready, {} needed",
+        voters.len(),
+        cloud.majority()
+    ));
     let mut gone = 0;
     for machine in cloud.machines() {
         if machine.state.is_terminal() && !all {
@@ -331,8 +416,15 @@ fn truth_of(cloud: &SimCloud, all: bool) -> Vec<String> {
             continue;
         }
         let state = kit_planner::machine_state(machine.state);
-        let ip = machine.ip.map_or_else(|| "-".to_owned(), |ip| ip.to_string());
-        let mut line = format!("{:<14} {:<16} {} {state}", machine.ownership.address.as_str(), ip, machine.id);
+        let ip = machine
+            .ip
+            .map_or_else(|| "-".to_owned(), |ip| ip.to_string());
+        let mut line = format!(
+            "{:<14} {:<16} {} {state}",
+            machine.ownership.address.as_str(),
+            ip,
+            machine.id
+        );
         if machine.frozen {
             line.push_str(", frozen");
         }
@@ -352,9 +444,15 @@ fn truth_of(cloud: &SimCloud, all: bool) -> Vec<String> {
         lines.push(format!("{gone} terminated machines (shown with --all)"));
     }
     for volume in cloud.volumes() {
-        let holder =
-            cloud.holder_of(volume).map_or_else(|| "not attached".to_owned(), |holder| format!("attached to {holder}"));
-        lines.push(format!("{:<14} {} {holder}", volume.ownership.address.as_str(), volume.id));
+        let holder = cloud.holder_of(volume).map_or_else(
+            || "not attached".to_owned(),
+            |holder| format!("attached to {holder}"),
+        );
+        lines.push(format!(
+            "{:<14} {} {holder}",
+            volume.ownership.address.as_str(),
+            volume.id
+        ));
     }
     lines
 }

@@ -11,38 +11,57 @@ use super::direct::MemberMachine;
 use super::{Connection, Endpoints};
 
 impl Connection {
-    /// Returns the cluster's key from its Swarm. None if it is not stored there, or this route does not lead there.
+    /// Returns the cluster's key from its Swarm. None if it is not stored there, or this route does
+    /// not lead there.
     ///
     /// # Errors
     /// If the Swarm does not answer.
     pub async fn swarm_key(&self) -> Result<Option<ClusterKey>, OperatorError> {
-        Ok(self.ask_a_manager(|manager| async move { manager.key().await }).await?.flatten())
+        Ok(self
+            .ask_a_manager(|manager| async move { manager.key().await })
+            .await?
+            .flatten())
     }
 
     /// Stores the cluster's key in its Swarm, if this route leads there.
     ///
     /// # Errors
-    /// If the Swarm does not answer, or has another key. Fingerprints that were computed with this one are then invalid.
+    /// If the Swarm does not answer, or has another key. Fingerprints that were computed with this
+    /// one are then invalid.
     pub async fn store_swarm_key(&self, key: &ClusterKey) -> Result<(), OperatorError> {
-        if self.ask_a_manager(|manager| async move { manager.store_key(key).await }).await? != Some(false) {
+        if self
+            .ask_a_manager(|manager| async move { manager.store_key(key).await })
+            .await?
+            != Some(false)
+        {
             return Ok(());
         }
-        let why = format!("the Swarm of {} already has another key for its secrets", self.cluster);
+        let why = format!(
+            "the Swarm of {} already has another key for its secrets",
+            self.cluster
+        );
         Err(OperatorError::new(codes::CHANGE_REFUSED, why)
             .with_help("run the command again; it then uses the key of the Swarm"))
     }
 
-    /// Stores secrets in the Swarm, by fingerprint. Returns those of `needed` that are in neither `secrets` nor the Swarm.
+    /// Stores secrets in the Swarm, by fingerprint. Returns those of `needed` that are in neither
+    /// `secrets` nor the Swarm.
     ///
     /// # Errors
     /// If the Swarm does not answer.
-    pub async fn store_secrets(&self, secrets: &Secrets, needed: &[String]) -> Result<Vec<String>, OperatorError> {
-        let missing = self.ask_a_manager(|manager| async move { manager.store_secrets(secrets, needed).await }).await?;
+    pub async fn store_secrets(
+        &self,
+        secrets: &Secrets,
+        needed: &[String],
+    ) -> Result<Vec<String>, OperatorError> {
+        let missing = self
+            .ask_a_manager(|manager| async move { manager.store_secrets(secrets, needed).await })
+            .await?;
         Ok(missing.unwrap_or_default())
     }
 
-    /// Sends a request to one manager after another until one answers. None if the Swarm is not initialized yet, or this route does not
-    /// lead to a real one.
+    /// Sends a request to one manager after another until one answers. None if the Swarm is not
+    /// initialized yet, or this route does not lead to a real one.
     async fn ask_a_manager<T, Answer: Future<Output = Result<T, StoreError>>>(
         &self,
         ask: impl Fn(Arc<ManagerEngine>) -> Answer,
@@ -51,25 +70,42 @@ impl Connection {
             Endpoints::Simulated(_) | Endpoints::ProviderOnly { .. } => return Ok(None),
             Endpoints::OnManager(manager) | Endpoints::ThroughManager(manager, _) => {
                 let answer = ask(Arc::clone(&manager.engine)).await;
-                return answer
-                    .map(Some)
-                    .map_err(|error| OperatorError::new(codes::NO_MANAGER_ANSWERS, error.to_string()));
+                return answer.map(Some).map_err(|error| {
+                    OperatorError::new(codes::NO_MANAGER_ANSWERS, error.to_string())
+                });
             }
             Endpoints::Direct(machines) => machines,
         };
         let (provider, cluster) = (&self.provider, &self.cluster);
-        let silent = |error: ProviderError| OperatorError::new(codes::PROVIDER_SILENT, error.to_string());
-        let Some(cluster_claim) = provider.cluster_claim(cluster).await.map_err(silent)? else { return Ok(None) };
-        let inventory = provider.list(&cluster_claim.uid, &[]).await.map_err(silent)?;
+        let silent =
+            |error: ProviderError| OperatorError::new(codes::PROVIDER_SILENT, error.to_string());
+        let Some(cluster_claim) = provider.cluster_claim(cluster).await.map_err(silent)? else {
+            return Ok(None);
+        };
+        let inventory = provider
+            .list(&cluster_claim.uid, &[])
+            .await
+            .map_err(silent)?;
         if !kit_planner::is_formed(&inventory) {
             return Ok(None);
         }
         let mut errors = Vec::new();
         // Slots are workers, which do not have the cluster state.
-        let running = inventory.machines.iter().filter(|machine| machine.state == MachineState::Running);
-        for member in running.map(|machine| &machine.ownership.address).filter(|address| address.slot().is_none()) {
-            let answer = match MemberMachine::new(self, member, Ok(Arc::clone(machines))).manager().await {
-                Ok(manager) => ask(Arc::new(manager)).await.map_err(|error| error.to_string()),
+        let running = inventory
+            .machines
+            .iter()
+            .filter(|machine| machine.state == MachineState::Running);
+        for member in running
+            .map(|machine| &machine.ownership.address)
+            .filter(|address| address.slot().is_none())
+        {
+            let answer = match MemberMachine::new(self, member, Ok(Arc::clone(machines)))
+                .manager()
+                .await
+            {
+                Ok(manager) => ask(Arc::new(manager))
+                    .await
+                    .map_err(|error| error.to_string()),
                 Err(why) => Err(why),
             };
             match answer {

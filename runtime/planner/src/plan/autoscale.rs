@@ -1,4 +1,5 @@
-//! The count of groups with a range. The hook only proposes a number: bounds, cool-down and budget are decided here.
+//! The count of groups with a range. The hook only proposes a number: bounds, cool-down and budget
+//! are decided here.
 
 use kit_model::{Address, Autoscale, Condition, GroupSpec, HOOK_TIMEOUT_MS, Scaling};
 
@@ -20,50 +21,83 @@ impl<'s> Planner<'s> {
     fn next_scaling(&mut self, group: &'s GroupSpec, autoscale: &Autoscale) -> Scaling {
         let now_ms = self.input.now.wall_ms;
         let Some(recorded) = self.input.state.scaling.get(&group.name) else {
-            return Scaling { count: group.count, changed_wall_ms: None };
+            return Scaling {
+                count: group.count,
+                changed_wall_ms: None,
+            };
         };
         // The clock of an earlier leader may have been ahead.
         let changed_wall_ms = recorded.changed_wall_ms.map(|at_ms| at_ms.min(now_ms));
-        let current = Scaling { count: group.count, changed_wall_ms };
+        let current = Scaling {
+            count: group.count,
+            changed_wall_ms,
+        };
         let count = match self.wanted_count(group, autoscale) {
             Some(_) if autoscale.cooldown_left_ms(&current, now_ms) > 0 => group.count,
-            Some(wanted) if wanted < group.count => wanted.max(group.count.saturating_sub(self.removable(group))),
+            Some(wanted) if wanted < group.count => {
+                wanted.max(group.count.saturating_sub(self.removable(group)))
+            }
             wanted => wanted.unwrap_or(group.count),
         };
-        if count == group.count { current } else { Scaling { count, changed_wall_ms: Some(now_ms) } }
+        if count == group.count {
+            current
+        } else {
+            Scaling {
+                count,
+                changed_wall_ms: Some(now_ms),
+            }
+        }
     }
 
-    /// Returns the hook's last answer within the bounds, if it is recent and for the current count. Reports its error.
+    /// Returns the hook's last answer within the bounds, if it is recent and for the current count.
+    /// Reports its error.
     fn wanted_count(&mut self, group: &GroupSpec, autoscale: &Autoscale) -> Option<u32> {
         let input = self.input;
-        let answer = input.reconcile_state.hook_answer(&group.name, &input.spec.revision)?;
-        let is_recent = input.now.since(answer.at_ms) <= autoscale.interval_ms.saturating_add(HOOK_TIMEOUT_MS);
+        let answer = input
+            .reconcile_state
+            .hook_answer(&group.name, &input.spec.revision)?;
+        let is_recent =
+            input.now.since(answer.at_ms) <= autoscale.interval_ms.saturating_add(HOOK_TIMEOUT_MS);
         match &answer.wanted {
             // A command such as `echo $((KIT_COUNT + 1))` must not count twice.
-            Ok(wanted) => (is_recent && answer.count == group.count).then(|| autoscale.limit(*wanted)),
+            Ok(wanted) => {
+                (is_recent && answer.count == group.count).then(|| autoscale.limit(*wanted))
+            }
             Err(why) => {
-                self.wait(Some(&Address::from(group.name.as_str())), Condition::HookFailed { why: why.clone() });
+                self.wait(
+                    Some(&Address::from(group.name.as_str())),
+                    Condition::HookFailed { why: why.clone() },
+                );
                 None
             }
         }
     }
 
-    /// Number of machines that may be removed now: none during another change of the group, else what is left of `max_unavailable`.
+    /// Number of machines that may be removed now: none during another change of the group, else
+    /// what is left of `max_unavailable`.
     fn removable(&self, group: &GroupSpec) -> u32 {
         let (observed, state) = (&self.input.observed, self.next_state.state());
         let is_left = |address: &&Address| {
             let member = observed.member(address);
-            address.group() == group.name && (member.live().next().is_some() || !member.nodes.is_empty())
+            address.group() == group.name
+                && (member.live().next().is_some() || !member.nodes.is_empty())
         };
-        let is_changing = state.operations.keys().any(|address| address.group() == group.name)
+        let is_changing = state
+            .operations
+            .keys()
+            .any(|address| address.group() == group.name)
             || state.batches.iter().any(|batch| batch.group == group.name)
             || observed.removed.iter().any(is_left);
         if is_changing || !self.input.inventory.complete {
             return 0;
         }
         let allowed = group.max_unavailable.of(group.count);
-        let staying = group.addresses().take(group.count.saturating_sub(allowed) as usize);
-        let unavailable = staying.filter(|address| !observed.is_healthy(address)).count();
+        let staying = group
+            .addresses()
+            .take(group.count.saturating_sub(allowed) as usize);
+        let unavailable = staying
+            .filter(|address| !observed.is_healthy(address))
+            .count();
         allowed.saturating_sub(u32::try_from(unavailable).unwrap_or(u32::MAX))
     }
 }

@@ -1,9 +1,11 @@
-//! Second volume of a worker, with its own address: `database.db/data`. It has no Swarm state, so the node stays the same if it is replaced.
+//! Second volume of a worker, with its own address: `database.db/data`. It has no Swarm state, so
+//! the node stays the same if it is replaced.
 
 use std::sync::Arc;
 
 use kit_model::{
-    Action, Address, Approval, Condition, GroupSpec, Machine, Operation, Spec, Token, VolumeSource, VolumeSpec,
+    Action, Address, Approval, Condition, GroupSpec, Machine, Operation, Spec, Token, VolumeSource,
+    VolumeSpec,
 };
 
 use super::{MemberContext, Planner, StepResult};
@@ -19,7 +21,9 @@ impl<'s> Planner<'s> {
     ) -> StepResult<bool> {
         let address = &wanted.address;
         let Some(volume) = self.input.observed.member(address).volume() else {
-            return self.create_data_volume(it, wanted, operation).map(|()| false);
+            return self
+                .create_data_volume(it, wanted, operation)
+                .map(|()| false);
         };
         if !self.free_volume(it, volume)? {
             return Ok(false);
@@ -29,11 +33,19 @@ impl<'s> Planner<'s> {
             // A machine may exist that expects this volume.
             _ if operation.request_hash.is_some() => return Ok(true),
             Some((source, after)) => !source.is_restored(volume, after),
-            None if self.is_approved(&approval) => volume.ownership.generation < operation.generation,
+            None if self.is_approved(&approval) => {
+                volume.ownership.generation < operation.generation
+            }
             None => return Ok(true),
         };
         if is_former {
-            self.add_step(&it.address, Action::RetireVolume { volume: volume.id.clone() }, "an operator replaces it")?;
+            self.add_step(
+                &it.address,
+                Action::RetireVolume {
+                    volume: volume.id.clone(),
+                },
+                "an operator replaces it",
+            )?;
             return Ok(false);
         }
         self.next_state.end_order(address);
@@ -41,7 +53,8 @@ impl<'s> Planner<'s> {
         Ok(true)
     }
 
-    /// Creates the first data volume of a member. Another one needs an operator's approval or a snapshot.
+    /// Creates the first data volume of a member. Another one needs an operator's approval or a
+    /// snapshot.
     fn create_data_volume(
         &mut self,
         it: &MemberContext<'s>,
@@ -53,22 +66,51 @@ impl<'s> Planner<'s> {
         let restore = self.restore_order(address);
         // Also after Kit retired the former one: an earlier leader may have created its successor.
         input.check_absence(input.reconcile_state.volume_absence(address))?;
-        let is_approved = restore.is_some() || self.is_approved(&Approval::ReplaceVolume(address.clone()));
+        let is_approved =
+            restore.is_some() || self.is_approved(&Approval::ReplaceVolume(address.clone()));
         if !is_approved && self.had_data_volume(it, wanted) {
-            self.wait(Some(address), Condition::VolumeDeleted { has_snapshots: wanted.snapshots.is_some() });
-            return Err(Condition::DependsOn { address: address.clone() });
+            self.wait(
+                Some(address),
+                Condition::VolumeDeleted {
+                    has_snapshots: wanted.snapshots.is_some(),
+                },
+            );
+            return Err(Condition::DependsOn {
+                address: address.clone(),
+            });
         }
-        if operation.request_hash.is_some() || restore.as_ref().is_some_and(|(_, after)| operation.generation < *after)
+        if operation.request_hash.is_some()
+            || restore
+                .as_ref()
+                .is_some_and(|(_, after)| operation.generation < *after)
         {
             // The tokens of this generation belong to the former volume.
             return match self.confirmation_wait_ms(it) {
-                0 => self.next_state.start(&it.address, operation.kind, &operation.revision, 0, input.policy),
-                left_ms => Err(Condition::OutcomeUnknown { what: "create volume".to_owned(), left_ms }),
+                0 => self.next_state.start(
+                    &it.address,
+                    operation.kind,
+                    &operation.revision,
+                    0,
+                    input.policy,
+                ),
+                left_ms => Err(Condition::OutcomeUnknown {
+                    what: "create volume".to_owned(),
+                    left_ms,
+                }),
             };
         }
         let token = Token::of_volume(&input.state.uid, address, operation.generation);
-        if input.reconcile_state.retries.is_lost(&it.address, &token, input.inventory.at) {
-            return self.count_failure(it, operation, "the provider does not list the new data volume", None);
+        if input
+            .reconcile_state
+            .retries
+            .is_lost(&it.address, &token, input.inventory.at)
+        {
+            return self.count_failure(
+                it,
+                operation,
+                "the provider does not list the new data volume",
+                None,
+            );
         }
         let source = restore.map(|(source, _)| source);
         let action = Action::CreateVolume {
@@ -86,31 +128,80 @@ impl<'s> Planner<'s> {
     /// True if a former machine of the member had a data volume.
     fn had_data_volume(&self, it: &MemberContext<'s>, wanted: &VolumeSpec<'_>) -> bool {
         let input = self.input;
-        let last_good = input.state.last_good.get(&it.group.name).and_then(|revision| input.specs.get(revision));
-        it.observed.machines.iter().any(|machine| machine.ownership.content == wanted.member.content)
-            || last_good.map_or(!it.observed.nodes.is_empty(), |spec| spec.volume(&wanted.address).is_some())
+        let last_good = input
+            .state
+            .last_good
+            .get(&it.group.name)
+            .and_then(|revision| input.specs.get(revision));
+        it.observed
+            .machines
+            .iter()
+            .any(|machine| machine.ownership.content == wanted.member.content)
+            || last_good.map_or(!it.observed.nodes.is_empty(), |spec| {
+                spec.volume(&wanted.address).is_some()
+            })
     }
 
-    /// True if the member uses a data volume that a machine of the `former` revision would not mount there.
-    pub(super) fn needs_new_data_volume(&self, group: &GroupSpec, address: &Address, former: &Spec) -> bool {
-        let Some(wanted) = self.input.spec.members.get(address).and_then(|it| it.data_volume()) else { return false };
+    /// True if the member uses a data volume that a machine of the `former` revision would not
+    /// mount there.
+    pub(super) fn needs_new_data_volume(
+        &self,
+        group: &GroupSpec,
+        address: &Address,
+        former: &Spec,
+    ) -> bool {
+        let Some(wanted) = self
+            .input
+            .spec
+            .members
+            .get(address)
+            .and_then(|it| it.data_volume())
+        else {
+            return false;
+        };
         let mount = wanted.properties.get("mount");
-        let is_in_use = self.input.observed.member(&wanted.address).volume().is_some()
-            && self.stopped_update(group).is_none_or(|stopped| stopped.because != *address);
-        former.volume(&wanted.address).is_none_or(|before| before.properties.get("mount") != mount)
+        let is_in_use = self
+            .input
+            .observed
+            .member(&wanted.address)
+            .volume()
+            .is_some()
+            && self
+                .stopped_update(group)
+                .is_none_or(|stopped| stopped.because != *address);
+        former
+            .volume(&wanted.address)
+            .is_none_or(|before| before.properties.get("mount") != mount)
             && (is_in_use || self.restore_order(&wanted.address).is_some())
     }
 
-    /// Attaches the data volume to a running machine that was created with one. Returns false if nothing is left to do.
-    pub(super) fn attach_data_volume(&mut self, it: &MemberContext<'s>, machine: &Machine) -> StepResult<bool> {
+    /// Attaches the data volume to a running machine that was created with one. Returns false if
+    /// nothing is left to do.
+    pub(super) fn attach_data_volume(
+        &mut self,
+        it: &MemberContext<'s>,
+        machine: &Machine,
+    ) -> StepResult<bool> {
         let input = self.input;
-        let revision = input.state.operations.get(&it.address).map_or(&input.spec.revision, |it| &it.revision);
-        let member = input.specs.get(revision).and_then(|spec| spec.members.get(&it.address));
+        let revision = input
+            .state
+            .operations
+            .get(&it.address)
+            .map_or(&input.spec.revision, |it| &it.revision);
+        let member = input
+            .specs
+            .get(revision)
+            .and_then(|spec| spec.members.get(&it.address));
         let member = member.filter(|member| member.content == machine.ownership.content);
-        let Some(wanted) = member.and_then(|member| member.data_volume()) else { return Ok(false) };
+        let Some(wanted) = member.and_then(|member| member.data_volume()) else {
+            return Ok(false);
+        };
         // Without it, the machine does not start Docker and is replaced.
-        let Some(volume) = input.observed.member(&wanted.address).volume() else { return Ok(false) };
-        let Some((action, why)) = repair::volume_step(volume, Some(machine), input.inventory)? else {
+        let Some(volume) = input.observed.member(&wanted.address).volume() else {
+            return Ok(false);
+        };
+        let Some((action, why)) = repair::volume_step(volume, Some(machine), input.inventory)?
+        else {
             return Ok(false);
         };
         self.start_repair(&it.address)?;

@@ -1,28 +1,34 @@
-//! Moves the tasks off a node before its machine is terminated, and lets a node that stays take tasks again.
+//! Moves the tasks off a node before its machine is terminated, and lets a node that stays take
+//! tasks again.
 //!
-//! Docker stops a task of a drained node before it starts the next one. A service with [`kit_model::ORDER_LABEL`] leaves the node before
-//! that, in an order that lost no request with Docker Engine 28.5:
+//! Docker stops a task of a drained node before it starts the next one. A service with
+//! [`kit_model::ORDER_LABEL`] leaves the node before that, in an order that lost no request with
+//! Docker Engine 28.5:
 //!
 //! 1. The node is paused.
 //! 2. The service gets a constraint against the node, and the update order `start-first`.
 //! 3. Once it runs elsewhere, the node is drained.
-//! 4. The service gets its own settings back. If the node stays, that comes before the node is active again.
+//! 4. The service gets its own settings back. If the node stays, that comes before the node is
+//!    active again.
 //!
 //! A label of the service records step 2, so that any leader continues.
 
 use kit_model::{
-    Action, Address, Availability, Condition, GroupSpec, Machine, Node, NodeId, NodeState, OperationKind, Role,
-    ServiceChange,
+    Action, Address, Availability, Condition, GroupSpec, Machine, Node, NodeId, NodeState,
+    OperationKind, Role, ServiceChange,
 };
 
 use super::{MemberContext, Planner, StepResult};
 use crate::budget::ServiceHealth;
 
 impl<'s> Planner<'s> {
-    /// Drains the node of an update. Returns true once its tasks run elsewhere, and at once for a manager of a Swarm without services.
+    /// Drains the node of an update. Returns true once its tasks run elsewhere, and at once for a
+    /// manager of a Swarm without services.
     pub(super) fn drain_for_update(&mut self, it: &MemberContext<'s>) -> StepResult<bool> {
         let input = self.input;
-        let Some(node) = it.ready_node() else { return Ok(true) };
+        let Some(node) = it.ready_node() else {
+            return Ok(true);
+        };
         input.services()?;
         let operation = self.next_state.state().operations.get(&it.address);
         let is_draining = operation.is_some_and(|operation| operation.availability.is_some());
@@ -36,9 +42,15 @@ impl<'s> Planner<'s> {
         Ok(true)
     }
 
-    /// Drains a node within the budgets of services. Returns true once it has no tasks, or the drain time of `group` is over. An empty node
-    /// is drained too, so that it gets no task of another one.
-    pub(super) fn empty_node(&mut self, it: &MemberContext<'s>, node: &'s Node, group: &GroupSpec) -> StepResult<bool> {
+    /// Drains a node within the budgets of services. Returns true once it has no tasks, or the
+    /// drain time of `group` is over. An empty node is drained too, so that it gets no task of
+    /// another one.
+    pub(super) fn empty_node(
+        &mut self,
+        it: &MemberContext<'s>,
+        node: &'s Node,
+        group: &GroupSpec,
+    ) -> StepResult<bool> {
         if node.availability != Availability::Drain {
             self.confirm_wave(it, node)?;
             if !self.move_services(&it.address, node, group)? {
@@ -48,10 +60,21 @@ impl<'s> Planner<'s> {
         self.drain(&it.address, node, group.drain_ms)
     }
 
-    /// Drains a worker whose node has come back since its update failed, before its termination is requested again.
-    pub(super) fn drain_returned(&mut self, it: &MemberContext<'s>, machine: &Machine) -> StepResult<bool> {
-        let is_repair = self.input.state.intent(&it.address).is_some_and(|intent| intent.kind == OperationKind::Repair);
-        let has_returned = |node: &&Node| node.state == NodeState::Ready && it.group.role == Role::Worker && !is_repair;
+    /// Drains a worker whose node has come back since its update failed, before its termination is
+    /// requested again.
+    pub(super) fn drain_returned(
+        &mut self,
+        it: &MemberContext<'s>,
+        machine: &Machine,
+    ) -> StepResult<bool> {
+        let is_repair = self
+            .input
+            .state
+            .intent(&it.address)
+            .is_some_and(|intent| intent.kind == OperationKind::Repair);
+        let has_returned = |node: &&Node| {
+            node.state == NodeState::Ready && it.group.role == Role::Worker && !is_repair
+        };
         match it.observed.node_of(machine).filter(has_returned) {
             Some(node) => self.drain(&it.address, node, it.group.drain_ms),
             None => Ok(true),
@@ -59,9 +82,17 @@ impl<'s> Planner<'s> {
     }
 
     /// Drains a node. Returns true once its tasks have stopped, or the time is over.
-    pub(super) fn drain(&mut self, address: &Address, node: &Node, drain_ms: u64) -> StepResult<bool> {
+    pub(super) fn drain(
+        &mut self,
+        address: &Address,
+        node: &Node,
+        drain_ms: u64,
+    ) -> StepResult<bool> {
         let input = self.input;
-        let left_ms = input.timer(drain_ms, input.reconcile_state.draining_for(node, input.now));
+        let left_ms = input.timer(
+            drain_ms,
+            input.reconcile_state.draining_for(node, input.now),
+        );
         if node.availability == Availability::Drain {
             if left_ms == 0 {
                 return Ok(true);
@@ -79,41 +110,86 @@ impl<'s> Planner<'s> {
         }
     }
 
-    /// Pauses or drains a node. Its operation records the former availability, for the case that the node stays.
-    fn restrict(&mut self, address: &Address, node: &Node, availability: Availability, why: &str) -> StepResult {
+    /// Pauses or drains a node. Its operation records the former availability, for the case that
+    /// the node stays.
+    fn restrict(
+        &mut self,
+        address: &Address,
+        node: &Node,
+        availability: Availability,
+        why: &str,
+    ) -> StepResult {
         if self.next_state.state().wave_of(address).is_none() {
-            self.next_state.operation(address)?.availability.get_or_insert(node.availability);
+            self.next_state
+                .operation(address)?
+                .availability
+                .get_or_insert(node.availability);
         }
-        let action = Action::SetAvailability { node: node.id.clone(), version: node.version, availability };
+        let action = Action::SetAvailability {
+            node: node.id.clone(),
+            version: node.version,
+            availability,
+        };
         self.add_step(address, action, why)
     }
 
     /// Moves the services that start first off a node. Returns true once none is left.
-    fn move_services(&mut self, address: &Address, node: &Node, group: &GroupSpec) -> StepResult<bool> {
+    fn move_services(
+        &mut self,
+        address: &Address,
+        node: &Node,
+        group: &GroupSpec,
+    ) -> StepResult<bool> {
         let input = self.input;
-        let moving: Vec<&ServiceHealth<'_>> = input.services()?.iter().filter(|it| it.must_leave(&node.id)).collect();
-        let Some(first) = moving.first() else { return Ok(true) };
+        let moving: Vec<&ServiceHealth<'_>> = input
+            .services()?
+            .iter()
+            .filter(|it| it.must_leave(&node.id))
+            .collect();
+        let Some(first) = moving.first() else {
+            return Ok(true);
+        };
         if node.availability == Availability::Active {
-            let why = format!("service {} starts on another node first", first.service.name);
-            return self.restrict(address, node, Availability::Pause, &why).map(|()| false);
+            let why = format!(
+                "service {} starts on another node first",
+                first.service.name
+            );
+            return self
+                .restrict(address, node, Availability::Pause, &why)
+                .map(|()| false);
         }
-        let left_ms = input.timer(group.service_timeout_ms, input.reconcile_state.paused_for(node, input.now));
+        let left_ms = input.timer(
+            group.service_timeout_ms,
+            input.reconcile_state.paused_for(node, input.now),
+        );
         if left_ms == 0 {
             return Err(self.stop_disruptions(address, first.failed_move()));
         }
         // `kitc drain` may have begun the move.
         self.next_state.set_moving(true);
-        for service in moving.iter().map(|health| health.service).filter(|service| !service.is_leaving(&node.id)) {
+        for service in moving
+            .iter()
+            .map(|health| health.service)
+            .filter(|service| !service.is_leaving(&node.id))
+        {
             // Kit's settings would replace those of a rollout that the service's owner has started.
             if !service.is_updating || service.leaving.is_some() {
                 let action = service.action(ServiceChange::LeaveNode(node.id.clone()));
-                self.change_service(&service.address(), action, format!("it leaves {address} before the drain"));
+                self.change_service(
+                    &service.address(),
+                    action,
+                    format!("it leaves {address} before the drain"),
+                );
             }
         }
-        Err(Condition::MovingTasks { service: first.service.name.clone(), left_ms })
+        Err(Condition::MovingTasks {
+            service: first.service.name.clone(),
+            left_ms,
+        })
     }
 
-    /// Adds a request for a service, unless this plan has one. A second one would name an outdated version.
+    /// Adds a request for a service, unless this plan has one. A second one would name an outdated
+    /// version.
     fn change_service(&mut self, address: &Address, action: Action, why: String) {
         if !self.steps.iter().any(|step| step.address == *address) {
             let result = self.add_step(address, action, why);
@@ -132,21 +208,43 @@ impl<'s> Planner<'s> {
         let input = self.input;
         if input.state.guard.moving && node.availability == Availability::Pause {
             self.staying.insert(&node.id);
-            // On an active node, Docker would stop the task that the service's temporary constraint excludes.
-            if let Some(health) = input.services()?.iter().find(|health| health.service.is_leaving(&node.id)) {
-                return Err(Condition::RestoringService { service: health.service.name.clone() });
+            // On an active node, Docker would stop the task that the service's temporary constraint
+            // excludes.
+            if let Some(health) = input
+                .services()?
+                .iter()
+                .find(|health| health.service.is_leaving(&node.id))
+            {
+                return Err(Condition::RestoringService {
+                    service: health.service.name.clone(),
+                });
             }
         }
-        let action = Action::SetAvailability { node: node.id.clone(), version: node.version, availability };
+        let action = Action::SetAvailability {
+            node: node.id.clone(),
+            version: node.version,
+            availability,
+        };
         self.add_step(address, action, why)
     }
 
-    /// Restores the availability of a ready node that its operation has changed. Returns false if there is nothing to restore.
+    /// Restores the availability of a ready node that its operation has changed. Returns false if
+    /// there is nothing to restore.
     pub(super) fn undo_drain(&mut self, it: &MemberContext<'s>, why: &str) -> StepResult<bool> {
-        let former = self.input.state.operations.get(&it.address).and_then(|operation| operation.availability);
-        let Some(former) = former.filter(|former| *former != Availability::Drain) else { return Ok(false) };
-        let Some(node) = it.ready_nodes().find(|node| node.availability != former) else { return Ok(false) };
-        self.restore_availability(&it.address, node, former, why).map(|()| true)
+        let former = self
+            .input
+            .state
+            .operations
+            .get(&it.address)
+            .and_then(|operation| operation.availability);
+        let Some(former) = former.filter(|former| *former != Availability::Drain) else {
+            return Ok(false);
+        };
+        let Some(node) = it.ready_nodes().find(|node| node.availability != former) else {
+            return Ok(false);
+        };
+        self.restore_availability(&it.address, node, former, why)
+            .map(|()| true)
     }
 
     /// Gives each service its own settings back once it no longer leaves a node.
@@ -155,19 +253,33 @@ impl<'s> Planner<'s> {
         if !input.state.guard.moving {
             return;
         }
-        let Ok(services) = input.services() else { return };
+        let Ok(services) = input.services() else {
+            return;
+        };
         let mut is_restored = true;
         for service in services.iter().map(|health| health.service) {
             // Without any node, `kitc rebalance` has changed it, and restores it.
-            let Some(nodes) = service.leaving.as_ref().filter(|nodes| !nodes.is_empty()) else { continue };
+            let Some(nodes) = service.leaving.as_ref().filter(|nodes| !nodes.is_empty()) else {
+                continue;
+            };
             is_restored = false;
             if !nodes.iter().any(|node| self.waits_for_move(node)) {
                 let why = "Kit no longer moves its tasks".to_owned();
-                self.change_service(&service.address(), service.action(ServiceChange::Restore), why);
+                self.change_service(
+                    &service.address(),
+                    service.action(ServiceChange::Restore),
+                    why,
+                );
             }
         }
-        let is_changing = self.steps.iter().any(|step| matches!(step.action, Action::ChangeService { .. }));
-        let is_waiting = self.blocked.iter().any(|it| matches!(it.reason, Condition::MovingTasks { .. }));
+        let is_changing = self
+            .steps
+            .iter()
+            .any(|step| matches!(step.action, Action::ChangeService { .. }));
+        let is_waiting = self
+            .blocked
+            .iter()
+            .any(|it| matches!(it.reason, Condition::MovingTasks { .. }));
         if is_restored && !is_changing && !is_waiting && input.settle_left_ms() == 0 {
             self.next_state.set_moving(false);
         }
@@ -175,9 +287,14 @@ impl<'s> Planner<'s> {
 
     /// True if an open operation has paused this node, and still wants to drain it.
     fn waits_for_move(&self, id: &NodeId) -> bool {
-        let Some(node) = self.input.swarm.nodes.iter().find(|node| node.id == *id) else { return false };
+        let Some(node) = self.input.swarm.nodes.iter().find(|node| node.id == *id) else {
+            return false;
+        };
         node.availability == Availability::Pause
             && !self.staying.contains(id)
-            && node.address.as_ref().is_some_and(|address| self.input.state.intent(address).is_some())
+            && node
+                .address
+                .as_ref()
+                .is_some_and(|address| self.input.state.intent(address).is_some())
     }
 }

@@ -1,4 +1,5 @@
-//! Hosts that do not answer. Kit did not create them and cannot replace them; it can only run their power command.
+//! Hosts that do not answer. Kit did not create them and cannot replace them; it can only run their
+//! power command.
 
 use kit_model::{Action, Condition, Machine, OperationKind};
 
@@ -6,7 +7,8 @@ use super::{MemberContext, Planner, RESERVED_OPERATIONS, StepResult};
 use crate::reconcile_state::Reboot;
 
 impl<'s> Planner<'s> {
-    /// Runs the power command of a host after its node was down for the grace period. `why` is the error of the connection.
+    /// Runs the power command of a host after its node was down for the grace period. `why` is the
+    /// error of the connection.
     pub(super) fn restart_host(
         &mut self,
         it: &MemberContext<'s>,
@@ -15,13 +17,22 @@ impl<'s> Planner<'s> {
         has_power: bool,
     ) -> StepResult {
         let (input, address) = (self.input, &it.address);
-        let waits = |is_restarted, left_ms| Condition::HostRestarts { why: why.to_owned(), is_restarted, left_ms };
-        let stays = |because: &str| Condition::HostUnreachable { why: why.to_owned(), because: because.to_owned() };
+        let waits = |is_restarted, left_ms| Condition::HostRestarts {
+            why: why.to_owned(),
+            is_restarted,
+            left_ms,
+        };
+        let stays = |because: &str| Condition::HostUnreachable {
+            why: why.to_owned(),
+            because: because.to_owned(),
+        };
         if let Some(operation) = self.next_state.state().operation(address) {
             let open_ms = input.reconcile_state.operation_for(address, input.now);
             let boot_ms = it.group.at_least_start_timeout(input.policy.host_boot_ms);
             let failure = match input.reconcile_state.reboot(address, input.now) {
-                _ if !operation.rebooted && input.timer(input.policy.start_timeout_ms(it.group), open_ms) > 0 => {
+                _ if !operation.rebooted
+                    && input.timer(input.policy.start_timeout_ms(it.group), open_ms) > 0 =>
+                {
                     return Err(stays("Kit continues its work on the host when it answers"));
                 }
                 (Reboot::Done, since_ms) if since_ms < boot_ms => {
@@ -35,7 +46,8 @@ impl<'s> Planner<'s> {
                 }
                 (Reboot::Unsent, _) => None,
             };
-            // Other members must not wait for it. A drained node keeps its operation, which restores its availability.
+            // Other members must not wait for it. A drained node keeps its operation, which
+            // restores its availability.
             if operation.availability.is_some() {
                 return Err(stays("restart it, or remove it from the file"));
             }
@@ -48,31 +60,59 @@ impl<'s> Planner<'s> {
         let grace_left_ms = input.timer(it.group.grace_ms, down_ms);
         let is_unknown = it.observed.nodes.iter().any(|node| node.is_unknown());
         if grace_left_ms == 0 && !it.observed.has_only_down_nodes() && !is_unknown {
-            return Err(stays("the Swarm does not report its node as down, so check its SSH server"));
+            return Err(stays(
+                "the Swarm does not report its node as down, so check its SSH server",
+            ));
         }
         if !has_power {
-            return Err(stays("Kit cannot create a host: restart it, or replace it in the file"));
+            return Err(stays(
+                "Kit cannot create a host: restart it, or replace it in the file",
+            ));
         }
-        if let Err(Condition::PausedAfterFailures { failures, last }) = self.check_failures(address) {
-            return Err(stays(&format!("{failures} restarts failed ({last}): repair it, or replace it in the file")));
+        if let Err(Condition::PausedAfterFailures { failures, last }) = self.check_failures(address)
+        {
+            return Err(stays(&format!(
+                "{failures} restarts failed ({last}): repair it, or replace it in the file"
+            )));
         }
-        if let Some(node) = it.observed.nodes.first().filter(|_| !it.observed.has_only_down_nodes()) {
-            return Err(Condition::NodeStillReady { node: node.id.clone() });
+        if let Some(node) = it
+            .observed
+            .nodes
+            .first()
+            .filter(|_| !it.observed.has_only_down_nodes())
+        {
+            return Err(Condition::NodeStillReady {
+                node: node.id.clone(),
+            });
         }
         if grace_left_ms > 0 {
             return Err(waits(false, self.time_to_repair(it, grace_left_ms)?));
         }
         if input.state.operations.contains_key(address) {
-            // The end of the former operation is committed first, so that its reboot does not count for the next one.
+            // The end of the former operation is committed first, so that its reboot does not count
+            // for the next one.
             return Err(waits(false, 0));
         }
-        let may_restart =
-            input.check_election().and_then(|()| self.check_mass_failure(it)).and_then(|()| self.may_stop(it));
+        let may_restart = input
+            .check_election()
+            .and_then(|()| self.check_mass_failure(it))
+            .and_then(|()| self.may_stop(it));
         may_restart.inspect_err(|_| self.wait(Some(address), waits(false, 0)))?;
         let revision = self.repair_revision(it.group, address, None);
-        self.start(address, OperationKind::Repair, revision, RESERVED_OPERATIONS)?;
-        let action = Action::RebootMachine { machine: machine.id.clone() };
-        let sent = self.add_step(address, action, format!("host does not answer for {} s", down_ms / 1000));
+        self.start(
+            address,
+            OperationKind::Repair,
+            revision,
+            RESERVED_OPERATIONS,
+        )?;
+        let action = Action::RebootMachine {
+            machine: machine.id.clone(),
+        };
+        let sent = self.add_step(
+            address,
+            action,
+            format!("host does not answer for {} s", down_ms / 1000),
+        );
         sent.inspect_err(|_| self.next_state.cancel(address))?;
         self.next_state.operation(address)?.rebooted = true;
         Ok(())

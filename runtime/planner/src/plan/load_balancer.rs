@@ -1,9 +1,12 @@
-//! Targets of load balancers. A machine is registered once it is healthy, and deregistered before a planned termination.
+//! Targets of load balancers. A machine is registered once it is healthy, and deregistered before a
+//! planned termination.
 //!
-//! The load balancer's own health checks handle machines that fail. Each wait has a limit, and no repair waits.
+//! The load balancer's own health checks handle machines that fail. Each wait has a limit, and no
+//! repair waits.
 
 use kit_model::{
-    Action, Address, Condition, LoadBalancer, Machine, MachineId, MachineState, OperationKind, TargetState, WaveStage,
+    Action, Address, Condition, LoadBalancer, Machine, MachineId, MachineState, OperationKind,
+    TargetState, WaveStage,
 };
 
 use super::member::is_former;
@@ -12,7 +15,8 @@ use super::{MemberContext, Planner, StepResult};
 /// Maximum time for a deregistration, from the start of the operation.
 const DEREGISTER_MS: u64 = 180_000;
 
-/// Maximum time for the first health checks of a target. A Network Load Balancer takes minutes to register one.
+/// Maximum time for the first health checks of a target. A Network Load Balancer takes minutes to
+/// register one.
 const REGISTER_MS: u64 = 300_000;
 
 /// Number of machines in one request.
@@ -30,30 +34,61 @@ impl<'s> Planner<'s> {
 
     fn update_targets_of(&mut self, address: &Address, balancer: &LoadBalancer) -> StepResult {
         let input = self.input;
-        let is_wanted = |it: &Machine| input.spec.is_target_of(&it.ownership.address, address) && !self.is_leaving(it);
+        let is_wanted = |it: &Machine| {
+            input.spec.is_target_of(&it.ownership.address, address) && !self.is_leaving(it)
+        };
         let select = |is_due: &dyn Fn(&Machine) -> bool| -> Vec<MachineId> {
-            input.inventory.machines.iter().filter(|it| is_due(it)).take(MAX_TARGETS).map(|it| it.id.clone()).collect()
+            input
+                .inventory
+                .machines
+                .iter()
+                .filter(|it| is_due(it))
+                .take(MAX_TARGETS)
+                .map(|it| it.id.clone())
+                .collect()
         };
         let leaving = select(&|it| {
-            !is_wanted(it) && balancer.targets.get(&it.id).is_some_and(|state| *state != TargetState::Draining)
+            !is_wanted(it)
+                && balancer
+                    .targets
+                    .get(&it.id)
+                    .is_some_and(|state| *state != TargetState::Draining)
         });
-        let new = select(&|it| is_wanted(it) && !balancer.is_registered(&it.id) && self.is_ready_target(it));
+        let new = select(&|it| {
+            is_wanted(it) && !balancer.is_registered(&it.id) && self.is_ready_target(it)
+        });
         let load_balancer = balancer.id.clone();
-        // Deregistrations first: a load balancer with the maximum number of targets refuses new ones.
+        // Deregistrations first: a load balancer with the maximum number of targets refuses new
+        // ones.
         if !leaving.is_empty() {
-            let action = Action::DeregisterTargets { load_balancer, machines: leaving };
+            let action = Action::DeregisterTargets {
+                load_balancer,
+                machines: leaving,
+            };
             self.add_step(address, action, "machines are leaving")
         } else if !new.is_empty() {
-            self.add_step(address, Action::RegisterTargets { load_balancer, machines: new }, "machines are ready")
+            self.add_step(
+                address,
+                Action::RegisterTargets {
+                    load_balancer,
+                    machines: new,
+                },
+                "machines are ready",
+            )
         } else {
             Ok(())
         }
     }
 
-    /// True if a machine may get connections. A successor does while the former machine of its slot still runs.
+    /// True if a machine may get connections. A successor does while the former machine of its slot
+    /// still runs.
     fn is_ready_target(&self, machine: &Machine) -> bool {
         let (input, address) = (self.input, &machine.ownership.address);
-        match input.spec.group_of(address).filter(|_| address.slot().is_some()) {
+        match input
+            .spec
+            .group_of(address)
+            .filter(|_| address.slot().is_some())
+        {
             Some(group) => input.observed.member(address).serves(machine, group.role),
             None => input.observed.is_healthy(address),
         }
@@ -61,42 +96,66 @@ impl<'s> Planner<'s> {
 
     /// True if a machine is terminated, or will be soon.
     fn is_leaving(&self, machine: &Machine) -> bool {
-        let (input, state, address) = (self.input, self.next_state.state(), &machine.ownership.address);
+        let (input, state, address) = (
+            self.input,
+            self.next_state.state(),
+            &machine.ownership.address,
+        );
         let operation = state.operations.get(address);
-        let stage = state.wave_of(address).and_then(|wave| wave.stage_of_former(&machine.ownership));
+        let stage = state
+            .wave_of(address)
+            .and_then(|wave| wave.stage_of_former(&machine.ownership));
         let is_surplus = || {
             let it = MemberContext::new(input, input.group_or_removed(address.group()), address);
-            self.kept_machine(&it).is_some_and(|survivor| survivor.id != machine.id)
+            self.kept_machine(&it)
+                .is_some_and(|survivor| survivor.id != machine.id)
         };
-        matches!(machine.state, MachineState::ShuttingDown | MachineState::Terminated)
-            || matches!(stage, Some(WaveStage::Drain | WaveStage::Terminate))
+        matches!(
+            machine.state,
+            MachineState::ShuttingDown | MachineState::Terminated
+        ) || matches!(stage, Some(WaveStage::Drain | WaveStage::Terminate))
             || (operation.is_some_and(|it| it.kind == OperationKind::Remove) && is_surplus())
             || self.input.inventory.ending.contains(&machine.id)
-            || operation.is_some_and(|it| is_former(it, machine) || it.pending_termination.contains(&machine.id))
+            || operation.is_some_and(|it| {
+                is_former(it, machine) || it.pending_termination.contains(&machine.id)
+            })
     }
 
     /// Checks that no load balancer has connections to the machine of an open operation.
     pub(super) fn check_deregistered(&self, it: &MemberContext<'s>) -> StepResult {
-        it.observed.live().try_for_each(|machine| self.check_machine_deregistered(&it.address, machine))
+        it.observed
+            .live()
+            .try_for_each(|machine| self.check_machine_deregistered(&it.address, machine))
     }
 
     /// [`Self::check_deregistered`] for one machine of `member`.
-    pub(super) fn check_machine_deregistered(&self, member: &Address, machine: &Machine) -> StepResult {
+    pub(super) fn check_machine_deregistered(
+        &self,
+        member: &Address,
+        machine: &Machine,
+    ) -> StepResult {
         let input = self.input;
         for (address, balancer) in &input.inventory.load_balancers {
             let is_target = match balancer.error {
                 Some(_) => input.spec.is_target_of(member, address),
                 None => balancer.targets.contains_key(&machine.id),
             };
-            let left_ms = input.timer(DEREGISTER_MS, input.reconcile_state.operation_for(member, input.now));
+            let left_ms = input.timer(
+                DEREGISTER_MS,
+                input.reconcile_state.operation_for(member, input.now),
+            );
             if is_target && left_ms > 0 {
-                return Err(Condition::LeavingLoadBalancer { load_balancer: address.clone(), left_ms });
+                return Err(Condition::LeavingLoadBalancer {
+                    load_balancer: address.clone(),
+                    left_ms,
+                });
             }
         }
         Ok(())
     }
 
-    /// Checks that the new machine of an update gets connections, before the next machine is deregistered.
+    /// Checks that the new machine of an update gets connections, before the next machine is
+    /// deregistered.
     pub(super) fn check_registered(&self, it: &MemberContext<'s>, machine: &Machine) -> StepResult {
         let input = self.input;
         for (address, balancer) in &input.inventory.load_balancers {
@@ -108,7 +167,10 @@ impl<'s> Planner<'s> {
             };
             let left_ms = input.healthy_left_ms(&it.address, REGISTER_MS);
             if !is_done && left_ms > 0 && input.spec.is_target_of(&it.address, address) {
-                return Err(Condition::JoiningLoadBalancer { load_balancer: address.clone(), left_ms });
+                return Err(Condition::JoiningLoadBalancer {
+                    load_balancer: address.clone(),
+                    left_ms,
+                });
             }
         }
         Ok(())

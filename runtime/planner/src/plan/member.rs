@@ -1,14 +1,17 @@
-//! The next step of one member or slot. Each plan has at most one, and the next plan starts from a new observation.
+//! The next step of one member or slot. Each plan has at most one, and the next plan starts from a
+//! new observation.
 //!
-//! A dead machine passes through these functions, one plan after another: [`Planner::replace_machine`] (the machine is gone),
-//! [`Planner::create_machine`] (its volume, then the machine), [`Planner::repair_machine`] (attach the volume),
-//! [`Planner::repair_node`] (wait for the node) and [`Planner::finish_operation`].
+//! A dead machine passes through these functions, one plan after another:
+//! [`Planner::replace_machine`] (the machine is gone), [`Planner::create_machine`] (its volume,
+//! then the machine), [`Planner::repair_machine`] (attach the volume), [`Planner::repair_node`]
+//! (wait for the node) and [`Planner::finish_operation`].
 
 use std::sync::Arc;
 
 use kit_model::{
-    Action, Address, Approval, BootReport, Condition, HostProblem, Machine, MachineId, MachineRequest, MachineState,
-    NewNodeReason, Node, NodeRole, NodeState, Operation, OperationKind, Reachability, RevisionId, Role, Token, Volume,
+    Action, Address, Approval, BootReport, Condition, HostProblem, Machine, MachineId,
+    MachineRequest, MachineState, NewNodeReason, Node, NodeRole, NodeState, Operation,
+    OperationKind, Reachability, RevisionId, Role, Token, Volume,
 };
 
 use super::{MemberContext, Planner, RESERVED_OPERATIONS, StepResult};
@@ -33,13 +36,17 @@ impl<'s> Planner<'s> {
         }
         let operation = self.next_state.state().operation(&it.address);
         self.use_volume_approval(it, operation.as_ref());
-        let pending = operation.iter().flat_map(|operation| &operation.pending_termination);
+        let pending = operation
+            .iter()
+            .flat_map(|operation| &operation.pending_termination);
         let mut pending = pending.filter_map(|id| it.observed.machine(id));
         if let Some(machine) = pending.find(|machine| !machine.state.is_terminal()) {
             return self.terminate(it, machine);
         }
         let live: Vec<&'s Machine> = it.observed.live().collect();
-        if operation.as_ref().is_some_and(|operation| operation.availability.is_some())
+        if operation
+            .as_ref()
+            .is_some_and(|operation| operation.availability.is_some())
             && live.len() < 2
             && let Err(condition) = self.check_failures(&it.address)
         {
@@ -49,7 +56,9 @@ impl<'s> Planner<'s> {
         match live[..] {
             [] => self.replace_machine(it, operation.as_ref()),
             [machine] => match self.input.inventory.problems.get(&machine.id) {
-                Some(HostProblem::Unreachable { why, has_power }) => self.restart_host(it, machine, why, *has_power),
+                Some(HostProblem::Unreachable { why, has_power }) => {
+                    self.restart_host(it, machine, why, *has_power)
+                }
                 _ => self.repair_machine(it, operation.as_ref(), machine),
             },
             _ => self.terminate_surplus(it, &live),
@@ -59,7 +68,10 @@ impl<'s> Planner<'s> {
     /// Terminates a machine that is pending termination.
     fn terminate(&mut self, it: &MemberContext<'s>, machine: &Machine) -> StepResult {
         let input = self.input;
-        if matches!(machine.state, MachineState::ShuttingDown | MachineState::Unknown) {
+        if matches!(
+            machine.state,
+            MachineState::ShuttingDown | MachineState::Unknown
+        ) {
             return repair::check_running(machine);
         }
         if let Err(condition) = self.may_stop(it) {
@@ -67,8 +79,12 @@ impl<'s> Planner<'s> {
                 && input.healthy_left_ms(&it.address, input.policy.settle_ms) == 0;
             let is_outage = matches!(condition, Condition::OperatorTerminates { .. });
             if survived && self.transfer_leadership.is_none() && !is_outage {
-                // It came back before it was terminated. An update of it waits for its turn again, and a repair is done.
-                self.next_state.operation(&it.address)?.pending_termination.remove(&machine.id);
+                // It came back before it was terminated. An update of it waits for its turn again,
+                // and a repair is done.
+                self.next_state
+                    .operation(&it.address)?
+                    .pending_termination
+                    .remove(&machine.id);
             }
             return Err(condition);
         }
@@ -77,12 +93,23 @@ impl<'s> Planner<'s> {
             return Ok(());
         }
         self.note_stopped(it);
-        let action = Action::TerminateMachine { machine: machine.id.clone() };
-        self.add_step(&it.address, action, format!("machine {} must be terminated", machine.id))
+        let action = Action::TerminateMachine {
+            machine: machine.id.clone(),
+        };
+        self.add_step(
+            &it.address,
+            action,
+            format!("machine {} must be terminated", machine.id),
+        )
     }
 
     /// Records in the cluster state that a machine is pending termination, and terminates it.
-    pub(super) fn mark_and_terminate(&mut self, it: &MemberContext<'s>, machine: &Machine, why: &str) -> StepResult {
+    pub(super) fn mark_and_terminate(
+        &mut self,
+        it: &MemberContext<'s>,
+        machine: &Machine,
+        why: &str,
+    ) -> StepResult {
         if it.address == *self.input.me {
             return Err(self.replace_leader(it));
         }
@@ -92,21 +119,40 @@ impl<'s> Planner<'s> {
         if let Some(node) = it.anonymous_node(machine) {
             return self.record_node(&it.address, node);
         }
-        self.next_state.operation(&it.address)?.pending_termination.insert(machine.id.clone());
+        self.next_state
+            .operation(&it.address)?
+            .pending_termination
+            .insert(machine.id.clone());
         self.check_host_is_idle(it)?;
         self.check_join_is_over(it, machine)?;
         self.note_stopped(it);
-        self.add_step(&it.address, Action::TerminateMachine { machine: machine.id.clone() }, why)
+        self.add_step(
+            &it.address,
+            Action::TerminateMachine {
+                machine: machine.id.clone(),
+            },
+            why,
+        )
     }
 
     /// Replaces a machine that is terminated or no longer listed.
-    fn replace_machine(&mut self, it: &MemberContext<'s>, operation: Option<&Operation>) -> StepResult {
+    fn replace_machine(
+        &mut self,
+        it: &MemberContext<'s>,
+        operation: Option<&Operation>,
+    ) -> StepResult {
         let input = self.input;
         let address = &it.address;
         self.use_rejoin_order(it, operation);
         let dead = it.observed.dead();
-        let newest_node = it.observed.nodes.iter().filter_map(|node| node.generation).max();
-        let is_terminated = dead.is_some_and(|dead| newest_node.is_none_or(|node| node <= dead.ownership.generation))
+        let newest_node = it
+            .observed
+            .nodes
+            .iter()
+            .filter_map(|node| node.generation)
+            .max();
+        let is_terminated = dead
+            .is_some_and(|dead| newest_node.is_none_or(|node| node <= dead.ownership.generation))
             && (it.group.role != Role::Plain || input.inventory.strong)
             && input.inventory.complete;
         if !is_terminated {
@@ -124,23 +170,34 @@ impl<'s> Planner<'s> {
         };
         if let Some(dead) = dead.filter(|dead| dead.ownership.generation >= operation.generation) {
             if operation.pending_termination.contains(&dead.id) {
-                // Kit terminated the machine of this operation, as after a removal that was taken back. Its token is used.
+                // Kit terminated the machine of this operation, as after a removal that was taken
+                // back. Its token is used.
                 let wanted = self.wanted_revision(it, operation, Some(dead));
-                return self.next_state.start(address, operation.kind, wanted, 0, input.policy);
+                return self
+                    .next_state
+                    .start(address, operation.kind, wanted, 0, input.policy);
             }
             return self.restart_creation(it, operation, &dead.id);
         }
         let wanted = self.wanted_revision(it, operation, dead);
         let is_new_volume = it.has_volume() && it.observed.volume().is_none();
         // Before a request is recorded, only a volume may have been requested.
-        let is_unsent =
-            operation.request_hash.is_none() && input.state.operations.contains_key(address) && !is_new_volume;
+        let is_unsent = operation.request_hash.is_none()
+            && input.state.operations.contains_key(address)
+            && !is_new_volume;
         // A wave stays together as long as its revision creates the right machines.
-        let content = |revision| input.specs.get(revision).and_then(|spec| spec.content_of(address));
+        let content = |revision| {
+            input
+                .specs
+                .get(revision)
+                .and_then(|spec| spec.content_of(address))
+        };
         let is_right = *wanted == operation.revision
-            || (input.state.wave_of(address).is_some() && content(wanted) == content(&operation.revision));
+            || (input.state.wave_of(address).is_some()
+                && content(wanted) == content(&operation.revision));
         if !is_right && (is_unsent || self.confirmation_wait_ms(it) == 0) {
-            self.next_state.start(address, operation.kind, wanted, 0, input.policy)?;
+            self.next_state
+                .start(address, operation.kind, wanted, 0, input.policy)?;
             let restarted = self.next_state.state().operation(address);
             return restarted.map_or(Ok(()), |restarted| self.create_machine(it, &restarted));
         }
@@ -149,13 +206,24 @@ impl<'s> Planner<'s> {
 
     pub(super) fn confirmation_wait_ms(&self, it: &MemberContext<'s>) -> u64 {
         let input = self.input;
-        input.timer(input.policy.settle_ms, input.reconcile_state.unconfirmed_for(&it.address, input.now))
+        input.timer(
+            input.policy.settle_ms,
+            input
+                .reconcile_state
+                .unconfirmed_for(&it.address, input.now),
+        )
     }
 
     /// Revision that the machine of an open operation should have now.
-    fn wanted_revision(&self, it: &MemberContext<'s>, operation: &Operation, dead: Option<&Machine>) -> &'s RevisionId {
+    fn wanted_revision(
+        &self,
+        it: &MemberContext<'s>,
+        operation: &Operation,
+        dead: Option<&Machine>,
+    ) -> &'s RevisionId {
         let current = &self.input.spec.revision;
-        let is_update = operation.kind == OperationKind::Update && self.stopped_update(it.group).is_none();
+        let is_update =
+            operation.kind == OperationKind::Update && self.stopped_update(it.group).is_none();
         if is_update || operation.revision == *current {
             current
         } else {
@@ -170,14 +238,23 @@ impl<'s> Planner<'s> {
         if is_new && it.is_manager() {
             // New managers join one after another.
             if let Some(other) = self.other_busy(it) {
-                return Err(Condition::AnotherDisrupted { address: other.clone() });
+                return Err(Condition::AnotherDisrupted {
+                    address: other.clone(),
+                });
             }
         }
         let left_ms = self.confirmation_wait_ms(it);
         if is_new && left_ms > 0 && self.input.reconcile_state.is_unconfirmed(address) {
-            return Err(Condition::OutcomeUnknown { what: "create machine".to_owned(), left_ms });
+            return Err(Condition::OutcomeUnknown {
+                what: "create machine".to_owned(),
+                left_ms,
+            });
         }
-        let kind = if is_new { OperationKind::Create } else { OperationKind::Repair };
+        let kind = if is_new {
+            OperationKind::Create
+        } else {
+            OperationKind::Repair
+        };
         let revision = self.repair_revision(it.group, address, dead);
         let steps = self.steps.len();
         self.start(address, kind, revision, RESERVED_OPERATIONS)?;
@@ -191,7 +268,11 @@ impl<'s> Planner<'s> {
     }
 
     /// Creates the machine of an open operation, after its volume.
-    pub(super) fn create_machine(&mut self, it: &MemberContext<'s>, operation: &Operation) -> StepResult {
+    pub(super) fn create_machine(
+        &mut self,
+        it: &MemberContext<'s>,
+        operation: &Operation,
+    ) -> StepResult {
         let input = self.input;
         let address = &it.address;
         repair::check_ip(it.member.and_then(|member| member.ip), input.inventory)?;
@@ -203,16 +284,23 @@ impl<'s> Planner<'s> {
             self.check_surplus(address, it.group)?;
         }
         let Some(spec) = input.specs.get(&operation.revision) else {
-            return Err(Condition::RevisionUnreadable { why: format!("{} is not loaded", operation.revision) });
+            return Err(Condition::RevisionUnreadable {
+                why: format!("{} is not loaded", operation.revision),
+            });
         };
-        if let Some(volume) = spec.members.get(address).and_then(|member| member.data_volume())
+        if let Some(volume) = spec
+            .members
+            .get(address)
+            .and_then(|member| member.data_volume())
             && !self.prepare_data_volume(it, &volume, operation)?
         {
             return Ok(());
         }
         let token = Token::of_generation(&input.state.uid, address, operation.generation);
         let request = machine_request(&input.state.uid, spec, address, operation.generation, token);
-        let Some(mut request) = request else { return Err(Condition::CannotReproduce) };
+        let Some(mut request) = request else {
+            return Err(Condition::CannotReproduce);
+        };
         if self.joins_as_new_node(it) {
             request = with_boot(request, |boot| boot.new_node = true);
         }
@@ -223,43 +311,73 @@ impl<'s> Planner<'s> {
         if !is_recorded {
             if self.confirmation_wait_ms(it) == 0 {
                 let revision = self.repair_revision(it.group, address, None);
-                self.next_state.start(address, operation.kind, revision, 0, input.policy)?;
+                self.next_state
+                    .start(address, operation.kind, revision, 0, input.policy)?;
             }
             return Err(Condition::CannotReproduce);
         }
-        if let Some(gone) = input.reconcile_state.retries.created_machine(address, &request.token) {
+        if let Some(gone) = input
+            .reconcile_state
+            .retries
+            .created_machine(address, &request.token)
+        {
             if it.observed.machine(gone).is_none() {
                 // A listing may lack a new machine that an earlier one showed.
                 input.check_absence(input.reconcile_state.absence(address))?;
             }
             return self.restart_creation(it, operation, gone);
         }
-        if input.reconcile_state.retries.is_lost(address, &request.token, input.inventory.at) {
-            return self.count_failure(it, operation, "the provider does not list the new machine", None);
+        if input
+            .reconcile_state
+            .retries
+            .is_lost(address, &request.token, input.inventory.at)
+        {
+            return self.count_failure(
+                it,
+                operation,
+                "the provider does not list the new machine",
+                None,
+            );
         }
-        if input.reconcile_state.retries.is_lost(address, &request.token, input.now) {
+        if input
+            .reconcile_state
+            .retries
+            .is_lost(address, &request.token, input.now)
+        {
             // The next listing is late enough to decide.
-            return Err(Condition::OutcomeUnknown { what: "create machine".to_owned(), left_ms: 0 });
+            return Err(Condition::OutcomeUnknown {
+                what: "create machine".to_owned(),
+                left_ms: 0,
+            });
         }
         let hash = request.hash.clone();
-        let why = it.observed.dead().map_or("none exists".to_owned(), |dead| format!("machine {} is gone", dead.id));
+        let why = it.observed.dead().map_or("none exists".to_owned(), |dead| {
+            format!("machine {} is gone", dead.id)
+        });
         self.send_creation(address, request, why)?;
         if operation.kind == OperationKind::Remove {
-            // The removal was taken back, and its operation would give the new machine no join ticket.
+            // The removal was taken back, and its operation would give the new machine no join
+            // ticket.
             self.next_state.operation(address)?.kind = OperationKind::Repair;
         }
         let is_new = operation.generation == self.next_state.generation();
-        if operation.request_hash.is_none() && (is_new || input.state.operations.contains_key(address)) {
+        if operation.request_hash.is_none()
+            && (is_new || input.state.operations.contains_key(address))
+        {
             self.next_state.operation(address)?.request_hash = Some(hash);
             if self.has_stopped_by_itself(it, operation) {
-                self.next_state.fail(address, "its host was found stopped, and no operation had stopped it");
+                self.next_state.fail(
+                    address,
+                    "its host was found stopped, and no operation had stopped it",
+                );
             }
         }
         Ok(())
     }
 
-    /// True if a host says that its machine is gone, and `operation` did not terminate it. The next machine gets a join ticket and secrets, so
-    /// each such claim counts as a failure, which limits them.
+    /// True if a host says that its machine is gone, and `operation` did not terminate it. The next
+    /// machine gets a join ticket and secrets, so each such claim counts as a failure, which limits
+    /// them.
     fn has_stopped_by_itself(&self, it: &MemberContext<'s>, operation: &Operation) -> bool {
         self.input.inventory.self_reported
             && match it.observed.dead() {
@@ -268,17 +386,35 @@ impl<'s> Planner<'s> {
             }
     }
 
-    /// Requests a machine. It may get any free IP address that no member of the current revision owns.
-    pub(super) fn send_creation(&mut self, address: &Address, request: MachineRequest, why: String) -> StepResult {
-        let request = MachineRequest { reserved_ips: Arc::clone(self.input.pinned_ips()), ..request };
+    /// Requests a machine. It may get any free IP address that no member of the current revision
+    /// owns.
+    pub(super) fn send_creation(
+        &mut self,
+        address: &Address,
+        request: MachineRequest,
+        why: String,
+    ) -> StepResult {
+        let request = MachineRequest {
+            reserved_ips: Arc::clone(self.input.pinned_ips()),
+            ..request
+        };
         self.add_step(address, Action::CreateMachine(Arc::new(request)), why)
     }
 
-    /// Restarts an operation after its new machine is gone. Unless the machine was healthy before, that is a failure. The first one does
-    /// not stop an update, because anything may have terminated the machine.
-    fn restart_creation(&mut self, it: &MemberContext<'s>, operation: &Operation, machine: &MachineId) -> StepResult {
+    /// Restarts an operation after its new machine is gone. Unless the machine was healthy before,
+    /// that is a failure. The first one does not stop an update, because anything may have
+    /// terminated the machine.
+    fn restart_creation(
+        &mut self,
+        it: &MemberContext<'s>,
+        operation: &Operation,
+        machine: &MachineId,
+    ) -> StepResult {
         // The failure of a host is counted with its next machine.
-        if !self.input.reconcile_state.was_healthy_with(&it.address, machine)
+        if !self
+            .input
+            .reconcile_state
+            .was_healthy_with(&it.address, machine)
             && !self.has_stopped_by_itself(it, operation)
         {
             let why = format!("machine {machine} ended before it was ready");
@@ -289,10 +425,12 @@ impl<'s> Planner<'s> {
             self.next_state.fail(&it.address, &why);
         }
         let wanted = self.wanted_revision(it, operation, it.observed.dead());
-        self.next_state.start(&it.address, operation.kind, wanted, 0, self.input.policy)
+        self.next_state
+            .start(&it.address, operation.kind, wanted, 0, self.input.policy)
     }
 
-    /// Counts a failed creation. Then it is repeated, or paused after too many failures. `machine` is the failed one, if it exists.
+    /// Counts a failed creation. Then it is repeated, or paused after too many failures. `machine`
+    /// is the failed one, if it exists.
     pub(super) fn count_failure(
         &mut self,
         it: &MemberContext<'s>,
@@ -326,9 +464,14 @@ impl<'s> Planner<'s> {
             self.give_up(address);
             return Err(condition);
         }
-        let kind = if last_good.is_some() { OperationKind::Repair } else { operation.kind };
+        let kind = if last_good.is_some() {
+            OperationKind::Repair
+        } else {
+            operation.kind
+        };
         let revision = last_good.unwrap_or_else(|| self.repair_revision(it.group, address, None));
-        self.next_state.start(address, kind, revision, 0, input.policy)?;
+        self.next_state
+            .start(address, kind, revision, 0, input.policy)?;
         machine.map_or(Ok(()), |machine| self.mark_and_terminate(it, machine, why))
     }
 
@@ -344,9 +487,17 @@ impl<'s> Planner<'s> {
             && machine.state == MachineState::Pending
             && self.start_left_ms(it, machine) == 0
         {
-            return self.count_failure(it, operation, &self.start_timed_out(it, "not started"), Some(machine));
+            return self.count_failure(
+                it,
+                operation,
+                &self.start_timed_out(it, "not started"),
+                Some(machine),
+            );
         }
-        if machine.state == MachineState::Running && it.has_volume() && it.observed.volume().is_none() {
+        if machine.state == MachineState::Running
+            && it.has_volume()
+            && it.observed.volume().is_none()
+        {
             return self.replace_missing_volume(it, machine);
         }
         let ip = it.member.and_then(|member| member.ip);
@@ -360,19 +511,32 @@ impl<'s> Planner<'s> {
         }
     }
 
-    /// Waits for the node of a running machine. If it stays away, the machine is rebooted, then replaced.
-    fn repair_node(&mut self, it: &MemberContext<'s>, operation: Option<&Operation>, machine: &Machine) -> StepResult {
+    /// Waits for the node of a running machine. If it stays away, the machine is rebooted, then
+    /// replaced.
+    fn repair_node(
+        &mut self,
+        it: &MemberContext<'s>,
+        operation: Option<&Operation>,
+        machine: &Machine,
+    ) -> StepResult {
         let input = self.input;
         let address = &it.address;
         let node = it.observed.node_of(machine);
-        // A node votes before it is ready, and quorum recovery counts only members with a formed volume.
+        // A node votes before it is ready, and quorum recovery counts only members with a formed
+        // volume.
         let votes = it.is_manager()
             && node
                 .and_then(|node| node.manager)
                 .is_some_and(|status| status.reachability != Reachability::Unreachable);
-        if let Some(volume) = it.observed.volume().filter(|volume| votes && !volume.formed) {
+        if let Some(volume) = it
+            .observed
+            .volume()
+            .filter(|volume| votes && !volume.formed)
+        {
             self.start(address, OperationKind::Create, &input.spec.revision, 0)?;
-            let action = Action::MarkFormed { volume: volume.id.clone() };
+            let action = Action::MarkFormed {
+                volume: volume.id.clone(),
+            };
             return self.add_step(address, action, "volume has the state of a manager");
         }
         let health = it.observed.assess(it.group.role, it.has_volume()).node;
@@ -380,60 +544,110 @@ impl<'s> Planner<'s> {
             self.forget_removal(it, operation);
         }
         match (health, node) {
-            (NodeHealth::NotNeeded, _) => return self.finish_operation(it, operation, machine, None),
+            (NodeHealth::NotNeeded, _) => {
+                return self.finish_operation(it, operation, machine, None);
+            }
             _ if health.is_ready() => return self.finish_operation(it, operation, machine, node),
             (NodeHealth::NotPromoted, Some(node)) => return self.promote(it, node, machine),
-            (NodeHealth::Unknown, Some(node)) => return Err(Condition::NodeUnknown { node: node.id.clone() }),
+            (NodeHealth::Unknown, Some(node)) => {
+                return Err(Condition::NodeUnknown {
+                    node: node.id.clone(),
+                });
+            }
             _ => {}
         }
         let has_reported = node.is_some() || health == NodeHealth::Down;
         if let Some(loss) = self.lost_state(it, operation, machine, node) {
             return match self.input.reconcile_state.boot_report(address) {
-                Some(BootReport::DockerFails(_)) => self.replace_image(it, operation, machine, loss),
+                Some(BootReport::DockerFails(_)) => {
+                    self.replace_image(it, operation, machine, loss)
+                }
                 _ => self.replace_lost_state(it, machine, loss),
             };
         }
-        if let Some(operation) = operation.filter(|operation| self.is_corrected(it, operation, machine)) {
+        if let Some(operation) =
+            operation.filter(|operation| self.is_corrected(it, operation, machine))
+        {
             if it.is_manager() {
                 self.may_repair(it)?;
             }
-            self.next_state.start(address, operation.kind, &input.spec.revision, 0, input.policy)?;
-            return self.mark_and_terminate(it, machine, "its boot fails, and its configuration has changed");
+            self.next_state.start(
+                address,
+                operation.kind,
+                &input.spec.revision,
+                0,
+                input.policy,
+            )?;
+            return self.mark_and_terminate(
+                it,
+                machine,
+                "its boot fails, and its configuration has changed",
+            );
         }
-        if operation.is_some_and(|operation| operation.rebooted && machine.ownership.generation < operation.generation)
-        {
+        if operation.is_some_and(|operation| {
+            operation.rebooted && machine.ownership.generation < operation.generation
+        }) {
             return self.continue_reboot(it, machine);
         }
         let is_joining = self.start_left_ms(it, machine) > 0;
         match operation {
-            Some(operation) if is_former(operation, machine) => self.continue_update(it, machine, node),
+            Some(operation) if is_former(operation, machine) => {
+                self.continue_update(it, machine, node)
+            }
             // Without an operation, quorum recovery or an earlier leader created the machine.
-            Some(_) | None if is_joining && (operation.is_some() || !has_reported) => Err(match it.group.role {
-                Role::Stateful => service_starts(it, machine),
-                _ => self.start_condition(it, machine),
-            }),
-            // An update of a service that does not become healthy is taken back. Other members may need hours to copy their data.
-            Some(operation) if has_reported && node.is_none() && operation.kind != OperationKind::Update => {
+            Some(_) | None if is_joining && (operation.is_some() || !has_reported) => {
+                Err(match it.group.role {
+                    Role::Stateful => service_starts(it, machine),
+                    _ => self.start_condition(it, machine),
+                })
+            }
+            // An update of a service that does not become healthy is taken back. Other members may
+            // need hours to copy their data.
+            Some(operation)
+                if has_reported && node.is_none() && operation.kind != OperationKind::Update =>
+            {
                 if !self.is_outdated(it) {
-                    let why = it.observed.service_on(machine).and_then(|service| service.failure.clone());
-                    return Err(Condition::ServiceNotStarted { why: why.unwrap_or_default() });
+                    let why = it
+                        .observed
+                        .service_on(machine)
+                        .and_then(|service| service.failure.clone());
+                    return Err(Condition::ServiceNotStarted {
+                        why: why.unwrap_or_default(),
+                    });
                 }
                 // After a slow boot, the first reports come from a service that is still starting.
-                let down_ms = input.reconcile_state.down_for(address, input.now).unwrap_or(0);
+                let down_ms = input
+                    .reconcile_state
+                    .down_for(address, input.now)
+                    .unwrap_or(0);
                 if input.timer(input.policy.stable_ms, down_ms) > 0 {
                     return Err(service_starts(it, machine));
                 }
-                self.next_state.start(address, operation.kind, &input.spec.revision, 0, input.policy)?;
+                self.next_state.start(
+                    address,
+                    operation.kind,
+                    &input.spec.revision,
+                    0,
+                    input.policy,
+                )?;
                 self.mark_and_terminate(it, machine, "machine is outdated")
             }
             // A new leader may only miss the reports.
-            None if it.group.role == Role::Stateful && !has_reported => Err(service_starts(it, machine)),
+            None if it.group.role == Role::Stateful && !has_reported => {
+                Err(service_starts(it, machine))
+            }
             Some(operation) => {
                 if operation.kind == OperationKind::Repair {
                     self.check_mass_failure(it)?;
                 }
-                let why = match it.observed.service_on(machine).and_then(|service| service.failure.as_ref()) {
-                    Some(why) => format!("its service did not become healthy within `start_timeout`: {why}"),
+                let why = match it
+                    .observed
+                    .service_on(machine)
+                    .and_then(|service| service.failure.as_ref())
+                {
+                    Some(why) => {
+                        format!("its service did not become healthy within `start_timeout`: {why}")
+                    }
                     None => self.why_not_joined(it, machine),
                 };
                 self.count_failure(it, operation, &why, Some(machine))
@@ -442,8 +656,8 @@ impl<'s> Planner<'s> {
         }
     }
 
-    /// Clears what an earlier removal has recorded for a manager that gets its vote back. If it is removed again, a recovery would take
-    /// that as proof of its demotion.
+    /// Clears what an earlier removal has recorded for a manager that gets its vote back. If it is
+    /// removed again, a recovery would take that as proof of its demotion.
     fn forget_removal(&mut self, it: &MemberContext<'s>, operation: Option<&Operation>) {
         self.use_rejoin_order(it, operation);
         if operation.is_some_and(|operation| operation.kind == OperationKind::Remove)
@@ -453,17 +667,26 @@ impl<'s> Planner<'s> {
         }
     }
 
-    /// True if the new machine of a host fails to boot, and a later revision has changed it. It need not wait for its timeout.
-    fn is_corrected(&self, it: &MemberContext<'s>, operation: &Operation, machine: &Machine) -> bool {
-        matches!(self.input.inventory.problems.get(&machine.id), Some(HostProblem::BootFailed(_)))
-            && operation.generation == machine.ownership.generation
+    /// True if the new machine of a host fails to boot, and a later revision has changed it. It
+    /// need not wait for its timeout.
+    fn is_corrected(
+        &self,
+        it: &MemberContext<'s>,
+        operation: &Operation,
+        machine: &Machine,
+    ) -> bool {
+        matches!(
+            self.input.inventory.problems.get(&machine.id),
+            Some(HostProblem::BootFailed(_))
+        ) && operation.generation == machine.ownership.generation
             && operation.revision != self.input.spec.revision
             && self.is_outdated(it)
             && self.stopped_update(it.group).is_none()
     }
 
-    /// Replaces a machine on which Docker fails at every start. The image may be the reason as well as the Swarm state. So a failed update is taken
-    /// back, and an outdated machine gets the committed revision, before a person must decide about the state.
+    /// Replaces a machine on which Docker fails at every start. The image may be the reason as well
+    /// as the Swarm state. So a failed update is taken back, and an outdated machine gets the
+    /// committed revision, before a person must decide about the state.
     fn replace_image(
         &mut self,
         it: &MemberContext<'s>,
@@ -473,19 +696,28 @@ impl<'s> Planner<'s> {
     ) -> StepResult {
         const WHY: &str = "Docker fails at every start";
         let updated = operation.filter(|operation| {
-            operation.kind == OperationKind::Update && operation.generation == machine.ownership.generation
+            operation.kind == OperationKind::Update
+                && operation.generation == machine.ownership.generation
         });
         if let Some(operation) = updated {
             return self.count_failure(it, operation, WHY, Some(machine));
         }
-        if !self.is_outdated(it) || self.stopped_update(it.group).is_some() || self.check_failures(&it.address).is_err()
+        if !self.is_outdated(it)
+            || self.stopped_update(it.group).is_some()
+            || self.check_failures(&it.address).is_err()
         {
             return self.replace_lost_state(it, machine, loss);
         }
         if it.is_manager() {
             self.may_repair(it)?;
         }
-        self.next_state.start(&it.address, OperationKind::Update, &self.input.spec.revision, 0, self.input.policy)?;
+        self.next_state.start(
+            &it.address,
+            OperationKind::Update,
+            &self.input.spec.revision,
+            0,
+            self.input.policy,
+        )?;
         self.mark_and_terminate(it, machine, WHY)
     }
 
@@ -498,12 +730,16 @@ impl<'s> Planner<'s> {
         node: Option<&Node>,
     ) -> Option<Condition> {
         let is_old_state = it.has_volume() && !self.is_rejoining(it, operation, machine);
-        // Only the volumes of managers are tagged. A worker without Swarm state joins without an approval.
+        // Only the volumes of managers are tagged. A worker without Swarm state joins without an
+        // approval.
         let is_formed = is_old_state && it.observed.volume().is_some_and(|volume| volume.formed);
-        let has_no_node = is_old_state && it.group.role != Role::Stateful && it.observed.nodes.is_empty();
+        let has_no_node =
+            is_old_state && it.group.role != Role::Stateful && it.observed.nodes.is_empty();
         let (why, keeps_disk) = match self.input.reconcile_state.boot_report(&it.address) {
             Some(BootReport::Refused(why)) => (why.clone(), false),
-            Some(BootReport::NewNode(reason)) if is_formed || (is_old_state && *reason != NewNodeReason::NoState) => {
+            Some(BootReport::NewNode(reason))
+                if is_formed || (is_old_state && *reason != NewNodeReason::NoState) =>
+            {
                 (reason.to_string(), true)
             }
             Some(BootReport::DockerFails(why)) if is_formed || has_no_node => {
@@ -514,48 +750,84 @@ impl<'s> Planner<'s> {
             }
             _ => return None,
         };
-        Some(Condition::NewNode { node: node.map(|node| node.id.clone()), why, keeps_disk })
+        Some(Condition::NewNode {
+            node: node.map(|node| node.id.clone()),
+            why,
+            keeps_disk,
+        })
     }
 
     /// True if a worker without a node had one on this volume, and does not join again by itself.
-    fn has_lost_node(&self, it: &MemberContext<'s>, operation: Option<&Operation>, machine: &Machine) -> bool {
+    fn has_lost_node(
+        &self,
+        it: &MemberContext<'s>,
+        operation: Option<&Operation>,
+        machine: &Machine,
+    ) -> bool {
         let input = self.input;
         let is_used = |volume: &Volume| volume.ownership.generation < machine.ownership.generation;
         let is_late = self.start_left_ms(it, machine) == 0 && !self.is_in_setup(it, machine);
-        let had_joined = input.reconcile_state.was_healthy_with(&it.address, &machine.id);
+        let had_joined = input
+            .reconcile_state
+            .was_healthy_with(&it.address, &machine.id);
         // A machine can join only once, and only during its operation.
-        let cannot_join = operation.is_none() || had_joined || (is_late && it.observed.volume().is_some_and(is_used));
+        let cannot_join = operation.is_none()
+            || had_joined
+            || (is_late && it.observed.volume().is_some_and(is_used));
         cannot_join && self.had_volume(it) && !input.state.failures.contains_key(&it.address)
     }
 
     /// Promotes the node of a manager. The entry that it replaces is demoted first.
     fn promote(&mut self, it: &MemberContext<'s>, node: &Node, machine: &Machine) -> StepResult {
-        let is_replaced =
-            |other: &&&Node| other.id != node.id && other.manager.is_some() && other.state != NodeState::Ready;
+        let is_replaced = |other: &&&Node| {
+            other.id != node.id && other.manager.is_some() && other.state != NodeState::Ready
+        };
         if let Some(former) = it.observed.nodes.iter().find(is_replaced) {
             self.start_repair(&it.address)?;
             return self.demote(it, former);
         }
         if node.role == NodeRole::Manager {
-            return Err(Condition::Joining { machine: machine.id.clone() });
+            return Err(Condition::Joining {
+                machine: machine.id.clone(),
+            });
         }
         self.start_repair(&it.address)?;
-        let action = Action::SetRole { node: node.id.clone(), version: node.version, role: NodeRole::Manager };
+        let action = Action::SetRole {
+            node: node.id.clone(),
+            version: node.version,
+            role: NodeRole::Manager,
+        };
         self.add_step(&it.address, action, "node is not a manager yet")
     }
 
     /// Demotes a manager that lost its state.
     pub(super) fn demote(&mut self, it: &MemberContext<'s>, node: &Node) -> StepResult {
         if node.role == NodeRole::Worker {
-            return Err(Condition::Demoting { node: node.id.clone() });
+            return Err(Condition::Demoting {
+                node: node.id.clone(),
+            });
         }
         self.may_repair(it)?;
-        self.input.voters.may_demote(node.is_healthy_voter().then_some(&it.address))?;
-        let action = Action::SetRole { node: node.id.clone(), version: node.version, role: NodeRole::Worker };
-        self.add_step(&it.address, action, format!("node {} lost its state and still counts as a voter", node.id))
+        self.input
+            .voters
+            .may_demote(node.is_healthy_voter().then_some(&it.address))?;
+        let action = Action::SetRole {
+            node: node.id.clone(),
+            version: node.version,
+            role: NodeRole::Worker,
+        };
+        self.add_step(
+            &it.address,
+            action,
+            format!(
+                "node {} lost its state and still counts as a voter",
+                node.id
+            ),
+        )
     }
 
-    /// Finishes the operation of a member after its node is ready: former nodes, node settings, and time to stabilize.
+    /// Finishes the operation of a member after its node is ready: former nodes, node settings, and
+    /// time to stabilize.
     fn finish_operation(
         &mut self,
         it: &MemberContext<'s>,
@@ -565,7 +837,9 @@ impl<'s> Planner<'s> {
     ) -> StepResult {
         let input = self.input;
         let address = &it.address;
-        if let Some(node) = node.filter(|_| !it.is_manager() && input.inventory.ending.contains(&machine.id)) {
+        if let Some(node) =
+            node.filter(|_| !it.is_manager() && input.inventory.ending.contains(&machine.id))
+        {
             return self.replace_ending(it, machine, node);
         }
         if operation.is_some_and(|operation| is_former(operation, machine)) {
@@ -579,7 +853,8 @@ impl<'s> Planner<'s> {
         }
         let Some(operation) = operation else {
             // The approval was for an earlier loss.
-            self.next_state.withdraw(&Approval::ReplaceVolume(address.clone()));
+            self.next_state
+                .withdraw(&Approval::ReplaceVolume(address.clone()));
             return Ok(());
         };
         if input.state.wave_of(address).is_some() {
@@ -590,7 +865,8 @@ impl<'s> Planner<'s> {
             // The operation must still be open when a late reboot arrives.
             self.check_reboot_settled(address)?;
         }
-        let stays_in_slot = it.member.is_none() && machine.ownership.generation < operation.generation;
+        let stays_in_slot =
+            it.member.is_none() && machine.ownership.generation < operation.generation;
         if stays_in_slot
             && operation.availability.is_some()
             && let left_ms @ 1.. = input.settle_left_ms()
@@ -601,8 +877,10 @@ impl<'s> Planner<'s> {
         if it.member.is_none() && operation.kind == OperationKind::Remove {
             self.check_nodes_noticed(it.group, |claimed| claimed == address)?;
         }
-        // A new machine has Kit's engine labels. A node without them may be that of the former machine, which is not reported as down yet.
-        let may_be_former = operation.request_hash.is_some() && node.is_some_and(|node| !node.claims(address));
+        // A new machine has Kit's engine labels. A node without them may be that of the former
+        // machine, which is not reported as down yet.
+        let may_be_former =
+            operation.request_hash.is_some() && node.is_some_and(|node| !node.claims(address));
         let must_stabilize = operation.kind == OperationKind::Update
             || (it.is_manager() && operation.kind != OperationKind::Create)
             || may_be_former;
@@ -624,8 +902,14 @@ impl<'s> Planner<'s> {
         Ok(())
     }
 
-    /// Replaces a worker that the provider will end within minutes, as soon as its tasks have moved.
-    fn replace_ending(&mut self, it: &MemberContext<'s>, machine: &Machine, node: &Node) -> StepResult {
+    /// Replaces a worker that the provider will end within minutes, as soon as its tasks have
+    /// moved.
+    fn replace_ending(
+        &mut self,
+        it: &MemberContext<'s>,
+        machine: &Machine,
+        node: &Node,
+    ) -> StepResult {
         self.start_repair(&it.address)?;
         if node.state == NodeState::Ready && !self.drain(&it.address, node, it.group.drain_ms)? {
             return Ok(());
@@ -636,31 +920,61 @@ impl<'s> Planner<'s> {
 
     /// Removes the node of a former machine. Returns false if there is none.
     fn remove_former_node(&mut self, it: &MemberContext<'s>, own: &Node) -> StepResult<bool> {
-        let is_removable = |node: &&&Node| node.id != own.id && node.manager.is_none() && it.observed.is_gone(node);
+        let is_removable = |node: &&&Node| {
+            node.id != own.id && node.manager.is_none() && it.observed.is_gone(node)
+        };
         let former = it.observed.nodes.iter().find(is_removable);
         // An incomplete listing may lack the machine that returns as this node.
-        let Some(node) = former.filter(|_| self.input.inventory.complete) else { return Ok(false) };
+        let Some(node) = former.filter(|_| self.input.inventory.complete) else {
+            return Ok(false);
+        };
         self.start_repair(&it.address)?;
-        self.remove_node(&it.address, node, format!("the machine of node {} is terminated", node.id))?;
+        self.remove_node(
+            &it.address,
+            node,
+            format!("the machine of node {} is terminated", node.id),
+        )?;
         Ok(true)
     }
 
     /// Removes a node from the Swarm. Docker refuses that while the node is ready.
-    pub(super) fn remove_node(&mut self, address: &Address, node: &Node, why: String) -> StepResult {
+    pub(super) fn remove_node(
+        &mut self,
+        address: &Address,
+        node: &Node,
+        why: String,
+    ) -> StepResult {
         if node.state == NodeState::Ready {
-            return Err(Condition::NodeStillReady { node: node.id.clone() });
+            return Err(Condition::NodeStillReady {
+                node: node.id.clone(),
+            });
         }
-        self.add_step(address, Action::RemoveNode { node: node.id.clone() }, why)
+        self.add_step(
+            address,
+            Action::RemoveNode {
+                node: node.id.clone(),
+            },
+            why,
+        )
     }
 
     /// Replaces the former machine in an update. Its node is drained first.
-    fn continue_update(&mut self, it: &MemberContext<'s>, machine: &Machine, node: Option<&Node>) -> StepResult {
+    fn continue_update(
+        &mut self,
+        it: &MemberContext<'s>,
+        machine: &Machine,
+        node: Option<&Node>,
+    ) -> StepResult {
         let input = self.input;
         if it.is_manager() {
             if it.address == *input.me {
                 return Err(self.replace_leader(it));
             }
-            if node.is_some_and(Node::is_healthy_voter) { self.may_disrupt(it) } else { self.may_repair(it) }?;
+            if node.is_some_and(Node::is_healthy_voter) {
+                self.may_disrupt(it)
+            } else {
+                self.may_repair(it)
+            }?;
         } else {
             self.may_stop(it)?;
         }
@@ -674,9 +988,15 @@ impl<'s> Planner<'s> {
 
 /// Returns the condition of a service that is not healthy yet.
 fn service_starts(it: &MemberContext<'_>, machine: &Machine) -> Condition {
-    let why = it.observed.service_on(machine).and_then(|service| service.failure.clone());
+    let why = it
+        .observed
+        .service_on(machine)
+        .and_then(|service| service.failure.clone());
     let why = why.unwrap_or_else(|| "its machine has not reported yet".to_owned());
-    Condition::ServiceDown { why, grace_left_ms: None }
+    Condition::ServiceDown {
+        why,
+        grace_left_ms: None,
+    }
 }
 
 /// True if an update has not replaced this machine yet.

@@ -11,7 +11,11 @@ impl<'s> Planner<'s> {
     pub(super) fn record_node(&mut self, address: &Address, node: &Node) -> StepResult {
         let mut labels = BTreeMap::clone(&node.labels);
         labels.insert(MEMBER_LABEL.to_owned(), address.to_string());
-        let action = Action::SetLabels { node: node.id.clone(), version: node.version, labels };
+        let action = Action::SetLabels {
+            node: node.id.clone(),
+            version: node.version,
+            labels,
+        };
         self.add_step(address, action, "set the member of this node in the Swarm")
     }
 
@@ -31,10 +35,28 @@ impl<'s> Planner<'s> {
         }
         let (id, version) = (node.id.clone(), node.version);
         let (action, why) = if let Some(labels) = wanted_labels(it.group, address, node) {
-            (Action::SetLabels { node: id, version, labels }, "labels are outdated")
+            (
+                Action::SetLabels {
+                    node: id,
+                    version,
+                    labels,
+                },
+                "labels are outdated",
+            )
         } else if let Some(availability) = wanted_availability(it.group, node) {
-            let why = if it.group.tasks { "its group runs services" } else { "its group runs no services" };
-            (Action::SetAvailability { node: id, version, availability }, why)
+            let why = if it.group.tasks {
+                "its group runs services"
+            } else {
+                "its group runs no services"
+            };
+            (
+                Action::SetAvailability {
+                    node: id,
+                    version,
+                    availability,
+                },
+                why,
+            )
         } else {
             return Ok(false);
         };
@@ -44,10 +66,12 @@ impl<'s> Planner<'s> {
     }
 }
 
-/// Node label with the names of the labels that come from the file. Kit removes only those; others belong to operators.
+/// Node label with the names of the labels that come from the file. Kit removes only those; others
+/// belong to operators.
 const OWN_LABELS: &str = "kit.labels";
 
-/// Node label of groups without services. On nodes with it, Kit controls the availability; on others, operators do.
+/// Node label of groups without services. On nodes with it, Kit controls the availability; on
+/// others, operators do.
 const NO_TASKS: &str = "kit.no-tasks";
 
 /// Returns true if a node has the labels and the availability of its group.
@@ -58,13 +82,25 @@ pub(super) fn has_wanted_settings(group: &GroupSpec, address: &Address, node: &N
 /// True if a node has the labels of its group, and none that the group no longer has.
 #[must_use]
 pub fn has_labels_of(group: &GroupSpec, node: &Node) -> bool {
-    let mut own = node.labels.get(OWN_LABELS).into_iter().flat_map(|names| names.split(','));
+    let mut own = node
+        .labels
+        .get(OWN_LABELS)
+        .into_iter()
+        .flat_map(|names| names.split(','));
     own.all(|name| group.labels.contains_key(name) || !node.labels.contains_key(name))
-        && group.labels.iter().all(|(name, value)| node.labels.get(name) == Some(value))
+        && group
+            .labels
+            .iter()
+            .all(|(name, value)| node.labels.get(name) == Some(value))
 }
 
-/// Returns the labels of a node if they must change: those of its group, and the record of its member.
-fn wanted_labels(group: &GroupSpec, address: &Address, node: &Node) -> Option<BTreeMap<String, String>> {
+/// Returns the labels of a node if they must change: those of its group, and the record of its
+/// member.
+fn wanted_labels(
+    group: &GroupSpec,
+    address: &Address,
+    node: &Node,
+) -> Option<BTreeMap<String, String>> {
     // Set before the node is drained, and removed after it accepts tasks again.
     let is_marked = match node.availability {
         Availability::Drain => node.labels.contains_key(NO_TASKS),
@@ -72,17 +108,27 @@ fn wanted_labels(group: &GroupSpec, address: &Address, node: &Node) -> Option<BT
     };
     let own_names = Vec::from_iter(group.labels.keys().map(String::as_str)).join(",");
     let reserved = [
-        (OWN_LABELS, (!group.labels.is_empty()).then_some(own_names.as_str())),
+        (
+            OWN_LABELS,
+            (!group.labels.is_empty()).then_some(own_names.as_str()),
+        ),
         (NO_TASKS, is_marked.then_some("true")),
     ];
-    // Thousands of slots would need as many writes, so their engine labels suffice as long as they are there.
-    let needs_record = (address.slot().is_none() || !node.claims(address)) && !node.is_recorded_as(address);
-    let has_label = |(name, value): &(&str, Option<&str>)| node.labels.get(*name).map(String::as_str) == *value;
+    // Thousands of slots would need as many writes, so their engine labels suffice as long as they
+    // are there.
+    let needs_record =
+        (address.slot().is_none() || !node.claims(address)) && !node.is_recorded_as(address);
+    let has_label =
+        |(name, value): &(&str, Option<&str>)| node.labels.get(*name).map(String::as_str) == *value;
     if !needs_record && reserved.iter().all(has_label) && has_labels_of(group, node) {
         return None;
     }
     let mut labels = BTreeMap::clone(&node.labels);
-    for name in labels.remove(OWN_LABELS).iter().flat_map(|names| names.split(',')) {
+    for name in labels
+        .remove(OWN_LABELS)
+        .iter()
+        .flat_map(|names| names.split(','))
+    {
         labels.remove(name);
     }
     labels.extend(group.labels.clone());
@@ -99,7 +145,11 @@ fn wanted_labels(group: &GroupSpec, address: &Address, node: &Node) -> Option<BT
 
 /// Returns the availability of a node if Kit controls it and it must change.
 fn wanted_availability(group: &GroupSpec, node: &Node) -> Option<Availability> {
-    let wanted = if group.tasks { Availability::Active } else { Availability::Drain };
+    let wanted = if group.tasks {
+        Availability::Active
+    } else {
+        Availability::Drain
+    };
     let is_drained = node.availability == Availability::Drain;
     (node.labels.contains_key(NO_TASKS) && is_drained == group.tasks).then_some(wanted)
 }

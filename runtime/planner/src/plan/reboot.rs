@@ -1,6 +1,8 @@
-//! The reboot of a machine whose node or service is down. If that does not help, the machine is replaced.
+//! The reboot of a machine whose node or service is down. If that does not help, the machine is
+//! replaced.
 //!
-//! An operation records the reboot before it is sent. It counts as done only after the provider has confirmed it.
+//! An operation records the reboot before it is sent. It counts as done only after the provider has
+//! confirmed it.
 
 use kit_model::{Action, Address, Condition, Machine, OperationKind, Role};
 
@@ -13,37 +15,78 @@ const MAX_UNCONFIRMED: u32 = 2;
 
 impl<'s> Planner<'s> {
     /// Reboots a machine after its node or service was down for the grace period.
-    pub(super) fn reboot(&mut self, it: &MemberContext<'s>, machine: &Machine, has_reported: bool) -> StepResult {
+    pub(super) fn reboot(
+        &mut self,
+        it: &MemberContext<'s>,
+        machine: &Machine,
+        has_reported: bool,
+    ) -> StepResult {
         let input = self.input;
         let address = &it.address;
-        let down_ms = input.reconcile_state.down_for(address, input.now).unwrap_or(0);
+        let down_ms = input
+            .reconcile_state
+            .down_for(address, input.now)
+            .unwrap_or(0);
         self.check_host_is_idle(it)?;
         let grace_left_ms = input.timer(self.grace_ms(it, machine), down_ms);
         if has_reported && grace_left_ms > 0 {
             let grace_left_ms = self.time_to_repair(it, grace_left_ms)?;
-            return Err(match it.observed.service_on(machine).and_then(|service| service.failure.clone()) {
-                Some(why) => Condition::ServiceDown { why, grace_left_ms: Some(grace_left_ms) },
-                None => Condition::NodeDown { grace_left_ms },
-            });
+            return Err(
+                match it
+                    .observed
+                    .service_on(machine)
+                    .and_then(|service| service.failure.clone())
+                {
+                    Some(why) => Condition::ServiceDown {
+                        why,
+                        grace_left_ms: Some(grace_left_ms),
+                    },
+                    None => Condition::NodeDown { grace_left_ms },
+                },
+            );
         }
         input.check_election()?;
         self.check_failures(address)?;
         self.check_mass_failure(it)?;
         self.may_stop(it)?;
         let revision = self.repair_revision(it.group, address, Some(machine));
-        self.start(address, OperationKind::Repair, revision, RESERVED_OPERATIONS)?;
+        self.start(
+            address,
+            OperationKind::Repair,
+            revision,
+            RESERVED_OPERATIONS,
+        )?;
         self.next_state.operation(address)?.rebooted = true;
         self.note_stopped(it);
-        let action = Action::RebootMachine { machine: machine.id.clone() };
-        let what = if it.group.role == Role::Stateful { "service" } else { "node" };
-        self.add_step(address, action, format!("{what} is down for {} s", down_ms / 1000))
+        let action = Action::RebootMachine {
+            machine: machine.id.clone(),
+        };
+        let what = if it.group.role == Role::Stateful {
+            "service"
+        } else {
+            "node"
+        };
+        self.add_step(
+            address,
+            action,
+            format!("{what} is down for {} s", down_ms / 1000),
+        )
     }
 
     /// Continues an operation with a reboot while the node is still down.
-    pub(super) fn continue_reboot(&mut self, it: &MemberContext<'s>, machine: &Machine) -> StepResult {
+    pub(super) fn continue_reboot(
+        &mut self,
+        it: &MemberContext<'s>,
+        machine: &Machine,
+    ) -> StepResult {
         let input = self.input;
         match input.reconcile_state.reboot(&it.address, input.now) {
-            (Reboot::Unconfirmed { sent: MAX_UNCONFIRMED.. }, _) => {
+            (
+                Reboot::Unconfirmed {
+                    sent: MAX_UNCONFIRMED..,
+                },
+                _,
+            ) => {
                 self.check_reboot_settled(&it.address)?;
                 self.replace_after_reboot(it, machine, "it is down, and no reboot was confirmed")
             }
@@ -52,17 +95,24 @@ impl<'s> Planner<'s> {
                 self.reboot(it, machine, false)
             }
             // A recovery may have created the machine after the reboot.
-            (Reboot::Done, _) if is_from_recovery(machine) && !input.reconcile_state.has_rebooted(machine) => {
+            (Reboot::Done, _)
+                if is_from_recovery(machine) && !input.reconcile_state.has_rebooted(machine) =>
+            {
                 self.reboot(it, machine, it.observed.node_of(machine).is_some())
             }
-            (Reboot::Refused(error), _) => {
-                self.replace_after_reboot(it, machine, &format!("it is down, and its reboot was refused: {error}"))
-            }
+            (Reboot::Refused(error), _) => self.replace_after_reboot(
+                it,
+                machine,
+                &format!("it is down, and its reboot was refused: {error}"),
+            ),
             (Reboot::Done, since_ms) => {
                 // After a stop and a start, the time counts from the start.
                 let down_ms = input.reconcile_state.down_for(&it.address, input.now);
                 let reboot_ms = it.group.at_least_start_timeout(input.policy.reboot_ms);
-                match input.timer(reboot_ms, down_ms.map_or(since_ms, |down| down.min(since_ms))) {
+                match input.timer(
+                    reboot_ms,
+                    down_ms.map_or(since_ms, |down| down.min(since_ms)),
+                ) {
                     0 => self.replace_after_reboot(it, machine, "it stayed down after a reboot"),
                     left_ms => Err(Condition::Rebooting { left_ms }),
                 }
@@ -76,7 +126,10 @@ impl<'s> Planner<'s> {
         match input.reconcile_state.reboot(address, input.now) {
             (Reboot::Unconfirmed { .. }, since_ms) if since_ms < input.policy.settle_ms => {
                 let left_ms = input.timer(input.policy.settle_ms, since_ms);
-                Err(Condition::OutcomeUnknown { what: "reboot machine".to_owned(), left_ms })
+                Err(Condition::OutcomeUnknown {
+                    what: "reboot machine".to_owned(),
+                    left_ms,
+                })
             }
             _ => Ok(()),
         }
@@ -85,7 +138,12 @@ impl<'s> Planner<'s> {
     /// Records the reboots that the provider confirmed, for later leaders.
     pub(super) fn confirm_reboots(&mut self) {
         let input = self.input;
-        for (address, _) in input.state.operations.iter().filter(|(_, operation)| operation.rebooted) {
+        for (address, _) in input
+            .state
+            .operations
+            .iter()
+            .filter(|(_, operation)| operation.rebooted)
+        {
             if let (Reboot::Done, _) = input.reconcile_state.reboot(address, input.now)
                 && let Ok(operation) = self.next_state.operation(address)
             {
@@ -95,14 +153,24 @@ impl<'s> Planner<'s> {
     }
 
     /// Replaces a machine that a reboot did not repair.
-    fn replace_after_reboot(&mut self, it: &MemberContext<'s>, machine: &Machine, why: &str) -> StepResult {
+    fn replace_after_reboot(
+        &mut self,
+        it: &MemberContext<'s>,
+        machine: &Machine,
+        why: &str,
+    ) -> StepResult {
         self.input.check_election()?;
         self.check_mass_failure(it)?;
         self.may_stop(it)?;
         let operation = self.next_state.operation(&it.address)?;
         (operation.rebooted, operation.reboot_confirmed) = (false, false);
         let has_joined = !it.is_manager() && it.observed.node_of(machine).is_some();
-        if !has_joined && !self.input.reconcile_state.was_healthy_with(&it.address, &machine.id) {
+        if !has_joined
+            && !self
+                .input
+                .reconcile_state
+                .was_healthy_with(&it.address, &machine.id)
+        {
             self.next_state.fail(&it.address, why);
             if let Err(condition) = self.check_failures(&it.address) {
                 self.give_up(&it.address);

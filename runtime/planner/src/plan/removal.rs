@@ -1,14 +1,16 @@
-//! Members and slots that the revision no longer has: first their vote, then their tasks, machine and node. Volumes stay.
+//! Members and slots that the revision no longer has: first their vote, then their tasks, machine
+//! and node. Volumes stay.
 //!
-//! Only the vote concerns the quorum. Voters are demoted one after another; everything else happens to workers.
+//! Only the vote concerns the quorum. Voters are demoted one after another; everything else happens
+//! to workers.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use kit_model::{
-    Action, Address, Amount, Availability, Condition, ContentHash, GroupSpec, Machine, MachineState, NodeRole,
-    NodeState, OperationKind, Role, SERVICE_TIMEOUT_MS,
+    Action, Address, Amount, Availability, Condition, ContentHash, GroupSpec, Machine,
+    MachineState, NodeRole, NodeState, OperationKind, Role, SERVICE_TIMEOUT_MS,
 };
 
 use super::{MemberContext, PlanInput, Planner, StepResult};
@@ -18,14 +20,17 @@ use crate::repair::{self, RepairStep};
 /// Time for the tasks of a node to move, if its group no longer exists.
 const DRAIN_MS: u64 = 300_000;
 
-/// Number of operations that removals of workers leave free. It is smaller than for creations, because slots may wait for a removal, and
-/// must not fill the cluster state before it.
+/// Number of operations that removals of workers leave free. It is smaller than for creations,
+/// because slots may wait for a removal, and must not fill the cluster state before it.
 const RESERVED_WHILE_REMOVING: usize = 5;
 
 impl PlanInput<'_> {
     /// Returns the settings of a group, or default ones if the revision no longer has it.
     pub(super) fn group_or_removed(&self, name: &str) -> &GroupSpec {
-        self.spec.groups.get(name).unwrap_or_else(|| self.removed_workers.get_or_init(group_without_spec))
+        self.spec
+            .groups
+            .get(name)
+            .unwrap_or_else(|| self.removed_workers.get_or_init(group_without_spec))
     }
 }
 
@@ -34,10 +39,15 @@ impl<'s> Planner<'s> {
     pub(super) fn demote_removed_voters(&mut self) {
         let input = self.input;
         let mut voters = self.removed(|member| member.may_vote());
-        // Open operations first, the leader last. Voters that do not answer go before others, which makes the quorum safer.
+        // Open operations first, the leader last. Voters that do not answer go before others, which
+        // makes the quorum safer.
         voters.sort_by_key(|it| {
             let is_open = input.state.operations.contains_key(&it.address);
-            (it.address == *input.me, !is_open, it.observed.has_healthy_voter())
+            (
+                it.address == *input.me,
+                !is_open,
+                it.observed.has_healthy_voter(),
+            )
         });
         for it in &voters {
             let result = self.demote_removed(it);
@@ -59,7 +69,11 @@ impl<'s> Planner<'s> {
                 Reverse(it.address.slot()),
             )
         });
-        let successor = if workers.is_empty() { None } else { self.unready_successor() };
+        let successor = if workers.is_empty() {
+            None
+        } else {
+            self.unready_successor()
+        };
         for it in &workers {
             let result = self.remove_worker(it, successor.as_ref());
             let is_full = result == Err(Condition::TooManyOperations);
@@ -76,7 +90,11 @@ impl<'s> Planner<'s> {
         for address in input.state.operations.keys() {
             let observed = input.observed.member(address);
             let is_unused = observed.machines.is_empty() && observed.nodes.is_empty();
-            let is_resource = input.spec.resources.iter().any(|resource| resource.address == *address);
+            let is_resource = input
+                .spec
+                .resources
+                .iter()
+                .any(|resource| resource.address == *address);
             if is_unused && !is_resource && input.spec.content_of(address).is_none() {
                 match input.check_absence(input.reconcile_state.absence(address)) {
                     Ok(()) if input.reconcile_state.is_unconfirmed(address) => {}
@@ -85,8 +103,16 @@ impl<'s> Planner<'s> {
                 }
             }
         }
-        for batch in input.state.batches.iter().filter(|batch| batch.stage.is_none()) {
-            for address in batch.addresses().filter(|address| input.spec.content_of(address).is_none()) {
+        for batch in input
+            .state
+            .batches
+            .iter()
+            .filter(|batch| batch.stage.is_none())
+        {
+            for address in batch
+                .addresses()
+                .filter(|address| input.spec.content_of(address).is_none())
+            {
                 // A machine that this plan terminates needs its operation.
                 if !self.next_state.state().operations.contains_key(&address) {
                     self.next_state.end(&address);
@@ -95,7 +121,8 @@ impl<'s> Planner<'s> {
         }
     }
 
-    /// Returns the members and slots that the revision does not have, and that still have a machine, a node or an operation.
+    /// Returns the members and slots that the revision does not have, and that still have a
+    /// machine, a node or an operation.
     fn removed(&self, is_selected: impl Fn(&ObservedMember<'s>) -> bool) -> Vec<MemberContext<'s>> {
         let input = self.input;
         let exists = |address: &&Address| {
@@ -103,72 +130,131 @@ impl<'s> Planner<'s> {
             let is_left = observed.live().next().is_some() || !observed.nodes.is_empty();
             is_selected(observed) && (is_left || input.state.operations.contains_key(*address))
         };
-        let context = |address: &Address| MemberContext::new(input, input.group_or_removed(address.group()), address);
-        input.observed.removed.iter().copied().filter(exists).map(context).collect()
+        let context = |address: &Address| {
+            MemberContext::new(input, input.group_or_removed(address.group()), address)
+        };
+        input
+            .observed
+            .removed
+            .iter()
+            .copied()
+            .filter(exists)
+            .map(context)
+            .collect()
     }
 
     /// Returns a new worker that is not ready yet.
     fn unready_successor(&self) -> Option<Address> {
         let input = self.input;
-        let groups = input.spec.groups.values().filter(|group| group.role != Role::Manager);
+        let groups = input
+            .spec
+            .groups
+            .values()
+            .filter(|group| group.role != Role::Manager);
         // The slots of a group that shrinks wait for its removals.
-        let mut groups = groups.filter(|group| !group.members.is_empty() || self.surplus(group).is_none());
+        let mut groups =
+            groups.filter(|group| !group.members.is_empty() || self.surplus(group).is_none());
         groups.find_map(|group| {
             let former = self.last_good(&group.name);
             let is_new = |address: &Address| {
-                // After a rollback, the last good revision also has workers that were removed since.
+                // After a rollback, the last good revision also has workers that were removed
+                // since.
                 let observed = input.observed.member(address);
                 former.is_none_or(|former| former.content_of(address).is_none())
-                    || input.state.intent(address).is_some_and(|intent| intent.kind == OperationKind::Create)
+                    || input
+                        .state
+                        .intent(address)
+                        .is_some_and(|intent| intent.kind == OperationKind::Create)
                     || (group.role == Role::Worker && observed.nodes.is_empty())
             };
             let is_ready = |address: &Address| {
-                input.observed.is_healthy(address) && self.next_state.state().intent(address).is_none()
+                input.observed.is_healthy(address)
+                    && self.next_state.state().intent(address).is_none()
             };
-            group.addresses().find(|address| is_new(address) && !is_ready(address) && !self.needs_removals(address))
+            group.addresses().find(|address| {
+                is_new(address) && !is_ready(address) && !self.needs_removals(address)
+            })
         })
     }
 
-    /// True if a new member needs the IP address of a slot that cannot be replaced before the removals of its group.
+    /// True if a new member needs the IP address of a slot that cannot be replaced before the
+    /// removals of its group.
     fn needs_removals(&self, address: &Address) -> bool {
         let input = self.input;
-        let Some(ip) = input.spec.members.get(address).and_then(|member| member.ip) else { return false };
-        let holders = input.inventory.machines.iter().filter(|it| it.ip == Some(ip) && !it.state.is_terminal());
-        let staying =
-            holders.map(|machine| &machine.ownership.address).filter(|it| input.spec.content_of(it).is_some());
+        let Some(ip) = input.spec.members.get(address).and_then(|member| member.ip) else {
+            return false;
+        };
+        let holders = input
+            .inventory
+            .machines
+            .iter()
+            .filter(|it| it.ip == Some(ip) && !it.state.is_terminal());
+        let staying = holders
+            .map(|machine| &machine.ownership.address)
+            .filter(|it| input.spec.content_of(it).is_some());
         let mut groups = staying.filter_map(|holder| input.spec.group_of(holder));
         groups.any(|group| group.members.is_empty() && self.surplus(group).is_some())
     }
 
-    /// Checks that a worker may start to leave. One that serves stays until its `successor` is ready. Those of a group that no longer
-    /// exists leave within that group's budget.
+    /// Checks that a worker may start to leave. One that serves stays until its `successor` is
+    /// ready. Those of a group that no longer exists leave within that group's budget.
     fn may_leave(&self, it: &MemberContext<'s>, successor: Option<&Address>) -> StepResult {
         let input = self.input;
         let name = it.address.group();
         let group = self.removed_group(name).unwrap_or(it.group);
         let health = it.observed.assess(group.role, false);
         // A listing may not show yet that a new machine runs.
-        let is_ready = it.observed.nodes.iter().any(|node| node.state == NodeState::Ready);
-        let serves = is_ready || health.may_run() && !matches!(health.node, NodeHealth::Down | NodeHealth::Missing);
+        let is_ready = it
+            .observed
+            .nodes
+            .iter()
+            .any(|node| node.state == NodeState::Ready);
+        let serves = is_ready
+            || health.may_run() && !matches!(health.node, NodeHealth::Down | NodeHealth::Missing);
         // A new member may need its IP address, and a hook has decided for itself.
-        let is_urgent = it.observed.live().any(|machine| input.uses_ip_of_another(machine))
+        let is_urgent = it
+            .observed
+            .live()
+            .any(|machine| input.uses_ip_of_another(machine))
             || group.autoscale.is_some() && input.spec.groups.contains_key(name);
         if !serves || is_urgent {
             return Ok(());
         }
         if let Some(successor) = successor {
-            return Err(Condition::WaitingForSuccessor { successor: successor.clone() });
+            return Err(Condition::WaitingForSuccessor {
+                successor: successor.clone(),
+            });
         }
-        let Some(group) = self.removed_group(name) else { return Ok(()) };
-        let leaving = self.next_state.state().operations.keys().filter(|address| address.group() == name).count();
-        let (unavailable, allowed) =
-            (u32::try_from(leaving).unwrap_or(u32::MAX), group.max_unavailable.of(group.count));
-        if unavailable < allowed.max(1) { Ok(()) } else { Err(Condition::Budget { unavailable, allowed }) }
+        let Some(group) = self.removed_group(name) else {
+            return Ok(());
+        };
+        let leaving = self
+            .next_state
+            .state()
+            .operations
+            .keys()
+            .filter(|address| address.group() == name)
+            .count();
+        let (unavailable, allowed) = (
+            u32::try_from(leaving).unwrap_or(u32::MAX),
+            group.max_unavailable.of(group.count),
+        );
+        if unavailable < allowed.max(1) {
+            Ok(())
+        } else {
+            Err(Condition::Budget {
+                unavailable,
+                allowed,
+            })
+        }
     }
 
     /// Returns the last good settings of a group that the revision no longer has.
     fn removed_group(&self, name: &str) -> Option<&'s GroupSpec> {
-        self.last_good(name)?.groups.get(name).filter(|_| !self.input.spec.groups.contains_key(name))
+        self.last_good(name)?
+            .groups
+            .get(name)
+            .filter(|_| !self.input.spec.groups.contains_key(name))
     }
 
     /// Plans the next step of the removal of a member or slot without a vote.
@@ -180,25 +266,45 @@ impl<'s> Planner<'s> {
         self.check_listed(it)?;
         if !input.state.operations.contains_key(address) {
             self.may_leave(it, successor)?;
-            self.start(address, OperationKind::Remove, &input.spec.revision, RESERVED_WHILE_REMOVING)?;
+            self.start(
+                address,
+                OperationKind::Remove,
+                &input.spec.revision,
+                RESERVED_WHILE_REMOVING,
+            )?;
         }
         let live: Vec<&Machine> = it.observed.live().collect();
         if !live.is_empty() {
             self.check_cannot_vote(it)?;
             return self.terminate_removed(it, &live);
         }
-        if let Some(operation) =
-            input.state.operations.get(address).filter(|operation| operation.request_hash.is_some())
-            && it.observed.machines.iter().all(|machine| machine.ownership.generation < operation.generation)
+        if let Some(operation) = input
+            .state
+            .operations
+            .get(address)
+            .filter(|operation| operation.request_hash.is_some())
+            && it
+                .observed
+                .machines
+                .iter()
+                .all(|machine| machine.ownership.generation < operation.generation)
             && let left_ms @ 1.. = self.confirmation_wait_ms(it)
         {
             // A machine that no listing shows yet could return as the node.
-            return Err(Condition::OutcomeUnknown { what: "create machine".to_owned(), left_ms });
+            return Err(Condition::OutcomeUnknown {
+                what: "create machine".to_owned(),
+                left_ms,
+            });
         }
         if it.observed.dead().is_none() {
             input.check_absence(input.reconcile_state.absence(address))?;
         }
-        if let Some(node) = it.observed.nodes.iter().find(|node| it.observed.is_gone(node)) {
+        if let Some(node) = it
+            .observed
+            .nodes
+            .iter()
+            .find(|node| it.observed.is_gone(node))
+        {
             self.remove_node(address, node, "removed from the revision".to_owned())?;
             if it.observed.volume().is_some() {
                 // If the member is added again, the state of this node is of no use.
@@ -211,40 +317,59 @@ impl<'s> Planner<'s> {
         Ok(())
     }
 
-    /// Checks that a new manager cannot join any more, before it is terminated like a worker. Its ticket becomes void with the next
-    /// generation, and a join that has begun gets time to end.
+    /// Checks that a new manager cannot join any more, before it is terminated like a worker. Its
+    /// ticket becomes void with the next generation, and a join that has begun gets time to end.
     fn check_cannot_vote(&mut self, it: &MemberContext<'s>) -> StepResult {
         let (input, address) = (self.input, &it.address);
         let may_join = it.is_manager() && it.observed.nodes.is_empty();
-        let running = it.observed.live().find(|machine| machine.state == MachineState::Running);
-        let (true, Some(machine), Some(operation)) = (may_join, running, input.state.operations.get(address)) else {
+        let running = it
+            .observed
+            .live()
+            .find(|machine| machine.state == MachineState::Running);
+        let (true, Some(machine), Some(operation)) =
+            (may_join, running, input.state.operations.get(address))
+        else {
             return Ok(());
         };
         if operation.pending_termination.contains(&machine.id) {
             return Ok(());
         }
         let waited_ms = if operation.generation == machine.ownership.generation {
-            self.next_state.start(address, OperationKind::Remove, &input.spec.revision, 0, input.policy)?;
+            self.next_state.start(
+                address,
+                OperationKind::Remove,
+                &input.spec.revision,
+                0,
+                input.policy,
+            )?;
             0
         } else {
             input.reconcile_state.operation_for(address, input.now)
         };
         match input.timer(input.policy.stable_ms, waited_ms) {
             0 => Ok(()),
-            left_ms => {
-                Err(Condition::Backoff { why: "its removal waits for a join that may have begun".to_owned(), left_ms })
-            }
+            left_ms => Err(Condition::Backoff {
+                why: "its removal waits for a join that may have begun".to_owned(),
+                left_ms,
+            }),
         }
     }
 
-    /// Starts a member that has to leave its service, and attaches its volume, while no other member can remove it. The members that stay
-    /// may need it for their quorum. A terminated machine is not replaced.
+    /// Starts a member that has to leave its service, and attaches its volume, while no other
+    /// member can remove it. The members that stay may need it for their quorum. A terminated
+    /// machine is not replaced.
     fn keep_in_service(&mut self, it: &MemberContext<'s>, condition: Condition) -> StepResult {
-        let is_needed = condition == Condition::LeavingService { by: None } && it.observed.live().next().is_some();
+        let is_needed = condition == Condition::LeavingService { by: None }
+            && it.observed.live().next().is_some();
         let has_volume = it.observed.volume().is_some();
         match repair::next_step(it.observed, None, has_volume, self.input.inventory) {
             Ok(RepairStep::Send(action, why)) if is_needed => {
-                self.start(&it.address, OperationKind::Repair, &self.input.spec.revision, RESERVED_WHILE_REMOVING)?;
+                self.start(
+                    &it.address,
+                    OperationKind::Repair,
+                    &self.input.spec.revision,
+                    RESERVED_WHILE_REMOVING,
+                )?;
                 self.add_step(&it.address, action, why)
             }
             _ => Err(condition),
@@ -253,21 +378,40 @@ impl<'s> Planner<'s> {
 
     /// Checks that the listing shows all machines of a member with their states.
     fn check_listed(&self, it: &MemberContext<'s>) -> StepResult {
-        if let Some(unknown) = it.observed.live().find(|machine| machine.state == MachineState::Unknown) {
+        if let Some(unknown) = it
+            .observed
+            .live()
+            .find(|machine| machine.state == MachineState::Unknown)
+        {
             return repair::check_running(unknown);
         }
-        if self.input.inventory.complete { Ok(()) } else { Err(Condition::PartialListing) }
+        if self.input.inventory.complete {
+            Ok(())
+        } else {
+            Err(Condition::PartialListing)
+        }
     }
 
-    /// Plans the next step of the demotion of a removed voter. The leader demotes itself, too: the Swarm then elects another one.
+    /// Plans the next step of the demotion of a removed voter. The leader demotes itself, too: the
+    /// Swarm then elects another one.
     fn demote_removed(&mut self, it: &MemberContext<'s>) -> StepResult {
         let (input, address) = (self.input, &it.address);
-        let Some(voter) = it.observed.nodes.iter().find(|node| node.may_vote()) else { return Ok(()) };
+        let Some(voter) = it.observed.nodes.iter().find(|node| node.may_vote()) else {
+            return Ok(());
+        };
         self.check_listed(it)?;
-        // It may have joined after its removal was committed. Until it is demoted, a quorum recovery must know of its vote.
-        let votes = self.is_manager(address) && voter.role == NodeRole::Manager && voter.is_healthy_voter();
-        if let Some(volume) = it.observed.volume().filter(|volume| votes && !volume.formed) {
-            let action = Action::MarkFormed { volume: volume.id.clone() };
+        // It may have joined after its removal was committed. Until it is demoted, a quorum
+        // recovery must know of its vote.
+        let votes =
+            self.is_manager(address) && voter.role == NodeRole::Manager && voter.is_healthy_voter();
+        if let Some(volume) = it
+            .observed
+            .volume()
+            .filter(|volume| votes && !volume.formed)
+        {
+            let action = Action::MarkFormed {
+                volume: volume.id.clone(),
+            };
             return self.add_step(address, action, "volume has the state of a manager");
         }
         if !self.is_manager(address) && !input.state.operations.contains_key(address) {
@@ -287,27 +431,42 @@ impl<'s> Planner<'s> {
         self.next_state.operation(address)?;
         let (node, version) = (voter.id.clone(), voter.version);
         if voter.role == NodeRole::Manager && !voter.is_recorded_as(address) {
-            // The member may be added again before its node is removed, and only recorded nodes are promoted.
+            // The member may be added again before its node is removed, and only recorded nodes are
+            // promoted.
             return self.record_node(address, voter);
         }
         self.note_stopped(it);
         if voter.role == NodeRole::Worker {
             return Err(Condition::Demoting { node });
         }
-        self.add_step(address, Action::SetRole { node, version, role: NodeRole::Worker }, "removed from the revision")
+        self.add_step(
+            address,
+            Action::SetRole {
+                node,
+                version,
+                role: NodeRole::Worker,
+            },
+            "removed from the revision",
+        )
     }
 
     fn terminate_removed(&mut self, it: &MemberContext<'s>, live: &[&Machine]) -> StepResult {
         let operation = self.input.state.operations.get(&it.address);
         // Of two machines of a slot, one may have been given up before the removal.
-        let is_pending = |machine: &&Machine| operation.is_some_and(|it| it.pending_termination.contains(&machine.id));
+        let is_pending = |machine: &&Machine| {
+            operation.is_some_and(|it| it.pending_termination.contains(&machine.id))
+        };
         let is_terminating = live.iter().all(is_pending);
-        let runs = live.iter().any(|machine| machine.state == MachineState::Running);
+        let runs = live
+            .iter()
+            .any(|machine| machine.state == MachineState::Running);
         if let Some(node) = it.observed.nodes.iter().find(|node| node.is_unknown())
             && (runs || !is_terminating)
         {
             // After an election its tasks may still run.
-            return Err(Condition::NodeUnknown { node: node.id.clone() });
+            return Err(Condition::NodeUnknown {
+                node: node.id.clone(),
+            });
         }
         self.check_deregistered(it)?;
         if self.leave_stopped_wave(it)? {
@@ -315,13 +474,20 @@ impl<'s> Planner<'s> {
         }
         let group = self.removed_group(it.address.group()).unwrap_or(it.group);
         let is_draining = operation.is_some_and(|operation| operation.availability.is_some());
-        for node in it.observed.nodes.iter().filter(|node| node.state == NodeState::Ready) {
+        for node in it
+            .observed
+            .nodes
+            .iter()
+            .filter(|node| node.state == NodeState::Ready)
+        {
             if !is_terminating {
                 self.check_not_stopped()?;
             }
             self.input.services()?;
             // An empty node would get the tasks of the others.
-            if node.running_tasks > 0 || (self.input.swarm.workload.has_services() && !is_terminating) {
+            if node.running_tasks > 0
+                || (self.input.swarm.workload.has_services() && !is_terminating)
+            {
                 if !is_draining && !is_terminating && node.availability != Availability::Drain {
                     self.join_wave(it, node)?;
                 }
@@ -353,7 +519,10 @@ fn group_without_spec() -> GroupSpec {
     GroupSpec {
         name: String::new(),
         role: Role::Worker,
-        machine: Arc::new(kit_graph::Instance { kind: String::new(), properties: kit_graph::Properties::new() }),
+        machine: Arc::new(kit_graph::Instance {
+            kind: String::new(),
+            properties: kit_graph::Properties::new(),
+        }),
         content: ContentHash::new(""),
         count: 0,
         members: Vec::new(),

@@ -1,17 +1,20 @@
-//! Stateful services, such as etcd. Their members join, stop and leave one at a time, while all others are healthy.
+//! Stateful services, such as etcd. Their members join, stop and leave one at a time, while all
+//! others are healthy.
 //!
-//! A service that gets several members at once, or a longer list of members before its old ones know it, splits or loses its data.
+//! A service that gets several members at once, or a longer list of members before its old ones
+//! know it, splits or loses its data.
 //!
-//! A member's report is never an order. A removal counts only if the cluster state ordered it from the member that reports it. A member that
-//! joins again gives up its volume only with an operator's approval.
+//! A member's report is never an order. A removal counts only if the cluster state ordered it from
+//! the member that reports it. A member that joins again gives up its volume only with an
+//! operator's approval.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use kit_model::{
-    Address, Approval, BootReport, ClusterState, Condition, Generation, GroupSpec, Machine, Membership, Operation,
-    OperationKind, ServiceMember, ServiceReport, ServiceStage, Spec, Volume,
+    Address, Approval, BootReport, ClusterState, Condition, Generation, GroupSpec, Machine,
+    Membership, Operation, OperationKind, ServiceMember, ServiceReport, ServiceStage, Spec, Volume,
 };
 
 use super::{MemberContext, Planner, RESERVED_OPERATIONS, StepResult};
@@ -26,8 +29,8 @@ struct Removal {
     by_ip: IpAddr,
 }
 
-/// Returns the members of the service of `address`, for the orders of its machine. `None` if neither the revision nor the service has
-/// this member, or the service was not created yet.
+/// Returns the members of the service of `address`, for the orders of its machine. `None` if
+/// neither the revision nor the service has this member, or the service was not created yet.
 #[must_use]
 pub fn membership(
     state: &ClusterState,
@@ -35,17 +38,33 @@ pub fn membership(
     services: &BTreeMap<Address, ServiceReport>,
     address: &Address,
 ) -> Option<Membership> {
-    let group = spec.group_of(address).filter(|group| group.service.is_some())?;
+    let group = spec
+        .group_of(address)
+        .filter(|group| group.service.is_some())?;
     let (id, members) = (address.within_group()?, state.services.get(&group.name)?);
-    let recorded = members.get(id).filter(|member| member.stage != ServiceStage::Joining);
-    // A member that has to leave still counts for the quorum of the service, so it must be able to start.
-    let ip = spec.members.get(address).and_then(|member| member.ip).or(recorded.map(|member| member.ip))?;
+    let recorded = members
+        .get(id)
+        .filter(|member| member.stage != ServiceStage::Joining);
+    // A member that has to leave still counts for the quorum of the service, so it must be able to
+    // start.
+    let ip = spec
+        .members
+        .get(address)
+        .and_then(|member| member.ip)
+        .or(recorded.map(|member| member.ip))?;
     let is_member = recorded.is_some();
     let others = members.iter().map(|(id, member)| (id.clone(), member.ip));
     let members = others.chain([(id.to_owned(), ip)]).collect();
-    let is_ordered = |removal: &Removal| removal.by == *address && removal.member.removed_by == Some(removal.by_ip);
+    let is_ordered = |removal: &Removal| {
+        removal.by == *address && removal.member.removed_by == Some(removal.by_ip)
+    };
     let removal = next_removal(state, group, services).filter(is_ordered);
-    Some(Membership { ip, members, is_member, remove: removal.map(|removal| (removal.address, removal.member)) })
+    Some(Membership {
+        ip,
+        members,
+        is_member,
+        remove: removal.map(|removal| (removal.address, removal.member)),
+    })
 }
 
 /// Returns [`membership`] for all machines of stateful services that reported their state.
@@ -56,7 +75,12 @@ pub fn memberships(
     findings: &[(Address, BootReport)],
 ) -> BTreeMap<Address, Membership> {
     let services = service_reports(findings);
-    let of = |address: &Address| Some((address.clone(), membership(state, spec, &services, address)?));
+    let of = |address: &Address| {
+        Some((
+            address.clone(),
+            membership(state, spec, &services, address)?,
+        ))
+    };
     services.keys().filter_map(of).collect()
 }
 
@@ -70,10 +94,12 @@ pub fn service_reports(findings: &[(Address, BootReport)]) -> BTreeMap<Address, 
     findings.iter().filter_map(report).collect()
 }
 
-/// Returns the next member to remove from a service, while every joined member that stays is healthy, which proves that the service has a
-/// quorum. Members that are down leave first. Others wait until all new members joined.
+/// Returns the next member to remove from a service, while every joined member that stays is
+/// healthy, which proves that the service has a quorum. Members that are down leave first. Others
+/// wait until all new members joined.
 ///
-/// An order may have been carried out already. So it is finished first, even if the revision has its member again.
+/// An order may have been carried out already. So it is finished first, even if the revision has
+/// its member again.
 fn next_removal(
     state: &ClusterState,
     group: &GroupSpec,
@@ -83,42 +109,74 @@ fn next_removal(
     if members.iter().all(|(id, member)| stays(group, id, member)) {
         return None;
     }
-    let is_healthy = |address: &Address| services.get(address).is_some_and(|report| report.failure.is_none());
+    let is_healthy = |address: &Address| {
+        services
+            .get(address)
+            .is_some_and(|report| report.failure.is_none())
+    };
     let has_joined = |address: &&Address| {
         let member = address.within_group().and_then(|id| members.get(id));
-        member.is_some_and(|member| member.stage == ServiceStage::Joined && member.removed_by.is_none())
+        member.is_some_and(|member| {
+            member.stage == ServiceStage::Joined && member.removed_by.is_none()
+        })
     };
     let joined: Vec<&Address> = group.members.iter().filter(has_joined).collect();
     if !joined.iter().all(|address| is_healthy(address)) {
         return None;
     }
     // A first member that has not started yet needs the same list of members as those that have.
-    if members.iter().any(|(id, member)| member.stage == ServiceStage::First && stays(group, id, member)) {
+    if members
+        .iter()
+        .any(|(id, member)| member.stage == ServiceStage::First && stays(group, id, member))
+    {
         return None;
     }
     let is_complete = joined.len() == group.members.len();
-    let all = members.iter().map(|(id, member)| (Address::new(format!("{}.{id}", group.name)), *member));
+    let all = members
+        .iter()
+        .map(|(id, member)| (Address::new(format!("{}.{id}", group.name)), *member));
     let leaving = all.filter(|(address, member)| {
-        member.removed_by.is_some() || (!group.members.contains(address) && (is_complete || !is_healthy(address)))
+        member.removed_by.is_some()
+            || (!group.members.contains(address) && (is_complete || !is_healthy(address)))
     });
     let turn = |(address, member): &(Address, ServiceMember)| {
-        (member.removed_by.is_none(), is_healthy(address), Reverse(address.clone()))
+        (
+            member.removed_by.is_none(),
+            is_healthy(address),
+            Reverse(address.clone()),
+        )
     };
     let (address, member) = leaving.min_by_key(turn)?;
     let by = *joined.first()?;
-    Some(Removal { address, member, by: by.clone(), by_ip: members.get(by.within_group()?)?.ip })
+    Some(Removal {
+        address,
+        member,
+        by: by.clone(),
+        by_ip: members.get(by.within_group()?)?.ip,
+    })
 }
 
 /// True if the revision has a member, and its removal is not ordered.
 fn stays(group: &GroupSpec, id: &str, member: &ServiceMember) -> bool {
-    member.removed_by.is_none() && group.members.iter().any(|address| address.within_group() == Some(id))
+    member.removed_by.is_none()
+        && group
+            .members
+            .iter()
+            .any(|address| address.within_group() == Some(id))
 }
 
-/// Returns the condition of a member that must join its service again, and has a volume from before.
+/// Returns the condition of a member that must join its service again, and has a volume from
+/// before.
 pub(super) fn former_volume(volume: &Volume) -> Condition {
-    let why =
-        format!("the member has left its service, and can join again only with an empty one. Kit keeps {}", volume.id);
-    Condition::NewNode { node: None, why, keeps_disk: false }
+    let why = format!(
+        "the member has left its service, and can join again only with an empty one. Kit keeps {}",
+        volume.id
+    );
+    Condition::NewNode {
+        node: None,
+        why,
+        keeps_disk: false,
+    }
 }
 
 impl<'s> Planner<'s> {
@@ -137,7 +195,9 @@ impl<'s> Planner<'s> {
         }
         let members = self.next_state.state().services.get(&group.name);
         let has_changed = members.is_none_or(|members| {
-            let changes = |member: &ServiceMember| member.stage == ServiceStage::Joining || member.removed_by.is_some();
+            let changes = |member: &ServiceMember| {
+                member.stage == ServiceStage::Joining || member.removed_by.is_some()
+            };
             members.len() != group.members.len() || members.values().any(changes)
         });
         if !has_changed {
@@ -145,35 +205,63 @@ impl<'s> Planner<'s> {
         }
     }
 
-    /// Records who belongs to a service: all members when it is created, later those that join, until another one removed them.
+    /// Records who belongs to a service: all members when it is created, later those that join,
+    /// until another one removed them.
     fn record_members(&mut self, group: &GroupSpec) {
         let input = self.input;
         let Some(members) = self.next_state.state().services.get(&group.name) else {
-            // If the group existed before, its volumes have the data of the service, and members without one join it.
+            // If the group existed before, its volumes have the data of the service, and members
+            // without one join it.
             let has_data = |address: &&Address| input.observed.member(address).volume().is_some();
             let returns = group.members.iter().any(|address| has_data(&address));
-            let stage = if returns { ServiceStage::Joined } else { ServiceStage::First };
+            let stage = if returns {
+                ServiceStage::Joined
+            } else {
+                ServiceStage::First
+            };
             let since = self.next_state.generation();
             let member = |address: &Address| {
                 let ip = input.spec.members.get(address)?.ip?;
-                Some((address.within_group()?.to_owned(), ServiceMember { ip, since, stage, removed_by: None }))
+                Some((
+                    address.within_group()?.to_owned(),
+                    ServiceMember {
+                        ip,
+                        since,
+                        stage,
+                        removed_by: None,
+                    },
+                ))
             };
-            let first = group.members.iter().filter(|address| !returns || has_data(address));
+            let first = group
+                .members
+                .iter()
+                .filter(|address| !returns || has_data(address));
             let members = first.filter_map(member).collect();
             return self.next_state.set_service(&group.name, members);
         };
         let mut members = members.clone();
-        if members.iter().all(|(id, member)| self.has_never_started(group, id, member)) {
-            // No machine has the first list of members yet, and later none could change it without the removed ones.
+        if members
+            .iter()
+            .all(|(id, member)| self.has_never_started(group, id, member))
+        {
+            // No machine has the first list of members yet, and later none could change it without
+            // the removed ones.
             members.retain(|id, member| stays(group, id, member));
         }
         for (by, report) in &input.swarm.services {
-            let Some((removed, since)) = &report.removed else { continue };
+            let Some((removed, since)) = &report.removed else {
+                continue;
+            };
             if by.group() == group.name && removed.group() == group.name && removed != by {
-                let Some(reporter) = by.within_group().and_then(|id| members.get(id)).copied() else { continue };
+                let Some(reporter) = by.within_group().and_then(|id| members.get(id)).copied()
+                else {
+                    continue;
+                };
                 let is_ordered = |member: &ServiceMember| member.removed_by == Some(reporter.ip);
                 members.retain(|id, member| {
-                    removed.within_group() != Some(id) || member.since != *since || !is_ordered(member)
+                    removed.within_group() != Some(id)
+                        || member.since != *since
+                        || !is_ordered(member)
                 });
             }
         }
@@ -181,7 +269,9 @@ impl<'s> Planner<'s> {
             let address = Address::new(format!("{}.{id}", group.name));
             // The former machine of a member that joins again may still seem healthy.
             let is_new = |machine: &Machine| machine.ownership.generation >= member.since;
-            if input.observed.is_healthy(&address) && input.observed.member(&address).live().all(is_new) {
+            if input.observed.is_healthy(&address)
+                && input.observed.member(&address).live().all(is_new)
+            {
                 member.stage = ServiceStage::Joined;
             }
         }
@@ -197,55 +287,104 @@ impl<'s> Planner<'s> {
         let address = Address::new(format!("{}.{id}", group.name));
         input.observed.member(&address).machines.is_empty()
             && !input.state.failures.contains_key(&address)
-            && input.state.operations.get(&address).is_none_or(|operation| operation.request_hash.is_none())
+            && input
+                .state
+                .operations
+                .get(&address)
+                .is_none_or(|operation| operation.request_hash.is_none())
     }
 
-    /// Records which member removes which one next. Its machine gets the order once it is committed.
+    /// Records which member removes which one next. Its machine gets the order once it is
+    /// committed.
     fn order_removal(&mut self, group: &GroupSpec) {
-        let Some(members) = self.next_state.state().services.get(&group.name) else { return };
+        let Some(members) = self.next_state.state().services.get(&group.name) else {
+            return;
+        };
         if members.iter().all(|(id, member)| stays(group, id, member)) {
             return;
         }
         let mut members = members.clone();
-        if let Some(removal) = next_removal(self.next_state.state(), group, &self.input.swarm.services)
-            && let Some(member) = removal.address.within_group().and_then(|id| members.get_mut(id))
+        if let Some(removal) =
+            next_removal(self.next_state.state(), group, &self.input.swarm.services)
+            && let Some(member) = removal
+                .address
+                .within_group()
+                .and_then(|id| members.get_mut(id))
         {
             member.removed_by = Some(removal.by_ip);
             // Those that have not started yet could no longer start with the first list of members.
-            for member in members.values_mut().filter(|member| member.stage == ServiceStage::First) {
+            for member in members
+                .values_mut()
+                .filter(|member| member.stage == ServiceStage::First)
+            {
                 member.removed_by.get_or_insert(removal.by_ip);
             }
         }
-        if !members.iter().any(|(id, member)| stays(group, id, member) && member.stage == ServiceStage::Joined) {
+        if !members
+            .iter()
+            .any(|(id, member)| stays(group, id, member) && member.stage == ServiceStage::Joined)
+        {
             // No member is left to carry out an order.
-            members.values_mut().for_each(|member| member.removed_by = None);
+            members
+                .values_mut()
+                .for_each(|member| member.removed_by = None);
         }
         self.next_state.set_service(&group.name, members);
     }
 
     /// Returns the record of a member in its service.
     pub(super) fn service_member(&self, it: &MemberContext<'s>) -> Option<ServiceMember> {
-        self.next_state.state().services.get(&it.group.name)?.get(it.address.within_group()?).copied()
+        self.next_state
+            .state()
+            .services
+            .get(&it.group.name)?
+            .get(it.address.within_group()?)
+            .copied()
     }
 
-    /// Records that a member joins its service, or joins it again because its data is lost. If no other one has data, it starts the service.
+    /// Records that a member joins its service, or joins it again because its data is lost. If no
+    /// other one has data, it starts the service.
     pub(super) fn join_service(&mut self, it: &MemberContext<'s>, since: Generation) {
-        let (Some(members), Some(id)) =
-            (self.next_state.state().services.get(&it.group.name), it.address.within_group())
-        else {
+        let (Some(members), Some(id)) = (
+            self.next_state.state().services.get(&it.group.name),
+            it.address.within_group(),
+        ) else {
             return;
         };
-        let Some(ip) = it.member.and_then(|member| member.ip) else { return };
+        let Some(ip) = it.member.and_then(|member| member.ip) else {
+            return;
+        };
         let mut members = members.clone();
         let has_data = self.others_have_data(it);
-        let stage = if has_data { ServiceStage::Joining } else { ServiceStage::First };
-        members.insert(id.to_owned(), ServiceMember { ip, since, stage, removed_by: None });
+        let stage = if has_data {
+            ServiceStage::Joining
+        } else {
+            ServiceStage::First
+        };
+        members.insert(
+            id.to_owned(),
+            ServiceMember {
+                ip,
+                since,
+                stage,
+                removed_by: None,
+            },
+        );
         self.next_state.set_service(&it.group.name, members);
     }
 
-    /// Records that a member does not join its service, because an operator gave it a volume with data.
+    /// Records that a member does not join its service, because an operator gave it a volume with
+    /// data.
     pub(super) fn keep_service_data(&mut self, it: &MemberContext<'s>) {
-        let Some(mut members) = self.next_state.state().services.get(&it.group.name).cloned() else { return };
+        let Some(mut members) = self
+            .next_state
+            .state()
+            .services
+            .get(&it.group.name)
+            .cloned()
+        else {
+            return;
+        };
         if let Some(member) = it.address.within_group().and_then(|id| members.get_mut(id)) {
             member.stage = ServiceStage::Joined;
         }
@@ -254,44 +393,77 @@ impl<'s> Planner<'s> {
 
     /// True if another member has the data of the service.
     fn others_have_data(&self, it: &MemberContext<'s>) -> bool {
-        let mut members = self.next_state.state().services.get(&it.group.name).into_iter().flatten();
-        members.any(|(id, member)| it.address.within_group() != Some(id) && member.stage == ServiceStage::Joined)
+        let mut members = self
+            .next_state
+            .state()
+            .services
+            .get(&it.group.name)
+            .into_iter()
+            .flatten();
+        members.any(|(id, member)| {
+            it.address.within_group() != Some(id) && member.stage == ServiceStage::Joined
+        })
     }
 
-    /// Creates the machine of a new member, if all others are healthy and none of them is being replaced.
+    /// Creates the machine of a new member, if all others are healthy and none of them is being
+    /// replaced.
     fn start_joining(&mut self, it: &MemberContext<'s>) -> StepResult {
         let is_approved = self.is_approved(&Approval::ReplaceVolume(it.address.clone()));
-        if let Some(volume) = it
-            .observed
-            .volume()
-            .filter(|_| !is_approved && self.restore_order(&it.address).is_none() && self.others_have_data(it))
-        {
+        if let Some(volume) = it.observed.volume().filter(|_| {
+            !is_approved && self.restore_order(&it.address).is_none() && self.others_have_data(it)
+        }) {
             return Err(former_volume(volume));
         }
-        // A repair from before its removal may still create a machine, which would get the former volume.
-        let has_requested = self.input.state.operations.get(&it.address).is_some_and(|own| own.request_hash.is_some());
+        // A repair from before its removal may still create a machine, which would get the former
+        // volume.
+        let has_requested = self
+            .input
+            .state
+            .operations
+            .get(&it.address)
+            .is_some_and(|own| own.request_hash.is_some());
         let left_ms = self.confirmation_wait_ms(it);
         if has_requested && left_ms > 0 && it.observed.live().next().is_none() {
-            return Err(Condition::OutcomeUnknown { what: "create machine".to_owned(), left_ms });
+            return Err(Condition::OutcomeUnknown {
+                what: "create machine".to_owned(),
+                left_ms,
+            });
         }
         let is_busy = |(address, operation): &(&Address, &Operation)| {
-            // A member that must join again itself may still have an operation from before its removal.
+            // A member that must join again itself may still have an operation from before its
+            // removal.
             let members = self.next_state.state().services.get(&it.group.name);
-            let is_member = members.zip(address.within_group()).is_some_and(|(members, id)| members.contains_key(id));
+            let is_member = members
+                .zip(address.within_group())
+                .is_some_and(|(members, id)| members.contains_key(id));
             **address != it.address
                 && it.group.members.contains(address)
                 && is_member
                 && operation.kind != OperationKind::Remove
         };
-        let busy = self.next_state.state().operations.iter().find(is_busy).map(|(address, _)| address.clone());
+        let busy = self
+            .next_state
+            .state()
+            .operations
+            .iter()
+            .find(is_busy)
+            .map(|(address, _)| address.clone());
         if let Some(address) = busy.or_else(|| self.unhealthy_member(it)) {
             return Err(Condition::AnotherDisrupted { address });
         }
         let revision = &self.input.spec.revision;
-        self.next_state.start(&it.address, OperationKind::Create, revision, RESERVED_OPERATIONS, self.input.policy)?;
+        self.next_state.start(
+            &it.address,
+            OperationKind::Create,
+            revision,
+            RESERVED_OPERATIONS,
+            self.input.policy,
+        )?;
         self.join_service(it, self.next_state.generation());
         match it.observed.live().next() {
-            Some(machine) => self.mark_and_terminate(it, machine, "it has left the service, and joins again"),
+            Some(machine) => {
+                self.mark_and_terminate(it, machine, "it has left the service, and joins again")
+            }
             None => {
                 self.plan_member(it);
                 Ok(())
@@ -299,7 +471,8 @@ impl<'s> Planner<'s> {
         }
     }
 
-    /// Checks that the machine of a member may be stopped: its service reported that it is down, or is healthy on all other members.
+    /// Checks that the machine of a member may be stopped: its service reported that it is down, or
+    /// is healthy on all other members.
     pub(super) fn may_stop_service(&self, it: &MemberContext<'s>) -> StepResult {
         let is_down = it.observed.assess(it.group.role, it.has_volume()).node == NodeHealth::Down;
         match self.unhealthy_member(it).filter(|_| !is_down) {
@@ -311,7 +484,9 @@ impl<'s> Planner<'s> {
     /// Another member of the service that is not healthy.
     fn unhealthy_member(&self, it: &MemberContext<'s>) -> Option<Address> {
         let members = self.next_state.state().services.get(&it.group.name)?;
-        let mut others = members.keys().map(|id| Address::new(format!("{}.{id}", it.group.name)));
+        let mut others = members
+            .keys()
+            .map(|id| Address::new(format!("{}.{id}", it.group.name)));
         others.find(|address| *address != it.address && !self.input.observed.is_healthy(address))
     }
 
@@ -320,7 +495,13 @@ impl<'s> Planner<'s> {
         if it.group.service.is_none() || self.service_member(it).is_none() {
             return Ok(());
         }
-        let removal = next_removal(self.next_state.state(), it.group, &self.input.swarm.services);
-        Err(Condition::LeavingService { by: removal.map(|removal| removal.by) })
+        let removal = next_removal(
+            self.next_state.state(),
+            it.group,
+            &self.input.swarm.services,
+        );
+        Err(Condition::LeavingService {
+            by: removal.map(|removal| removal.by),
+        })
     }
 }

@@ -1,18 +1,19 @@
-//! Rolling update of a group with a count. One record in the cluster state covers all slots of a wave, and the rest is observed.
+//! Rolling update of a group with a count. One record in the cluster state covers all slots of a
+//! wave, and the rest is observed.
 //!
 //! ```text
 //! Surge ──► Drain ──► Terminate ──► end       a group with `max_surge = 0` begins at Drain
 //!   └─────────┴─────► Cancel ─────► end       after a failure, a harmed service or another revision
 //! ```
 //!
-//! The slots of a wave pass its stages together. One with a problem of its own leaves the wave, and the steps for single slots take over:
-//! they repair it, or remove one of its two machines.
+//! The slots of a wave pass its stages together. One with a problem of its own leaves the wave, and
+//! the steps for single slots take over: they repair it, or remove one of its two machines.
 
 use std::collections::BTreeSet;
 
 use kit_model::{
-    Action, Address, Availability, Batch, Condition, GroupSpec, Machine, MachineState, Node, NodeState, OperationKind,
-    Role, Token, WaveStage,
+    Action, Address, Availability, Batch, Condition, GroupSpec, Machine, MachineState, Node,
+    NodeState, OperationKind, Role, Token, WaveStage,
 };
 
 use super::groups::{MAX_RANGES, is_healthy_slot, limit_ranges, ranges};
@@ -35,7 +36,8 @@ enum Successor {
     Requested,
     /// The provider has no capacity for it, with this error.
     Refused(String),
-    /// Its machine has ended. Anything may have terminated it, so the first time does not stop the update.
+    /// Its machine has ended. Anything may have terminated it, so the first time does not stop the
+    /// update.
     Ended(String),
     /// It has failed for this reason.
     Failed(String),
@@ -44,11 +46,15 @@ enum Successor {
 impl<'s> WaveSlot<'s> {
     /// The node of its former machine, if that runs.
     fn former_node(&self) -> Option<&'s Node> {
-        self.it.observed.node_of(self.former.filter(|machine| machine.state == MachineState::Running)?)
+        self.it.observed.node_of(
+            self.former
+                .filter(|machine| machine.state == MachineState::Running)?,
+        )
     }
 
     fn has_ready_successor(&self) -> bool {
-        self.successor.is_some_and(|machine| self.it.observed.serves(machine, self.it.group.role))
+        self.successor
+            .is_some_and(|machine| self.it.observed.serves(machine, self.it.group.role))
     }
 }
 
@@ -57,7 +63,8 @@ fn count(number: usize) -> u32 {
 }
 
 impl<'s> Planner<'s> {
-    /// True if a wave can update this healthy slot. Others need an operation of their own, which records more.
+    /// True if a wave can update this healthy slot. Others need an operation of their own, which
+    /// records more.
     pub(super) fn fits_wave(&self, it: &MemberContext<'s>) -> bool {
         it.observed.nodes.iter().all(|node| node.availability == Availability::Active && !node.may_vote())
             // A member waits for that IP address.
@@ -65,8 +72,8 @@ impl<'s> Planner<'s> {
             && self.stopped_update(it.group).is_none()
     }
 
-    /// Starts a wave with as many `outdated` slots as the group and the services allow. `unavailable` slots are not healthy, and
-    /// `additional` ones have a second machine.
+    /// Starts a wave with as many `outdated` slots as the group and the services allow.
+    /// `unavailable` slots are not healthy, and `additional` ones have a second machine.
     pub(super) fn start_wave(
         &mut self,
         group: &'s GroupSpec,
@@ -75,13 +82,21 @@ impl<'s> Planner<'s> {
         additional: u32,
     ) -> StepResult {
         let input = self.input;
-        let (allowed, surge) = (group.max_unavailable.of(group.count), group.max_surge.of(group.count));
+        let (allowed, surge) = (
+            group.max_unavailable.of(group.count),
+            group.max_surge.of(group.count),
+        );
         let size = match surge {
             0 => allowed.saturating_sub(unavailable),
-            _ => surge.saturating_sub(additional).min(surge.max(allowed).saturating_sub(unavailable)),
+            _ => surge
+                .saturating_sub(additional)
+                .min(surge.max(allowed).saturating_sub(unavailable)),
         };
         if size == 0 || unavailable >= allowed {
-            return Err(Condition::Budget { unavailable, allowed });
+            return Err(Condition::Budget {
+                unavailable,
+                allowed,
+            });
         }
         if !input.inventory.complete {
             return Err(Condition::PartialListing);
@@ -94,10 +109,14 @@ impl<'s> Planner<'s> {
             if chosen.len() >= size as usize {
                 break;
             }
-            match self.check_failures(&it.address).and_then(|()| self.join_wave_with_own_node(it)) {
+            match self
+                .check_failures(&it.address)
+                .and_then(|()| self.join_wave_with_own_node(it))
+            {
                 Ok(()) => chosen.push(it),
                 Err(condition) => {
-                    let is_own = condition.needs_action() || matches!(condition, Condition::ServiceBudget { .. });
+                    let is_own = condition.needs_action()
+                        || matches!(condition, Condition::ServiceBudget { .. });
                     self.wait(Some(&it.address), condition);
                     if !is_own {
                         break;
@@ -107,9 +126,19 @@ impl<'s> Planner<'s> {
         }
         self.limit_conditions(reported);
         limit_ranges(&mut chosen);
-        let stage = if surge > 0 { WaveStage::Surge } else { WaveStage::Drain };
+        let stage = if surge > 0 {
+            WaveStage::Surge
+        } else {
+            WaveStage::Drain
+        };
         match self.new_batch(group, OperationKind::Update, &input.spec.revision, &chosen) {
-            Some(batch) => self.next_state.start_batch(Batch { stage: Some(stage), ..batch }, input.policy),
+            Some(batch) => self.next_state.start_batch(
+                Batch {
+                    stage: Some(stage),
+                    ..batch
+                },
+                input.policy,
+            ),
             None => Ok(()),
         }
     }
@@ -118,24 +147,48 @@ impl<'s> Planner<'s> {
     pub(super) fn continue_removed_waves(&mut self) {
         let input = self.input;
         for wave in input.state.waves() {
-            if !input.spec.groups.get(&wave.group).is_some_and(|group| group.members.is_empty()) {
+            if !input
+                .spec
+                .groups
+                .get(&wave.group)
+                .is_some_and(|group| group.members.is_empty())
+            {
                 self.continue_wave(input.group_or_removed(&wave.group), wave, 0);
             }
         }
     }
 
     /// Plans the next steps of a wave. `unavailable` other slots of its group are not healthy.
-    pub(super) fn continue_wave(&mut self, group: &'s GroupSpec, wave: &'s Batch, unavailable: u32) {
+    pub(super) fn continue_wave(
+        &mut self,
+        group: &'s GroupSpec,
+        wave: &'s Batch,
+        unavailable: u32,
+    ) {
         let input = self.input;
         let slot = |address: Address| {
             let it = MemberContext::new(input, group, &address);
             let is_former = |machine: &&Machine| machine.ownership.generation < wave.generation;
-            let former = it.observed.live().filter(is_former).max_by_key(|it| it.ownership.generation);
-            let is_ending = former.is_some_and(|former| input.inventory.ending.contains(&former.id));
-            WaveSlot { former, is_ending, successor: it.observed.live().find(|it| !is_former(it)), it }
+            let former = it
+                .observed
+                .live()
+                .filter(is_former)
+                .max_by_key(|it| it.ownership.generation);
+            let is_ending =
+                former.is_some_and(|former| input.inventory.ending.contains(&former.id));
+            WaveSlot {
+                former,
+                is_ending,
+                successor: it.observed.live().find(|it| !is_former(it)),
+                it,
+            }
         };
         let state = self.next_state.state();
-        let slots: Vec<WaveSlot<'s>> = wave.addresses().filter(|it| state.wave_of(it).is_some()).map(slot).collect();
+        let slots: Vec<WaveSlot<'s>> = wave
+            .addresses()
+            .filter(|it| state.wave_of(it).is_some())
+            .map(slot)
+            .collect();
         let reported = self.blocked.len();
         let result = match wave.stage {
             Some(WaveStage::Terminate) => self.finish_wave(group, wave, &slots),
@@ -152,10 +205,15 @@ impl<'s> Planner<'s> {
         self.report(&Address::from(wave.group.as_str()), result);
     }
 
-    /// Plans the slots without a former machine like new ones: no repair waits for a wave. Returns true if that has changed the wave.
+    /// Plans the slots without a former machine like new ones: no repair waits for a wave. Returns
+    /// true if that has changed the wave.
     fn repair_wave_slots(&mut self, slots: &[WaveSlot<'s>]) -> bool {
         let mut has_changed = false;
-        for it in slots.iter().filter(|slot| slot.former.is_none()).map(|slot| &slot.it) {
+        for it in slots
+            .iter()
+            .filter(|slot| slot.former.is_none())
+            .map(|slot| &slot.it)
+        {
             if self.input.spec.content_of(&it.address).is_some() && !is_healthy_slot(it) {
                 self.plan_member(it);
                 has_changed |= self.next_state.state().wave_of(&it.address).is_none();
@@ -164,11 +222,14 @@ impl<'s> Planner<'s> {
         has_changed
     }
 
-    /// Drains the former machines that the provider is about to end, in any stage and without a budget. Returns true if it has sent that.
+    /// Drains the former machines that the provider is about to end, in any stage and without a
+    /// budget. Returns true if it has sent that.
     fn drain_ending(&mut self, slots: &[WaveSlot<'s>]) -> bool {
         let planned = self.steps.len();
         for slot in slots.iter().filter(|slot| slot.is_ending) {
-            let takes_tasks = |node: &&Node| node.state == NodeState::Ready && node.availability != Availability::Drain;
+            let takes_tasks = |node: &&Node| {
+                node.state == NodeState::Ready && node.availability != Availability::Drain
+            };
             if let Some(node) = slot.former_node().filter(takes_tasks) {
                 let result = self.drain(&slot.it.address, node, slot.it.group.drain_ms);
                 self.report(&slot.it.address, result.map(drop));
@@ -177,17 +238,33 @@ impl<'s> Planner<'s> {
         self.steps.len() > planned
     }
 
-    /// Checks that the Swarm has noticed the end of the terminated machines of these slots. Until then, their nodes have no proven slot.
-    pub(super) fn check_nodes_noticed(&self, group: &GroupSpec, is_own: impl Fn(&Address) -> bool) -> StepResult {
+    /// Checks that the Swarm has noticed the end of the terminated machines of these slots. Until
+    /// then, their nodes have no proven slot.
+    pub(super) fn check_nodes_noticed(
+        &self,
+        group: &GroupSpec,
+        is_own: impl Fn(&Address) -> bool,
+    ) -> StepResult {
         let input = self.input;
-        let unproven = input.swarm.nodes.iter().filter(|node| node.address.is_none() && node.state == NodeState::Ready);
+        let unproven = input
+            .swarm
+            .nodes
+            .iter()
+            .filter(|node| node.address.is_none() && node.state == NodeState::Ready);
         for (node, claim) in unproven.filter_map(|node| Some((node, node.claim.as_ref()?))) {
             // Any node can make this claim, so the wait is limited.
             let limit_ms = group.drain_ms.saturating_add(group.service_timeout_ms);
             if is_own(&claim.address)
-                && input.timer(limit_ms, input.reconcile_state.operation_for(&claim.address, input.now)) > 0
+                && input.timer(
+                    limit_ms,
+                    input
+                        .reconcile_state
+                        .operation_for(&claim.address, input.now),
+                ) > 0
             {
-                return Err(Condition::NodeStillReady { node: node.id.clone() });
+                return Err(Condition::NodeStillReady {
+                    node: node.id.clone(),
+                });
             }
         }
         Ok(())
@@ -195,9 +272,13 @@ impl<'s> Planner<'s> {
 
     fn must_cancel(&self, group: &GroupSpec, wave: &Batch, slots: &[WaveSlot<'s>]) -> bool {
         let input = self.input;
-        let creates = input.specs.get(&wave.revision).and_then(|spec| spec.groups.get(&wave.group));
-        let is_odd =
-            |slot: &WaveSlot<'s>| input.spec.content_of(&slot.it.address).is_none() || slot.it.observed.may_vote();
+        let creates = input
+            .specs
+            .get(&wave.revision)
+            .and_then(|spec| spec.groups.get(&wave.group));
+        let is_odd = |slot: &WaveSlot<'s>| {
+            input.spec.content_of(&slot.it.address).is_none() || slot.it.observed.may_vote()
+        };
         creates.is_none_or(|creates| creates.content != group.content)
             || (group.role == Role::Worker && input.state.guard.stopped.is_some())
             || self.stopped_update(group).is_some()
@@ -205,7 +286,13 @@ impl<'s> Planner<'s> {
     }
 
     /// Creates the successors, and waits until all are ready or refused.
-    fn surge(&mut self, group: &'s GroupSpec, wave: &'s Batch, slots: &[WaveSlot<'s>], unavailable: u32) -> StepResult {
+    fn surge(
+        &mut self,
+        group: &'s GroupSpec,
+        wave: &'s Batch,
+        slots: &[WaveSlot<'s>],
+        unavailable: u32,
+    ) -> StepResult {
         let input = self.input;
         if !input.inventory.complete {
             return Err(Condition::PartialListing);
@@ -220,7 +307,8 @@ impl<'s> Planner<'s> {
                     continue;
                 }
                 Ok(Successor::Ended(why)) => {
-                    let is_first = !input.state.failures.contains_key(address) && !self.next_state.has_many_failures();
+                    let is_first = !input.state.failures.contains_key(address)
+                        && !self.next_state.has_many_failures();
                     (why, is_first)
                 }
                 Ok(Successor::Failed(why)) => (why, false),
@@ -242,15 +330,29 @@ impl<'s> Planner<'s> {
             return Ok(());
         }
         if let Some((_, why)) = refused.first() {
-            self.wait(Some(&Address::from(group.name.as_str())), Condition::NoSurge { why: why.clone() });
+            self.wait(
+                Some(&Address::from(group.name.as_str())),
+                Condition::NoSurge { why: why.clone() },
+            );
         }
         if is_waiting {
             return Ok(());
         }
         // A slot without a successor will be unavailable.
-        let lost = slots.iter().filter(|slot| slot.former.is_none() && !slot.has_ready_successor()).count();
-        let room = group.max_unavailable.of(group.count).saturating_sub(unavailable).saturating_sub(count(lost));
-        let excess: BTreeSet<&Address> = refused.iter().skip(room as usize).map(|(address, _)| *address).collect();
+        let lost = slots
+            .iter()
+            .filter(|slot| slot.former.is_none() && !slot.has_ready_successor())
+            .count();
+        let room = group
+            .max_unavailable
+            .of(group.count)
+            .saturating_sub(unavailable)
+            .saturating_sub(count(lost));
+        let excess: BTreeSet<&Address> = refused
+            .iter()
+            .skip(room as usize)
+            .map(|(address, _)| *address)
+            .collect();
         if !excess.is_empty() {
             self.check_settled(slots)?;
             self.drop_slots(wave, slots, &excess);
@@ -267,7 +369,9 @@ impl<'s> Planner<'s> {
     /// Plans the next step for the successor of a slot that still has its former machine.
     fn advance_successor(&mut self, slot: &WaveSlot<'s>, wave: &Batch) -> StepResult<Successor> {
         let (input, it) = (self.input, &slot.it);
-        let Some(machine) = slot.successor else { return self.request_successor(it, wave) };
+        let Some(machine) = slot.successor else {
+            return self.request_successor(it, wave);
+        };
         let node = it.observed.node_of(machine);
         match (machine.state, node) {
             (MachineState::Running, Some(node)) if node.state == NodeState::Ready => {
@@ -276,10 +380,14 @@ impl<'s> Planner<'s> {
                 }
                 input.check_stable(&it.address)?;
                 self.check_registered(it, machine)?;
-                Ok(self.health_failure(it, machine, &wave.revision)?.map_or(Successor::Ready, Successor::Failed))
+                Ok(self
+                    .health_failure(it, machine, &wave.revision)?
+                    .map_or(Successor::Ready, Successor::Failed))
             }
             (MachineState::Running, Some(node)) if node.is_unknown() => {
-                Err(Condition::NodeUnknown { node: node.id.clone() })
+                Err(Condition::NodeUnknown {
+                    node: node.id.clone(),
+                })
             }
             (MachineState::Pending, _) if self.start_left_ms(it, machine) == 0 => {
                 Ok(Successor::Failed(self.start_timed_out(it, "not started")))
@@ -290,8 +398,14 @@ impl<'s> Planner<'s> {
             }
             (MachineState::Running, _) => Err(self.start_condition(it, machine)),
             (MachineState::Stopped, _) => {
-                let action = Action::StartMachine { machine: machine.id.clone() };
-                self.add_step(&it.address, action, format!("machine {} is stopped", machine.id))?;
+                let action = Action::StartMachine {
+                    machine: machine.id.clone(),
+                };
+                self.add_step(
+                    &it.address,
+                    action,
+                    format!("machine {} is stopped", machine.id),
+                )?;
                 Ok(Successor::Requested)
             }
             _ => repair::check_running(machine).map(|()| Successor::Requested),
@@ -302,29 +416,51 @@ impl<'s> Planner<'s> {
         let (input, address) = (self.input, &it.address);
         let retries = &input.reconcile_state.retries;
         let token = Token::of_generation(&input.state.uid, address, wave.generation);
-        let listed = it.observed.machines.iter().find(|machine| machine.ownership.generation == wave.generation);
+        let listed = it
+            .observed
+            .machines
+            .iter()
+            .find(|machine| machine.ownership.generation == wave.generation);
         // A weak listing may omit a machine that an earlier one showed.
-        let forgotten = retries.created_machine(address, &token).filter(|_| input.inventory.strong);
+        let forgotten = retries
+            .created_machine(address, &token)
+            .filter(|_| input.inventory.strong);
         if let Some(ended) = listed.map(|machine| &machine.id).or(forgotten) {
-            return Ok(Successor::Ended(format!("machine {ended} ended before it was ready")));
+            return Ok(Successor::Ended(format!(
+                "machine {ended} ended before it was ready"
+            )));
         }
         if retries.is_lost(address, &token, input.inventory.at) {
-            return Ok(Successor::Ended("the provider does not list the new machine".to_owned()));
+            return Ok(Successor::Ended(
+                "the provider does not list the new machine".to_owned(),
+            ));
         }
         if retries.is_lost(address, &token, input.now) {
             // The next listing is late enough to decide.
-            return Err(Condition::OutcomeUnknown { what: "create machine".to_owned(), left_ms: 0 });
+            return Err(Condition::OutcomeUnknown {
+                what: "create machine".to_owned(),
+                left_ms: 0,
+            });
         }
         if let Some(why) = retries.lacks_capacity(address) {
             return Ok(Successor::Refused(why.to_owned()));
         }
-        let spec = input.specs.get(&wave.revision).filter(|spec| self.reproduces_batch(address, spec));
-        let request = spec.and_then(|spec| machine_request(&input.state.uid, spec, address, wave.generation, token));
+        let spec = input
+            .specs
+            .get(&wave.revision)
+            .filter(|spec| self.reproduces_batch(address, spec));
+        let request = spec.and_then(|spec| {
+            machine_request(&input.state.uid, spec, address, wave.generation, token)
+        });
         let Some(request) = request else {
             self.next_state.set_stage(&wave.group, WaveStage::Cancel);
             return Err(Condition::CannotReproduce);
         };
-        self.send_creation(address, request, "it replaces an outdated machine, which runs until then".to_owned())?;
+        self.send_creation(
+            address,
+            request,
+            "it replaces an outdated machine, which runs until then".to_owned(),
+        )?;
         Ok(Successor::Requested)
     }
 
@@ -333,24 +469,38 @@ impl<'s> Planner<'s> {
         let state = self.input.state;
         self.next_state.fail(address, why);
         // Without an earlier revision to stay at, only the failures limit the attempts.
-        let has_earlier = state.last_good.get(&wave.group).is_some_and(|good| *good != state.revision);
+        let has_earlier = state
+            .last_good
+            .get(&wave.group)
+            .is_some_and(|good| *good != state.revision);
         if has_earlier && wave.revision == state.revision {
             self.next_state.stop_update(&wave.group, address);
         }
         self.next_state.set_stage(&wave.group, WaveStage::Cancel);
     }
 
-    /// Takes slots that are not drained out of a wave. Cancels the wave instead if the rest would need too much space.
+    /// Takes slots that are not drained out of a wave. Cancels the wave instead if the rest would
+    /// need too much space.
     fn drop_slots(&mut self, wave: &Batch, slots: &[WaveSlot<'s>], dropped: &BTreeSet<&Address>) {
-        let staying = slots.iter().map(|slot| &slot.it.address).filter(|address| !dropped.contains(address));
+        let staying = slots
+            .iter()
+            .map(|slot| &slot.it.address)
+            .filter(|address| !dropped.contains(address));
         if ranges(staying.filter_map(Address::slot)).len() > 2 * MAX_RANGES {
             return self.next_state.set_stage(&wave.group, WaveStage::Cancel);
         }
-        dropped.iter().for_each(|address| self.next_state.end(address));
+        dropped
+            .iter()
+            .for_each(|address| self.next_state.end(address));
     }
 
     /// Drains the former nodes, and gives up their machines once the tasks run elsewhere.
-    fn drain_wave(&mut self, group: &'s GroupSpec, wave: &Batch, slots: &[WaveSlot<'s>]) -> StepResult {
+    fn drain_wave(
+        &mut self,
+        group: &'s GroupSpec,
+        wave: &Batch,
+        slots: &[WaveSlot<'s>],
+    ) -> StepResult {
         let input = self.input;
         if !input.inventory.complete {
             return Err(Condition::PartialListing);
@@ -364,9 +514,12 @@ impl<'s> Planner<'s> {
         if !is_empty {
             return Ok(());
         }
-        let drained = slots.iter().filter_map(|slot| Some((&slot.it.address, slot.former_node()?)));
+        let drained = slots
+            .iter()
+            .filter_map(|slot| Some((&slot.it.address, slot.former_node()?)));
         let drained = drained.filter(|(_, node)| node.state == NodeState::Ready);
-        let last = drained.min_by_key(|(_, node)| input.reconcile_state.emptied_for(node, input.now));
+        let last =
+            drained.min_by_key(|(_, node)| input.reconcile_state.emptied_for(node, input.now));
         if let Some((address, node)) = last {
             let lacks_successors = !slots.iter().all(WaveSlot::has_ready_successor);
             self.check_tasks_moved(address, node, group, lacks_successors)?;
@@ -378,12 +531,20 @@ impl<'s> Planner<'s> {
     /// Drains the former node of a slot. Returns true once its machine may be given up.
     fn empty_slot(&mut self, slot: &WaveSlot<'s>) -> StepResult<bool> {
         let (input, it) = (self.input, &slot.it);
-        let unknown = it.observed.live().filter(|machine| machine.state == MachineState::Unknown);
+        let unknown = it
+            .observed
+            .live()
+            .filter(|machine| machine.state == MachineState::Unknown);
         unknown.into_iter().try_for_each(repair::check_running)?;
         if let Some(node) = it.observed.nodes.iter().find(|node| node.is_unknown()) {
-            return Err(Condition::NodeUnknown { node: node.id.clone() });
+            return Err(Condition::NodeUnknown {
+                node: node.id.clone(),
+            });
         }
-        let Some(former) = slot.former.filter(|former| it.observed.serves(former, it.group.role)) else {
+        let Some(former) = slot
+            .former
+            .filter(|former| it.observed.serves(former, it.group.role))
+        else {
             if slot.successor.is_none() {
                 // It has failed, and its repair does not wait for the others.
                 self.plan_member(it);
@@ -393,16 +554,30 @@ impl<'s> Planner<'s> {
         if slot.successor.is_some() && !slot.has_ready_successor() {
             // The former machine may be the better one now.
             let revision = &input.spec.revision;
-            self.next_state.start(&it.address, OperationKind::Remove, revision, RESERVED_OPERATIONS, input.policy)?;
+            self.next_state.start(
+                &it.address,
+                OperationKind::Remove,
+                revision,
+                RESERVED_OPERATIONS,
+                input.policy,
+            )?;
             return Ok(false);
         }
         self.check_machine_deregistered(&it.address, former)?;
-        let Some(node) = slot.former_node() else { return Ok(true) };
+        let Some(node) = slot.former_node() else {
+            return Ok(true);
+        };
         input.services()?;
         match self.empty_node(it, node, it.group) {
             Err(Condition::ServiceBudget { shortage, budget }) => {
-                let limit_ms = it.group.drain_ms.saturating_add(it.group.service_timeout_ms);
-                match input.timer(limit_ms, input.reconcile_state.operation_for(&it.address, input.now)) {
+                let limit_ms = it
+                    .group
+                    .drain_ms
+                    .saturating_add(it.group.service_timeout_ms);
+                match input.timer(
+                    limit_ms,
+                    input.reconcile_state.operation_for(&it.address, input.now),
+                ) {
                     0 => Err(self.stop_disruptions(&it.address, shortage)),
                     _ => Err(Condition::ServiceBudget { shortage, budget }),
                 }
@@ -412,7 +587,12 @@ impl<'s> Planner<'s> {
     }
 
     /// Terminates the former machines, and ends the wave once all slots and services are healthy.
-    fn finish_wave(&mut self, group: &'s GroupSpec, wave: &Batch, slots: &[WaveSlot<'s>]) -> StepResult {
+    fn finish_wave(
+        &mut self,
+        group: &'s GroupSpec,
+        wave: &Batch,
+        slots: &[WaveSlot<'s>],
+    ) -> StepResult {
         let input = self.input;
         let mut is_finished = true;
         for slot in slots {
@@ -435,7 +615,10 @@ impl<'s> Planner<'s> {
             return Ok(());
         }
         self.check_nodes_noticed(group, |address| input.state.wave_of(address) == Some(wave))?;
-        for (it, machine) in slots.iter().filter_map(|slot| Some((&slot.it, slot.successor?))) {
+        for (it, machine) in slots
+            .iter()
+            .filter_map(|slot| Some((&slot.it, slot.successor?)))
+        {
             input.check_stable(&it.address)?;
             self.check_registered(it, machine)?;
             if self.stopped_update(group).is_none()
@@ -454,7 +637,10 @@ impl<'s> Planner<'s> {
     }
 
     fn terminate_former(&mut self, it: &MemberContext<'s>, former: &Machine) -> StepResult {
-        if matches!(former.state, MachineState::ShuttingDown | MachineState::Unknown) {
+        if matches!(
+            former.state,
+            MachineState::ShuttingDown | MachineState::Unknown
+        ) {
             return repair::check_running(former);
         }
         self.check_no_vote(it)?;
@@ -462,29 +648,38 @@ impl<'s> Planner<'s> {
             return self.record_node(&it.address, node);
         }
         // A node that was down during the drain may have come back.
-        if let Some(node) = it.observed.node_of(former).filter(|node| node.state == NodeState::Ready)
+        if let Some(node) = it
+            .observed
+            .node_of(former)
+            .filter(|node| node.state == NodeState::Ready)
             && !self.drain(&it.address, node, it.group.drain_ms)?
         {
             return Ok(());
         }
         self.add_step(
             &it.address,
-            Action::TerminateMachine { machine: former.id.clone() },
+            Action::TerminateMachine {
+                machine: former.id.clone(),
+            },
             self.update_reason(it, former),
         )
     }
 
-    /// Makes the former nodes active again, and ends the wave once none of its requests can arrive late.
+    /// Makes the former nodes active again, and ends the wave once none of its requests can arrive
+    /// late.
     fn cancel_wave(&mut self, wave: &Batch, slots: &[WaveSlot<'s>]) -> StepResult {
         if !self.input.inventory.complete {
             return Err(Condition::PartialListing);
         }
         let mut is_restored = true;
         for slot in slots.iter().filter(|slot| !slot.is_ending) {
-            let node = slot.former.and_then(|former| slot.it.observed.node_of(former));
+            let node = slot
+                .former
+                .and_then(|former| slot.it.observed.node_of(former));
             if let Some(node) = node.filter(|node| node.availability != Availability::Active) {
                 let why = "its update is cancelled, so it takes tasks again";
-                let result = self.restore_availability(&slot.it.address, node, Availability::Active, why);
+                let result =
+                    self.restore_availability(&slot.it.address, node, Availability::Active, why);
                 self.report(&slot.it.address, result);
                 is_restored = false;
             }
@@ -494,17 +689,28 @@ impl<'s> Planner<'s> {
         }
         self.check_settled(slots)?;
         // A repair needs the wave's join ticket.
-        let is_joining =
-            |slot: &&WaveSlot<'s>| slot.former.is_none() && slot.successor.is_some() && !slot.has_ready_successor();
-        let is_wanted = |slot: &&WaveSlot<'s>| self.input.spec.content_of(&slot.it.address).is_some();
-        let has_request = |slot: &WaveSlot<'s>| self.steps.iter().any(|step| step.address == slot.it.address);
-        if !slots.iter().filter(is_wanted).any(|slot| is_joining(&slot) || has_request(slot)) {
+        let is_joining = |slot: &&WaveSlot<'s>| {
+            slot.former.is_none() && slot.successor.is_some() && !slot.has_ready_successor()
+        };
+        let is_wanted =
+            |slot: &&WaveSlot<'s>| self.input.spec.content_of(&slot.it.address).is_some();
+        let has_request = |slot: &WaveSlot<'s>| {
+            self.steps
+                .iter()
+                .any(|step| step.address == slot.it.address)
+        };
+        if !slots
+            .iter()
+            .filter(is_wanted)
+            .any(|slot| is_joining(&slot) || has_request(slot))
+        {
             self.next_state.end_wave(&wave.group);
         }
         Ok(())
     }
 
-    /// Checks that a slot with a vote is in no wave that will be cancelled for it. Only that wave waits for its late requests.
+    /// Checks that a slot with a vote is in no wave that will be cancelled for it. Only that wave
+    /// waits for its late requests.
     pub(super) fn check_wave_is_final(&self, address: &Address) -> StepResult {
         let (input, left_ms) = (self.input, self.input.settle_left_ms());
         let is_settled = left_ms == 0 && !input.reconcile_state.is_unconfirmed(address);
@@ -517,8 +723,13 @@ impl<'s> Planner<'s> {
 
     /// Checks that no request for these slots can still take effect unnoticed.
     fn check_settled(&self, slots: &[WaveSlot<'s>]) -> StepResult {
-        let unconfirmed = slots.iter().filter(|slot| self.input.reconcile_state.is_unconfirmed(&slot.it.address));
-        match unconfirmed.map(|slot| self.confirmation_wait_ms(&slot.it)).fold(self.input.settle_left_ms(), u64::max) {
+        let unconfirmed = slots
+            .iter()
+            .filter(|slot| self.input.reconcile_state.is_unconfirmed(&slot.it.address));
+        match unconfirmed
+            .map(|slot| self.confirmation_wait_ms(&slot.it))
+            .fold(self.input.settle_left_ms(), u64::max)
+        {
             0 => Ok(()),
             left_ms => Err(Condition::WaveCancelled { left_ms }),
         }

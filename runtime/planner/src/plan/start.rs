@@ -1,7 +1,9 @@
 //! Machines that start: how long they may need, and what they report in that time.
 
 use kit_graph::format_duration;
-use kit_model::{BootReport, BootStage, Condition, HostProblem, HostWork, Machine, RevisionId, Role};
+use kit_model::{
+    BootReport, BootStage, Condition, HostProblem, HostWork, Machine, RevisionId, Role,
+};
 
 use super::{MemberContext, Planner, StepResult};
 use crate::repair::is_from_recovery;
@@ -10,20 +12,30 @@ impl<'s> Planner<'s> {
     /// Returns the time that a new machine has left to start and join.
     pub(super) fn start_left_ms(&self, it: &MemberContext<'s>, machine: &Machine) -> u64 {
         let input = self.input;
-        let joining_ms = input.reconcile_state.joining_for(&it.address, &machine.id, input.now);
+        let joining_ms = input
+            .reconcile_state
+            .joining_for(&it.address, &machine.id, input.now);
         input.timer(input.policy.start_timeout_ms(it.group), joining_ms)
     }
 
     /// Returns the condition of a running machine whose node has not joined yet.
     pub(super) fn start_condition(&self, it: &MemberContext<'s>, machine: &Machine) -> Condition {
         if let Some(why) = self.boot_error(it, machine) {
-            Condition::BootFailed { why: why.to_owned() }
+            Condition::BootFailed {
+                why: why.to_owned(),
+            }
         } else if self.input.inventory.busy.get(&machine.id) == Some(&HostWork::Setup) {
-            Condition::HostBusy { work: HostWork::Setup }
+            Condition::HostBusy {
+                work: HostWork::Setup,
+            }
         } else if self.is_in_setup(it, machine) {
-            Condition::SetupRunning { left_ms: self.start_left_ms(it, machine) }
+            Condition::SetupRunning {
+                left_ms: self.start_left_ms(it, machine),
+            }
         } else {
-            Condition::Joining { machine: machine.id.clone() }
+            Condition::Joining {
+                machine: machine.id.clone(),
+            }
         }
     }
 
@@ -32,26 +44,36 @@ impl<'s> Planner<'s> {
         match self.boot_error(it, machine) {
             Some(why) => why.to_owned(),
             None if self.is_in_setup(it, machine) => self.start_timed_out(it, "not set up"),
-            None if it.group.role == Role::Worker && it.has_volume() && it.observed.nodes.is_empty() => format!(
-                "not joined within `start_timeout`; if its volume is from a removed node, run `kitc resume --rejoin {}`",
-                it.address
-            ),
+            None if it.group.role == Role::Worker
+                && it.has_volume()
+                && it.observed.nodes.is_empty() =>
+            {
+                format!(
+                    "not joined within `start_timeout`; if its volume is from a removed node, run `kitc resume --rejoin {}`",
+                    it.address
+                )
+            }
             None => self.start_timed_out(it, "not joined"),
         }
     }
 
-    /// Returns the error of a start that took too long. It is short for a slot, of whose error the cluster state keeps only 40 characters.
+    /// Returns the error of a start that took too long. It is short for a slot, of whose error the
+    /// cluster state keeps only 40 characters.
     pub(super) fn start_timed_out(&self, it: &MemberContext<'s>, state: &str) -> String {
         let limit = format_duration(self.input.policy.start_timeout_ms(it.group));
         match it.member {
             Some(_) => {
-                format!("{state} after {limit}; to allow more time, set `start_timeout` in group {}", it.group.name)
+                format!(
+                    "{state} after {limit}; to allow more time, set `start_timeout` in group {}",
+                    it.group.name
+                )
             }
             None => format!("{state} after {limit} (`start_timeout`)"),
         }
     }
 
-    /// Waits until the group's `health` script has passed on a new machine of `revision`. Returns the failure once the time is over.
+    /// Waits until the group's `health` script has passed on a new machine of `revision`. Returns
+    /// the failure once the time is over.
     pub(super) fn health_failure(
         &self,
         it: &MemberContext<'s>,
@@ -60,37 +82,59 @@ impl<'s> Planner<'s> {
     ) -> StepResult<Option<String>> {
         let input = self.input;
         // Only a machine that was created with a script asks for it.
-        let created_with = input.specs.get(revision).and_then(|spec| spec.groups.get(&it.group.name));
+        let created_with = input
+            .specs
+            .get(revision)
+            .and_then(|spec| spec.groups.get(&it.group.name));
         // That needs a join ticket, which a recovery and the operator's process cannot give.
         let has_ticket = !(is_from_recovery(machine) || (it.is_manager() && it.group.count == 1));
-        if it.group.health.is_none() || created_with.is_none_or(|group| group.health.is_none()) || !has_ticket {
+        if it.group.health.is_none()
+            || created_with.is_none_or(|group| group.health.is_none())
+            || !has_ticket
+        {
             return Ok(None);
         }
         let why = match input.reconcile_state.boot_report(&it.address) {
-            Some(BootReport::Health(generation, failure)) if *generation == machine.ownership.generation => {
+            Some(BootReport::Health(generation, failure))
+                if *generation == machine.ownership.generation =>
+            {
                 failure.clone()
             }
             _ => Some("the script `health` has not reported a result".to_owned()),
         };
-        match (why, input.healthy_left_ms(&it.address, it.group.service_timeout_ms)) {
+        match (
+            why,
+            input.healthy_left_ms(&it.address, it.group.service_timeout_ms),
+        ) {
             (Some(why), left_ms @ 1..) => Err(Condition::HealthCheck { why, left_ms }),
             (failure, _) => Ok(failure),
         }
     }
 
-    /// Returns the time that the node of a running machine may be down. A machine of a quorum recovery has the node of the lost one, which is
-    /// down while the machine starts.
+    /// Returns the time that the node of a running machine may be down. A machine of a quorum
+    /// recovery has the node of the lost one, which is down while the machine starts.
     pub(super) fn grace_ms(&self, it: &MemberContext<'s>, machine: &Machine) -> u64 {
         let may_be_starting = it.is_manager()
             && it.group.start_timeout_ms.is_some()
-            && !self.input.reconcile_state.was_healthy_with(&it.address, &machine.id)
+            && !self
+                .input
+                .reconcile_state
+                .was_healthy_with(&it.address, &machine.id)
             && is_from_recovery(machine);
-        if may_be_starting { it.group.at_least_start_timeout(it.group.grace_ms) } else { it.group.grace_ms }
+        if may_be_starting {
+            it.group.at_least_start_timeout(it.group.grace_ms)
+        } else {
+            it.group.grace_ms
+        }
     }
 
     /// Checks that the member's host runs nothing that a reboot or a stop would interrupt.
     pub(super) fn check_host_is_idle(&self, it: &MemberContext<'s>) -> StepResult {
-        match it.observed.live().find_map(|machine| self.input.inventory.busy.get(&machine.id)) {
+        match it
+            .observed
+            .live()
+            .find_map(|machine| self.input.inventory.busy.get(&machine.id))
+        {
             Some(work) => Err(Condition::HostBusy { work: *work }),
             None => Ok(()),
         }
@@ -103,15 +147,23 @@ impl<'s> Planner<'s> {
 
     fn boot_stage(&self, it: &MemberContext<'s>, machine: &Machine) -> Option<&BootStage> {
         match self.input.reconcile_state.boot_report(&it.address)? {
-            BootReport::Stage(generation, stage) if *generation == machine.ownership.generation => Some(stage),
+            BootReport::Stage(generation, stage) if *generation == machine.ownership.generation => {
+                Some(stage)
+            }
             _ => None,
         }
     }
 
-    /// Returns the error of the machine's last boot. A host tells it over SSH, and another machine reports it.
+    /// Returns the error of the machine's last boot. A host tells it over SSH, and another machine
+    /// reports it.
     fn boot_error(&self, it: &MemberContext<'s>, machine: &Machine) -> Option<&str> {
-        match (self.input.inventory.problems.get(&machine.id), self.boot_stage(it, machine)) {
-            (Some(HostProblem::BootFailed(why)), _) | (_, Some(BootStage::Failed(why))) => Some(why),
+        match (
+            self.input.inventory.problems.get(&machine.id),
+            self.boot_stage(it, machine),
+        ) {
+            (Some(HostProblem::BootFailed(why)), _) | (_, Some(BootStage::Failed(why))) => {
+                Some(why)
+            }
             _ => None,
         }
     }

@@ -1,26 +1,30 @@
 //! Changes of the cluster state in one plan, and the space that they may use.
 //!
-//! The state has [`MAX_STATE_BYTES`]. Managers may use all of it. Everything that concerns workers stays below a lower limit, so that a
-//! manager can always be repaired.
+//! The state has [`MAX_STATE_BYTES`]. Managers may use all of it. Everything that concerns workers
+//! stays below a lower limit, so that a manager can always be repaired.
 
 use std::collections::BTreeMap;
 
 use kit_model::{
-    Address, Approval, Batch, ClusterState, Condition, Failures, Generation, Inventory, LastGood, MAX_STATE_BYTES,
-    Operation, OperationKind, Policy, RevisionId, Scaling, ServiceGuard, ServiceHarm, ServiceMember, Spec,
-    StoppedUpdate, WaveStage,
+    Address, Approval, Batch, ClusterState, Condition, Failures, Generation, Inventory, LastGood,
+    MAX_STATE_BYTES, Operation, OperationKind, Policy, RevisionId, Scaling, ServiceGuard,
+    ServiceHarm, ServiceMember, Spec, StoppedUpdate, WaveStage,
 };
 
 use super::groups::MAX_RANGES;
 
-/// Size up to which changes of workers may fill the cluster state. The rest holds the operations, failures and tickets of three managers.
+/// Size up to which changes of workers may fill the cluster state. The rest holds the operations,
+/// failures and tickets of three managers.
 pub(super) const WORKER_LIMIT: usize = MAX_STATE_BYTES - (3 << 10);
-/// Size up to which operations of workers start. The rest is for their join tickets, and for batches that are split.
+/// Size up to which operations of workers start. The rest is for their join tickets, and for
+/// batches that are split.
 const OPERATION_LIMIT: usize = WORKER_LIMIT - 1536;
-/// Size up to which operators may add orders for workers. The rest is for the operations that carry them out.
+/// Size up to which operators may add orders for workers. The rest is for the operations that carry
+/// them out.
 const ORDER_LIMIT: usize = 9 << 10;
 
-/// Number of approvals up to which Kit adds its own for removed workers. Each has about 40 bytes, and stays as long as the volume.
+/// Number of approvals up to which Kit adds its own for removed workers. Each has about 40 bytes,
+/// and stays as long as the volume.
 const MAX_REJOIN_ORDERS: usize = 32;
 
 /// Maximum size of an operation: address, revision, a hash and a machine ID.
@@ -36,9 +40,11 @@ const RANGE_BYTES: usize = 14;
 /// Maximum size of the record of one broken service.
 const EXCUSED_BYTES: usize = 16;
 
-/// Space for the failures and stopped updates of all workers. A member whose failure could not be recorded is not replaced.
+/// Space for the failures and stopped updates of all workers. A member whose failure could not be
+/// recorded is not replaced.
 const FAILURE_BYTES: usize = 3 << 10;
-/// Part of it that groups with failures may fill. So many failures are caused by a configuration, and must not stop other groups.
+/// Part of it that groups with failures may fill. So many failures are caused by a configuration,
+/// and must not stop other groups.
 const REPEATED_FAILURE_BYTES: usize = 2 << 10;
 /// Part of it in which errors have [`MAX_ERROR_CHARS`].
 const DETAILED_FAILURE_BYTES: usize = 1 << 10;
@@ -49,12 +55,21 @@ const MAX_SHORT_ERROR_CHARS: usize = 40;
 
 /// Returns the size in bytes up to which a change for `address` may fill the cluster state.
 pub(crate) fn state_limit(spec: &Spec, address: &Address) -> usize {
-    if spec.leader.as_deref() == Some(address.group()) { MAX_STATE_BYTES } else { WORKER_LIMIT }
+    if spec.leader.as_deref() == Some(address.group()) {
+        MAX_STATE_BYTES
+    } else {
+        WORKER_LIMIT
+    }
 }
 
-/// Returns the size in bytes up to which an operator's order for `address` may fill the cluster state.
+/// Returns the size in bytes up to which an operator's order for `address` may fill the cluster
+/// state.
 pub(crate) fn order_limit(spec: &Spec, address: &Address) -> usize {
-    if spec.leader.as_deref() == Some(address.group()) { MAX_STATE_BYTES } else { ORDER_LIMIT }
+    if spec.leader.as_deref() == Some(address.group()) {
+        MAX_STATE_BYTES
+    } else {
+        ORDER_LIMIT
+    }
 }
 
 /// A cluster state that is being changed.
@@ -63,7 +78,8 @@ pub(crate) struct StateUpdate<'a> {
     /// Name of the group of managers.
     managers: Option<&'a str>,
     inventory: &'a Inventory,
-    /// Size after all open operations have grown to their maximum. It is measured when the first one of this run starts.
+    /// Size after all open operations have grown to their maximum. It is measured when the first
+    /// one of this run starts.
     bytes: Option<usize>,
     now_wall_ms: u64,
 }
@@ -75,7 +91,13 @@ impl<'a> StateUpdate<'a> {
         inventory: &'a Inventory,
         now_wall_ms: u64,
     ) -> Self {
-        Self { state: state.clone(), managers, inventory, bytes: None, now_wall_ms }
+        Self {
+            state: state.clone(),
+            managers,
+            inventory,
+            bytes: None,
+            now_wall_ms,
+        }
     }
 
     fn is_manager(&self, address: &Address) -> bool {
@@ -111,14 +133,17 @@ impl<'a> StateUpdate<'a> {
             Ok(())
         } else if self.state.operations.is_empty() && self.state.batches.is_empty() {
             // Nothing ends by itself, so no space becomes free.
-            Err(Condition::StateFull { bytes: bytes_after + spare, limit: OPERATION_LIMIT })
+            Err(Condition::StateFull {
+                bytes: bytes_after + spare,
+                limit: OPERATION_LIMIT,
+            })
         } else {
             Err(Condition::TooManyOperations)
         }
     }
 
-    /// Starts an operation for `address`, or restarts it with a new generation. `reserved` operations stay free for other
-    /// workers. Managers always get one.
+    /// Starts an operation for `address`, or restarts it with a new generation. `reserved`
+    /// operations stay free for other workers. Managers always get one.
     pub(crate) fn start(
         &mut self,
         address: &Address,
@@ -127,9 +152,15 @@ impl<'a> StateUpdate<'a> {
         reserved: usize,
         policy: &Policy,
     ) -> Result<(), Condition> {
-        let mut operation = Operation::new(kind, self.generation(), revision.clone(), self.now_wall_ms);
+        let mut operation =
+            Operation::new(kind, self.generation(), revision.clone(), self.now_wall_ms);
         if !self.state.operations.contains_key(address) && !self.is_manager(address) {
-            let open = self.state.operations.keys().filter(|other| !self.is_manager(other)).count();
+            let open = self
+                .state
+                .operations
+                .keys()
+                .filter(|other| !self.is_manager(other))
+                .count();
             if open + reserved >= policy.max_open_operations {
                 return Err(Condition::TooManyOperations);
             }
@@ -150,9 +181,17 @@ impl<'a> StateUpdate<'a> {
     fn own_operation(&self, address: &Address) -> Option<Operation> {
         let mut operation = self.state.operation(address)?;
         if self.state.wave_of(address).is_some() {
-            let live = self.inventory.machines_of(address).filter(|machine| !machine.state.is_terminal());
-            let pending = live.filter(|machine| self.state.is_pending_termination(&machine.id, &machine.ownership));
-            operation.pending_termination.extend(pending.map(|machine| machine.id.clone()));
+            let live = self
+                .inventory
+                .machines_of(address)
+                .filter(|machine| !machine.state.is_terminal());
+            let pending = live.filter(|machine| {
+                self.state
+                    .is_pending_termination(&machine.id, &machine.ownership)
+            });
+            operation
+                .pending_termination
+                .extend(pending.map(|machine| machine.id.clone()));
         }
         Some(operation)
     }
@@ -160,7 +199,12 @@ impl<'a> StateUpdate<'a> {
     /// Cancels the operation of `address` if this run started it.
     pub(crate) fn cancel(&mut self, address: &Address) {
         let generation = self.generation();
-        if self.state.operations.get(address).is_some_and(|operation| operation.generation == generation) {
+        if self
+            .state
+            .operations
+            .get(address)
+            .is_some_and(|operation| operation.generation == generation)
+        {
             self.state.operations.remove(address);
         }
     }
@@ -170,7 +214,10 @@ impl<'a> StateUpdate<'a> {
         if self.state.batches.len() >= policy.max_batches {
             return Err(Condition::TooManyOperations);
         }
-        self.reserve(BATCH_BYTES + batch.slots.len() * RANGE_BYTES, OPERATION_BYTES)?;
+        self.reserve(
+            BATCH_BYTES + batch.slots.len() * RANGE_BYTES,
+            OPERATION_BYTES,
+        )?;
         self.state.batches.push(batch);
         Ok(())
     }
@@ -180,13 +227,23 @@ impl<'a> StateUpdate<'a> {
         if self.state.batches.len() + RESERVED_BATCHES >= policy.max_batches {
             return Err(Condition::TooManyOperations);
         }
-        self.reserve(0, BATCH_BYTES + MAX_RANGES * RANGE_BYTES + RESERVED_BATCHES * RESERVED_OPERATION_BYTES)
+        self.reserve(
+            0,
+            BATCH_BYTES + MAX_RANGES * RANGE_BYTES + RESERVED_BATCHES * RESERVED_OPERATION_BYTES,
+        )
     }
 
     /// Moves the wave of `group` to a stage. A cancelled one stays cancelled.
     pub(crate) fn set_stage(&mut self, group: &str, stage: WaveStage) {
-        let is_open = |batch: &&mut Batch| batch.stage.is_some_and(|stage| stage != WaveStage::Cancel);
-        for wave in self.state.batches.iter_mut().filter(is_open).filter(|wave| wave.group == group) {
+        let is_open =
+            |batch: &&mut Batch| batch.stage.is_some_and(|stage| stage != WaveStage::Cancel);
+        for wave in self
+            .state
+            .batches
+            .iter_mut()
+            .filter(is_open)
+            .filter(|wave| wave.group == group)
+        {
             wave.stage = Some(stage);
             // Join tickets count from here, so that a long drain does not use them up.
             wave.begun_wall_ms = self.now_wall_ms;
@@ -194,7 +251,9 @@ impl<'a> StateUpdate<'a> {
     }
 
     pub(crate) fn end_wave(&mut self, group: &str) {
-        self.state.batches.retain(|batch| batch.stage.is_none() || batch.group != group);
+        self.state
+            .batches
+            .retain(|batch| batch.stage.is_none() || batch.group != group);
     }
 
     /// Returns the operation of `address` to be changed. One in a batch is separated from it.
@@ -203,22 +262,44 @@ impl<'a> StateUpdate<'a> {
     /// When there is none, or no space for it.
     pub(crate) fn operation(&mut self, address: &Address) -> Result<&mut Operation, Condition> {
         if !self.state.operations.contains_key(address) {
-            self.state.batch_of(address).ok_or(Condition::TooManyOperations)?;
+            self.state
+                .batch_of(address)
+                .ok_or(Condition::TooManyOperations)?;
             self.reserve(OPERATION_BYTES, 0)?;
-            let operation = self.own_operation(address).ok_or(Condition::TooManyOperations)?;
+            let operation = self
+                .own_operation(address)
+                .ok_or(Condition::TooManyOperations)?;
             self.leave_batch(address);
             self.state.operations.insert(address.clone(), operation);
         }
-        self.state.operations.get_mut(address).ok_or(Condition::TooManyOperations)
+        self.state
+            .operations
+            .get_mut(address)
+            .ok_or(Condition::TooManyOperations)
     }
 
     fn leave_batch(&mut self, address: &Address) {
         let Some(slot) = address.slot() else { return };
-        for batch in self.state.batches.iter_mut().filter(|batch| batch.group == address.group()) {
-            if let Some(at) = batch.slots.iter().position(|&(first, last)| first <= slot && slot <= last) {
+        for batch in self
+            .state
+            .batches
+            .iter_mut()
+            .filter(|batch| batch.group == address.group())
+        {
+            if let Some(at) = batch
+                .slots
+                .iter()
+                .position(|&(first, last)| first <= slot && slot <= last)
+            {
                 let (first, last) = batch.slots[at];
-                let parts = [(first, slot.saturating_sub(1)), (slot.saturating_add(1), last)];
-                batch.slots.splice(at..=at, parts.into_iter().filter(|(first, last)| first <= last));
+                let parts = [
+                    (first, slot.saturating_sub(1)),
+                    (slot.saturating_add(1), last),
+                ];
+                batch.slots.splice(
+                    at..=at,
+                    parts.into_iter().filter(|(first, last)| first <= last),
+                );
             }
         }
         self.state.batches.retain(|batch| !batch.slots.is_empty());
@@ -237,10 +318,20 @@ impl<'a> StateUpdate<'a> {
 
     /// Returns the size of the failures and stopped updates of workers.
     fn failure_bytes(&self) -> usize {
-        let failures = self.state.failures.iter().filter(|(address, _)| !self.is_manager(address));
-        let failures = failures.map(|(address, failures)| address.as_str().len() + failures.last.len() + 25);
-        let stopped = self.state.stopped_updates.values().filter(|stopped| !self.is_manager(&stopped.because));
-        let stopped = stopped.map(|stopped| 2 * stopped.because.as_str().len() + stopped.why.len() + 110);
+        let failures = self
+            .state
+            .failures
+            .iter()
+            .filter(|(address, _)| !self.is_manager(address));
+        let failures =
+            failures.map(|(address, failures)| address.as_str().len() + failures.last.len() + 25);
+        let stopped = self
+            .state
+            .stopped_updates
+            .values()
+            .filter(|stopped| !self.is_manager(&stopped.because));
+        let stopped =
+            stopped.map(|stopped| 2 * stopped.because.as_str().len() + stopped.why.len() + 110);
         failures.chain(stopped).sum()
     }
 
@@ -255,7 +346,10 @@ impl<'a> StateUpdate<'a> {
         if self.is_manager(address) || failures.contains_key(address) || !self.has_many_failures() {
             return true;
         }
-        self.failure_bytes() < FAILURE_BYTES && failures.keys().all(|other| other.group() != address.group())
+        self.failure_bytes() < FAILURE_BYTES
+            && failures
+                .keys()
+                .all(|other| other.group() != address.group())
     }
 
     /// Records a failure of `address`, if there is space for it.
@@ -264,15 +358,35 @@ impl<'a> StateUpdate<'a> {
             return;
         }
         let is_detailed = self.is_manager(address) || self.failure_bytes() < DETAILED_FAILURE_BYTES;
-        let failures = self.state.failures.entry(address.clone()).or_insert(Failures { count: 0, last: String::new() });
+        let failures = self
+            .state
+            .failures
+            .entry(address.clone())
+            .or_insert(Failures {
+                count: 0,
+                last: String::new(),
+            });
         failures.count = failures.count.saturating_add(1);
-        failures.last = why.chars().take(if is_detailed { MAX_ERROR_CHARS } else { MAX_SHORT_ERROR_CHARS }).collect();
+        failures.last = why
+            .chars()
+            .take(if is_detailed {
+                MAX_ERROR_CHARS
+            } else {
+                MAX_SHORT_ERROR_CHARS
+            })
+            .collect();
     }
 
-    /// Forgets the failures of workers that exceed their space. Only earlier versions recorded so many.
+    /// Forgets the failures of workers that exceed their space. Only earlier versions recorded so
+    /// many.
     pub(crate) fn trim_failures(&mut self) {
         while self.failure_bytes() > FAILURE_BYTES + DETAILED_FAILURE_BYTES {
-            let last = self.state.failures.keys().rfind(|address| !self.is_manager(address)).cloned();
+            let last = self
+                .state
+                .failures
+                .keys()
+                .rfind(|address| !self.is_manager(address))
+                .cloned();
             let Some(address) = last else { return };
             self.state.failures.remove(&address);
         }
@@ -284,14 +398,29 @@ impl<'a> StateUpdate<'a> {
 
     /// Stops the rolling update of `group`, because `address` failed.
     pub(crate) fn stop_update(&mut self, group: &str, address: &Address) {
-        let why = self.state.failures.get(address).map(|failures| failures.last.clone()).unwrap_or_default();
-        let stopped = StoppedUpdate { revision: self.state.revision.clone(), because: address.clone(), why };
-        self.state.stopped_updates.entry(group.to_owned()).or_insert(stopped);
+        let why = self
+            .state
+            .failures
+            .get(address)
+            .map(|failures| failures.last.clone())
+            .unwrap_or_default();
+        let stopped = StoppedUpdate {
+            revision: self.state.revision.clone(),
+            because: address.clone(),
+            why,
+        };
+        self.state
+            .stopped_updates
+            .entry(group.to_owned())
+            .or_insert(stopped);
     }
 
     /// Replaces the record of the Swarm's services, if there is space for it.
     pub(crate) fn set_guard(&mut self, guard: ServiceGuard) -> Result<(), Condition> {
-        let added = guard.excused.len().saturating_sub(self.state.guard.excused.len());
+        let added = guard
+            .excused
+            .len()
+            .saturating_sub(self.state.guard.excused.len());
         if added > 0 {
             self.reserve(added * EXCUSED_BYTES, 0)?;
         }
@@ -300,7 +429,10 @@ impl<'a> StateUpdate<'a> {
     }
 
     pub(crate) fn forget_guard(&mut self) {
-        self.state.guard = ServiceGuard { moving: self.state.guard.moving, ..ServiceGuard::default() };
+        self.state.guard = ServiceGuard {
+            moving: self.state.guard.moving,
+            ..ServiceGuard::default()
+        };
     }
 
     pub(crate) const fn set_moving(&mut self, is_moving: bool) {
@@ -314,19 +446,24 @@ impl<'a> StateUpdate<'a> {
 
     /// Removes all approvals for `address`, but not its order.
     pub(crate) fn use_approvals(&mut self, address: &Address) {
-        self.state.approvals.retain(|approval| approval.address() != address || approval.is_order());
+        self.state
+            .approvals
+            .retain(|approval| approval.address() != address || approval.is_order());
     }
 
     /// Removes the order for `address`, which is carried out.
     pub(crate) fn end_order(&mut self, address: &Address) {
-        self.state.approvals.retain(|approval| approval.address() != address || !approval.is_order());
+        self.state
+            .approvals
+            .retain(|approval| approval.address() != address || !approval.is_order());
     }
 
     pub(crate) fn approve(&mut self, approval: Approval) {
         self.state.approvals.insert(approval);
     }
 
-    /// Orders that a removed member joins as a new node if it is added again. Without space for that, an operator has to approve it then.
+    /// Orders that a removed member joins as a new node if it is added again. Without space for
+    /// that, an operator has to approve it then.
     pub(crate) fn order_rejoin(&mut self, address: &Address) {
         if self.is_manager(address) || self.state.approvals.len() < MAX_REJOIN_ORDERS {
             self.approve(Approval::Rejoin(address.clone()));
@@ -358,8 +495,12 @@ impl<'a> StateUpdate<'a> {
 
     /// Removes the data of groups that `spec` does not have.
     pub(crate) fn retain_groups(&mut self, spec: &Spec) {
-        self.state.stopped_updates.retain(|group, _| spec.groups.contains_key(group));
-        self.state.services.retain(|group, _| spec.groups.contains_key(group));
+        self.state
+            .stopped_updates
+            .retain(|group, _| spec.groups.contains_key(group));
+        self.state
+            .services
+            .retain(|group, _| spec.groups.contains_key(group));
     }
 }
 
@@ -375,15 +516,36 @@ mod tests {
         let (revision, policy, inventory) = ("A".into(), Policy::default(), Inventory::default());
         let mut state = ClusterState::first("u".into(), "A".into());
         for address in [&address, &other] {
-            let redeemed =
-                Redemption { generation: Generation(1), role: NodeRole::Manager, nonce: Nonce::new([1; 16]).hash() };
+            let redeemed = Redemption {
+                generation: Generation(1),
+                role: NodeRole::Manager,
+                nonce: Nonce::new([1; 16]).hash(),
+            };
             state.redeemed.insert(address.clone(), redeemed);
         }
         let mut update = StateUpdate::new(&state, None, &inventory, 0);
         update.end(&address);
-        assert_eq!(update.finish(&state).unwrap().redeemed.keys().collect::<Vec<_>>(), [&other]);
+        assert_eq!(
+            update
+                .finish(&state)
+                .unwrap()
+                .redeemed
+                .keys()
+                .collect::<Vec<_>>(),
+            [&other]
+        );
         let mut update = StateUpdate::new(&state, None, &inventory, 0);
-        update.start(&other, OperationKind::Repair, &revision, 0, &policy).unwrap();
-        assert_eq!(update.finish(&state).unwrap().redeemed.keys().collect::<Vec<_>>(), [&address]);
+        update
+            .start(&other, OperationKind::Repair, &revision, 0, &policy)
+            .unwrap();
+        assert_eq!(
+            update
+                .finish(&state)
+                .unwrap()
+                .redeemed
+                .keys()
+                .collect::<Vec<_>>(),
+            [&address]
+        );
     }
 }

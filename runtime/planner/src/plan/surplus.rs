@@ -1,24 +1,41 @@
-//! A member or slot with several machines outside of a wave: after a wave was cancelled, or a creation arrived late. One of them stays.
+//! A member or slot with several machines outside of a wave: after a wave was cancelled, or a
+//! creation arrived late. One of them stays.
 
 use std::cmp::Reverse;
 
-use kit_model::{Availability, Condition, Machine, MachineState, Node, NodeState, OperationKind, Volume};
+use kit_model::{
+    Availability, Condition, Machine, MachineState, Node, NodeState, OperationKind, Volume,
+};
 
 use super::{MemberContext, Planner, RESERVED_OPERATIONS, StepResult};
 use crate::repair;
 
 impl<'s> Planner<'s> {
     /// Terminates one of the `live` machines.
-    pub(super) fn terminate_surplus(&mut self, it: &MemberContext<'s>, live: &[&'s Machine]) -> StepResult {
-        if let Some(unknown) = live.iter().find(|machine| machine.state == MachineState::Unknown) {
+    pub(super) fn terminate_surplus(
+        &mut self,
+        it: &MemberContext<'s>,
+        live: &[&'s Machine],
+    ) -> StepResult {
+        if let Some(unknown) = live
+            .iter()
+            .find(|machine| machine.state == MachineState::Unknown)
+        {
             return repair::check_running(unknown);
         }
         if !self.input.inventory.complete {
             return Err(Condition::PartialListing);
         }
-        let Some(survivor) = self.kept_machine(it) else { return Ok(()) };
-        let others = || live.iter().copied().filter(|machine| machine.id != survivor.id);
-        let Some(surplus) = others().find(|machine| machine.state != MachineState::ShuttingDown) else {
+        let Some(survivor) = self.kept_machine(it) else {
+            return Ok(());
+        };
+        let others = || {
+            live.iter()
+                .copied()
+                .filter(|machine| machine.id != survivor.id)
+        };
+        let Some(surplus) = others().find(|machine| machine.state != MachineState::ShuttingDown)
+        else {
             return others().try_for_each(repair::check_running);
         };
         if it.member.is_none() {
@@ -36,13 +53,19 @@ impl<'s> Planner<'s> {
         self.mark_and_terminate(it, surplus, &format!("machine {} replaced it", survivor.id))
     }
 
-    /// Returns the machine that stays: the one with the volume, with a ready node, and with the wanted configuration, in this order. Of
-    /// two others the older one stays, because it has proven itself.
+    /// Returns the machine that stays: the one with the volume, with a ready node, and with the
+    /// wanted configuration, in this order. Of two others the older one stays, because it has
+    /// proven itself.
     pub(super) fn kept_machine(&self, it: &MemberContext<'s>) -> Option<&'s Machine> {
-        let holder = it.observed.volume().and_then(Volume::holder).map(|holder| &holder.machine);
+        let holder = it
+            .observed
+            .volume()
+            .and_then(Volume::holder)
+            .map(|holder| &holder.machine);
         let wanted = self.input.spec.content_of(&it.address);
         // Only a wave runs the group's `health` script on a successor.
-        let trusts_successors = it.group.health.is_none() && self.stopped_update(it.group).is_none();
+        let trusts_successors =
+            it.group.health.is_none() && self.stopped_update(it.group).is_none();
         it.observed.live().max_by_key(|machine| {
             let node = it.observed.node_of(machine);
             let generation = machine.ownership.generation;
@@ -61,24 +84,39 @@ impl<'s> Planner<'s> {
     }
 
     /// Removes a machine of a slot. Its node is drained like that of an update.
-    fn remove_surplus_of_slot(&mut self, it: &MemberContext<'s>, survivor: &Machine, surplus: &Machine) -> StepResult {
+    fn remove_surplus_of_slot(
+        &mut self,
+        it: &MemberContext<'s>,
+        survivor: &Machine,
+        surplus: &Machine,
+    ) -> StepResult {
         let (input, address) = (self.input, &it.address);
         if let Some(node) = it.observed.nodes.iter().find(|node| node.is_unknown()) {
-            return Err(Condition::NodeUnknown { node: node.id.clone() });
+            return Err(Condition::NodeUnknown {
+                node: node.id.clone(),
+            });
         }
         let operation = input.state.operation(address);
         let node = it.observed.node_of(surplus);
-        let is_awaited = operation.as_ref().is_some_and(|it| it.generation == surplus.ownership.generation);
+        let is_awaited = operation
+            .as_ref()
+            .is_some_and(|it| it.generation == surplus.ownership.generation);
         if is_awaited && node.is_none() && self.start_left_ms(it, surplus) > 0 {
             return Err(self.start_condition(it, surplus));
         }
         // The choice changes with a rollback, and when a node fails.
-        if let Some(former) = operation.as_ref().and_then(|operation| operation.availability)
-            && let Some(node) = it.observed.node_of(survivor).filter(|node| node.availability != former)
+        if let Some(former) = operation
+            .as_ref()
+            .and_then(|operation| operation.availability)
+            && let Some(node) = it
+                .observed
+                .node_of(survivor)
+                .filter(|node| node.availability != former)
         {
             return self.restore_availability(address, node, former, "it stays after all");
         }
-        let is_ready = |node: &&Node| node.state == NodeState::Ready && surplus.state == MachineState::Running;
+        let is_ready =
+            |node: &&Node| node.state == NodeState::Ready && surplus.state == MachineState::Running;
         let ready = node.filter(is_ready);
         match ready {
             Some(node) if node.availability != Availability::Drain && operation.is_none() => {
@@ -89,7 +127,13 @@ impl<'s> Planner<'s> {
         }
         if !input.state.operations.contains_key(address) {
             let revision = self.repair_revision(it.group, address, None);
-            self.next_state.start(address, OperationKind::Remove, revision, RESERVED_OPERATIONS, input.policy)?;
+            self.next_state.start(
+                address,
+                OperationKind::Remove,
+                revision,
+                RESERVED_OPERATIONS,
+                input.policy,
+            )?;
         }
         if let Some(node) = ready {
             self.check_no_vote(it)?;
@@ -108,7 +152,10 @@ impl<'s> Planner<'s> {
         self.mark_and_terminate(
             it,
             surplus,
-            &format!("machine {} is not needed, because {} stays", surplus.id, survivor.id),
+            &format!(
+                "machine {} is not needed, because {} stays",
+                surplus.id, survivor.id
+            ),
         )
     }
 }

@@ -1,10 +1,11 @@
-//! Volume of a member. It is created once, detached only from terminated machines, and replaced only with an operator's approval.
+//! Volume of a member. It is created once, detached only from terminated machines, and replaced
+//! only with an operator's approval.
 
 use std::sync::Arc;
 
 use kit_model::{
-    Action, Address, Approval, BootReport, Condition, Generation, Machine, Node, Operation, OperationKind, Role,
-    ServiceStage, Token, Volume, VolumeSource,
+    Action, Address, Approval, BootReport, Condition, Generation, Machine, Node, Operation,
+    OperationKind, Role, ServiceStage, Token, Volume, VolumeSource,
 };
 
 use super::service::former_volume;
@@ -13,35 +14,57 @@ use crate::repair::{self, machine_request, with_boot};
 
 impl<'s> Planner<'s> {
     /// Prepares the volume for a new machine. Returns true once it is free.
-    pub(super) fn prepare_volume(&mut self, it: &MemberContext<'s>, operation: &Operation) -> StepResult<bool> {
+    pub(super) fn prepare_volume(
+        &mut self,
+        it: &MemberContext<'s>,
+        operation: &Operation,
+    ) -> StepResult<bool> {
         let input = self.input;
         let address = &it.address;
         let mut restore = self.restore_order(address);
-        if restore.as_ref().is_some_and(|(_, after)| operation.generation < *after) {
+        if restore
+            .as_ref()
+            .is_some_and(|(_, after)| operation.generation < *after)
+        {
             let left_ms = self.confirmation_wait_ms(it);
             let has_volume = it.observed.volume().is_some();
             if left_ms == 0 || (operation.request_hash.is_none() && has_volume) {
-                // With the generation of this operation, a new volume would look like one from before the order.
+                // With the generation of this operation, a new volume would look like one from
+                // before the order.
                 return self
                     .next_state
-                    .start(address, operation.kind, &operation.revision, 0, input.policy)
+                    .start(
+                        address,
+                        operation.kind,
+                        &operation.revision,
+                        0,
+                        input.policy,
+                    )
                     .map(|()| false);
             }
             if !has_volume {
-                return Err(Condition::OutcomeUnknown { what: "create volume".to_owned(), left_ms });
+                return Err(Condition::OutcomeUnknown {
+                    what: "create volume".to_owned(),
+                    left_ms,
+                });
             }
-            // It may have created a machine already, which gets the former volume. The order follows.
+            // It may have created a machine already, which gets the former volume. The order
+            // follows.
             restore = None;
         }
         // The data of a member that left its service is of no use when it joins again.
-        let joined = self.service_member(it).filter(|member| member.stage == ServiceStage::Joining);
-        let is_replaced = restore.is_some() || self.is_approved(&Approval::ReplaceVolume(address.clone()));
+        let joined = self
+            .service_member(it)
+            .filter(|member| member.stage == ServiceStage::Joining);
+        let is_replaced =
+            restore.is_some() || self.is_approved(&Approval::ReplaceVolume(address.clone()));
         let Some(volume) = it.observed.volume() else {
             input.check_absence(input.reconcile_state.volume_absence(address))?;
             if self.has_lost_volume(it) {
                 if !is_replaced {
                     let is_started = self.next_state.state().operations.contains_key(address);
-                    if is_started && operation.request_hash.is_none() && !operation.stops_machine() {
+                    if is_started && operation.request_hash.is_none() && !operation.stops_machine()
+                    {
                         // Other members do not wait until an operator decides.
                         self.end(address);
                     }
@@ -72,7 +95,9 @@ impl<'s> Planner<'s> {
         if is_former {
             self.add_step(
                 address,
-                Action::RetireVolume { volume: volume.id.clone() },
+                Action::RetireVolume {
+                    volume: volume.id.clone(),
+                },
                 if restore.is_some() {
                     "an operator restores another one"
                 } else {
@@ -83,25 +108,44 @@ impl<'s> Planner<'s> {
             self.next_state.end_order(address);
             self.keep_service_data(it);
         } else if is_replaced {
-            // An approval to rejoin stays: the volume may be from a snapshot that the operator gave up.
-            self.next_state.withdraw(&Approval::ReplaceVolume(address.clone()));
+            // An approval to rejoin stays: the volume may be from a snapshot that the operator gave
+            // up.
+            self.next_state
+                .withdraw(&Approval::ReplaceVolume(address.clone()));
         }
         Ok(!is_former)
     }
 
-    /// Withdraws the approval to replace a volume once the operation has created the new one, so that it never retires that one, too. Only
-    /// if a machine refuses the new volume, an approval can be meant for it.
-    pub(super) fn use_volume_approval(&mut self, it: &MemberContext<'s>, operation: Option<&Operation>) {
-        let Some((operation, volume)) = operation.zip(it.observed.volume()) else { return };
-        let is_refused = matches!(self.input.reconcile_state.boot_report(&it.address), Some(BootReport::Refused(_)));
+    /// Withdraws the approval to replace a volume once the operation has created the new one, so
+    /// that it never retires that one, too. Only if a machine refuses the new volume, an approval
+    /// can be meant for it.
+    pub(super) fn use_volume_approval(
+        &mut self,
+        it: &MemberContext<'s>,
+        operation: Option<&Operation>,
+    ) {
+        let Some((operation, volume)) = operation.zip(it.observed.volume()) else {
+            return;
+        };
+        let is_refused = matches!(
+            self.input.reconcile_state.boot_report(&it.address),
+            Some(BootReport::Refused(_))
+        );
         if volume.ownership.generation >= operation.generation && !is_refused {
-            self.next_state.withdraw(&Approval::ReplaceVolume(it.address.clone()));
+            self.next_state
+                .withdraw(&Approval::ReplaceVolume(it.address.clone()));
         }
     }
 
     /// Detaches a volume from a terminated machine. Returns true once it is free.
-    pub(super) fn free_volume(&mut self, it: &MemberContext<'s>, volume: &Volume) -> StepResult<bool> {
-        let Some((action, why)) = repair::volume_step(volume, None, self.input.inventory)? else { return Ok(true) };
+    pub(super) fn free_volume(
+        &mut self,
+        it: &MemberContext<'s>,
+        volume: &Volume,
+    ) -> StepResult<bool> {
+        let Some((action, why)) = repair::volume_step(volume, None, self.input.inventory)? else {
+            return Ok(true);
+        };
         self.start_repair(&it.address)?;
         self.add_step(&it.address, action, why)?;
         Ok(false)
@@ -109,20 +153,47 @@ impl<'s> Planner<'s> {
 
     fn create_volume(&mut self, it: &MemberContext<'s>, operation: &Operation) -> StepResult {
         let input = self.input;
-        let Some((member, properties)) = it.member.and_then(|member| Some((member, member.volume.clone()?))) else {
+        let Some((member, properties)) = it
+            .member
+            .and_then(|member| Some((member, member.volume.clone()?)))
+        else {
             return Ok(());
         };
         if operation.request_hash.is_some() {
-            // The volume existed when the machine was requested, so the token of this generation may be used.
+            // The volume existed when the machine was requested, so the token of this generation
+            // may be used.
             let left_ms = self.confirmation_wait_ms(it);
-            if left_ms > 0 && it.observed.machines.iter().all(|it| it.ownership.generation < operation.generation) {
-                return Err(Condition::OutcomeUnknown { what: "create machine".to_owned(), left_ms });
+            if left_ms > 0
+                && it
+                    .observed
+                    .machines
+                    .iter()
+                    .all(|it| it.ownership.generation < operation.generation)
+            {
+                return Err(Condition::OutcomeUnknown {
+                    what: "create machine".to_owned(),
+                    left_ms,
+                });
             }
-            return self.count_failure(it, operation, "its volume was deleted before it was ready", None);
+            return self.count_failure(
+                it,
+                operation,
+                "its volume was deleted before it was ready",
+                None,
+            );
         }
         let token = Token::of_volume(&input.state.uid, &it.address, operation.generation);
-        if input.reconcile_state.retries.is_lost(&it.address, &token, input.inventory.at) {
-            return self.count_failure(it, operation, "the provider does not list the new volume", None);
+        if input
+            .reconcile_state
+            .retries
+            .is_lost(&it.address, &token, input.inventory.at)
+        {
+            return self.count_failure(
+                it,
+                operation,
+                "the provider does not list the new volume",
+                None,
+            );
         }
         let source = self.restore_order(&it.address).map(|(source, _)| source);
         let action = Action::CreateVolume {
@@ -135,8 +206,10 @@ impl<'s> Planner<'s> {
             token,
         };
         if source.is_some() {
-            // Its Swarm state is as old as its data: a manager with an old Raft log could break the promises of the quorum.
-            self.next_state.approve(Approval::Rejoin(it.address.clone()));
+            // Its Swarm state is as old as its data: a manager with an old Raft log could break the
+            // promises of the quorum.
+            self.next_state
+                .approve(Approval::Rejoin(it.address.clone()));
         }
         self.add_volume_step(it, source, action, "none exists")
     }
@@ -150,41 +223,63 @@ impl<'s> Planner<'s> {
         why: &str,
     ) -> StepResult {
         match source {
-            Some(VolumeSource::Retired(volume)) => {
-                self.add_step(&it.address, Action::ReturnVolume { volume }, "an operator wants it back")
-            }
+            Some(VolumeSource::Retired(volume)) => self.add_step(
+                &it.address,
+                Action::ReturnVolume { volume },
+                "an operator wants it back",
+            ),
             _ => self.add_step(&it.address, creation, why),
         }
     }
 
-    /// Returns the data that an operator wants for a member, and the first generation of its new volume.
+    /// Returns the data that an operator wants for a member, and the first generation of its new
+    /// volume.
     pub(super) fn restore_order(&self, address: &Address) -> Option<(VolumeSource, Generation)> {
         let approvals = self.next_state.state().approvals.iter();
-        approvals.filter(|approval| approval.address() == address).find_map(Approval::restoration)
+        approvals
+            .filter(|approval| approval.address() == address)
+            .find_map(Approval::restoration)
     }
 
-    /// Takes due snapshots of healthy members. Others wait, so that no request of a repair is lost among them.
+    /// Takes due snapshots of healthy members. Others wait, so that no request of a repair is lost
+    /// among them.
     pub(super) fn take_snapshots(&mut self) {
         let input = self.input;
         for wanted in input.spec.volumes() {
             let (address, member) = (&wanted.address, &wanted.member.address);
-            let Some(policy) = wanted.snapshots else { continue };
-            let Some(volume) = input.observed.member(address).volume() else { continue };
+            let Some(policy) = wanted.snapshots else {
+                continue;
+            };
+            let Some(volume) = input.observed.member(address).volume() else {
+                continue;
+            };
             let since_wall_ms = input.now.wall_ms.saturating_sub(policy.every_ms);
-            let is_due =
-                input.inventory.snapshots.get(&volume.id).is_some_and(|last| input.timer(*last, since_wall_ms) == 0);
-            let is_idle =
-                self.next_state.state().intent(member).is_none() && !self.steps.iter().any(|it| it.address == *address);
+            let is_due = input
+                .inventory
+                .snapshots
+                .get(&volume.id)
+                .is_some_and(|last| input.timer(*last, since_wall_ms) == 0);
+            let is_idle = self.next_state.state().intent(member).is_none()
+                && !self.steps.iter().any(|it| it.address == *address);
             // An old snapshot may be the one that is wanted.
-            if is_due && is_idle && self.restore_order(address).is_none() && input.observed.is_healthy(member) {
-                let action = Action::TakeSnapshot { volume: volume.id.clone(), since_wall_ms, keep: policy.keep };
+            if is_due
+                && is_idle
+                && self.restore_order(address).is_none()
+                && input.observed.is_healthy(member)
+            {
+                let action = Action::TakeSnapshot {
+                    volume: volume.id.clone(),
+                    since_wall_ms,
+                    keep: policy.keep,
+                };
                 let result = self.add_step(address, action, "it is due");
                 self.report(address, result);
             }
         }
     }
 
-    /// True if a member without a volume had one with state: the Swarm, the provider or the cluster state remembers it.
+    /// True if a member without a volume had one with state: the Swarm, the provider or the cluster
+    /// state remembers it.
     fn has_lost_volume(&self, it: &MemberContext<'s>) -> bool {
         if let Some(member) = self.service_member(it) {
             return member.stage == ServiceStage::Joined;
@@ -196,10 +291,12 @@ impl<'s> Planner<'s> {
 
     /// True if the member was healthy with a volume in the last good revision of its group.
     pub(super) fn had_volume(&self, it: &MemberContext<'s>) -> bool {
-        self.last_good(&it.group.name).is_some_and(|spec| spec.has_volume(&it.address))
+        self.last_good(&it.group.name)
+            .is_some_and(|spec| spec.has_volume(&it.address))
     }
 
-    /// Removes the nodes of a member that lost its state, after the demotion of managers. Returns true once none is left.
+    /// Removes the nodes of a member that lost its state, after the demotion of managers. Returns
+    /// true once none is left.
     fn remove_nodes(&mut self, it: &MemberContext<'s>) -> StepResult<bool> {
         let nodes = &it.observed.nodes;
         if let Some(voter) = nodes.iter().find(|node| node.manager.is_some()) {
@@ -207,19 +304,35 @@ impl<'s> Planner<'s> {
             return Ok(false);
         }
         let Some(first) = nodes.first() else {
-            // A manager that a person demoted before Kit had recorded it counts as the member's node only once it is down.
+            // A manager that a person demoted before Kit had recorded it counts as the member's
+            // node only once it is down.
             let unrecorded = self.input.swarm.nodes_of(&it.address).next();
-            return unrecorded.map_or(Ok(true), |node| Err(Condition::NodeStillReady { node: node.id.clone() }));
+            return unrecorded.map_or(Ok(true), |node| {
+                Err(Condition::NodeStillReady {
+                    node: node.id.clone(),
+                })
+            });
         };
         let gone: Option<&&Node> = nodes.iter().find(|node| it.observed.is_gone(node));
-        let node = gone.ok_or_else(|| Condition::NodeUnknown { node: first.id.clone() })?;
-        self.remove_node(&it.address, node, format!("node {} cannot come back", node.id))?;
+        let node = gone.ok_or_else(|| Condition::NodeUnknown {
+            node: first.id.clone(),
+        })?;
+        self.remove_node(
+            &it.address,
+            node,
+            format!("node {} cannot come back", node.id),
+        )?;
         Ok(false)
     }
 
     /// Creates the missing volume of a running machine.
-    pub(super) fn replace_missing_volume(&mut self, it: &MemberContext<'s>, machine: &Machine) -> StepResult {
-        self.input.check_absence(self.input.reconcile_state.volume_absence(&it.address))?;
+    pub(super) fn replace_missing_volume(
+        &mut self,
+        it: &MemberContext<'s>,
+        machine: &Machine,
+    ) -> StepResult {
+        self.input
+            .check_absence(self.input.reconcile_state.volume_absence(&it.address))?;
         if self.has_lost_volume(it) {
             return self.replace_lost_state(it, machine, it.volume_deleted());
         }
@@ -228,7 +341,8 @@ impl<'s> Planner<'s> {
         operation.map_or(Ok(()), |operation| self.create_volume(it, &operation))
     }
 
-    /// Replaces a member that lost its Swarm state by a new node, after an operator approved `loss`.
+    /// Replaces a member that lost its Swarm state by a new node, after an operator approved
+    /// `loss`.
     pub(super) fn replace_lost_state(
         &mut self,
         it: &MemberContext<'s>,
@@ -236,7 +350,13 @@ impl<'s> Planner<'s> {
         loss: Condition,
     ) -> StepResult {
         let address = &it.address;
-        let may_rejoin = matches!(loss, Condition::NewNode { keeps_disk: true, .. });
+        let may_rejoin = matches!(
+            loss,
+            Condition::NewNode {
+                keeps_disk: true,
+                ..
+            }
+        );
         let is_approved = (may_rejoin && self.is_approved(&Approval::Rejoin(address.clone())))
             || self.is_approved(&Approval::ReplaceVolume(address.clone()))
             || self.restore_order(address).is_some();
@@ -248,12 +368,19 @@ impl<'s> Planner<'s> {
             self.may_repair(it)?;
         }
         let revision = self.repair_revision(it.group, address, Some(machine));
-        self.next_state.start(address, OperationKind::Repair, revision, 0, self.input.policy)?;
+        self.next_state.start(
+            address,
+            OperationKind::Repair,
+            revision,
+            0,
+            self.input.policy,
+        )?;
         self.mark_and_terminate(it, machine, "replacing it was approved")
     }
 
-    /// True if a new machine must discard the Swarm state on its volume. Only the cluster state orders that: an operator approved it, or
-    /// Kit itself removed the member's node. A missing node is no order.
+    /// True if a new machine must discard the Swarm state on its volume. Only the cluster state
+    /// orders that: an operator approved it, or Kit itself removed the member's node. A missing
+    /// node is no order.
     pub(super) fn joins_as_new_node(&self, it: &MemberContext<'s>) -> bool {
         it.has_volume()
             && matches!(it.group.role, Role::Manager | Role::Worker)
@@ -261,16 +388,30 @@ impl<'s> Planner<'s> {
             && self.is_approved(&Approval::Rejoin(it.address.clone()))
     }
 
-    /// Withdraws the order to discard the Swarm state once `operation` has a new node. The order was for the former node.
-    pub(super) fn use_rejoin_order(&mut self, it: &MemberContext<'s>, operation: Option<&Operation>) {
-        let has_node =
-            |operation: &&Operation| it.observed.nodes.iter().any(|node| node.generation == Some(operation.generation));
-        if operation.filter(has_node).is_some_and(|operation| self.requests_new_node(it, operation)) {
-            self.next_state.withdraw(&Approval::Rejoin(it.address.clone()));
+    /// Withdraws the order to discard the Swarm state once `operation` has a new node. The order
+    /// was for the former node.
+    pub(super) fn use_rejoin_order(
+        &mut self,
+        it: &MemberContext<'s>,
+        operation: Option<&Operation>,
+    ) {
+        let has_node = |operation: &&Operation| {
+            it.observed
+                .nodes
+                .iter()
+                .any(|node| node.generation == Some(operation.generation))
+        };
+        if operation
+            .filter(has_node)
+            .is_some_and(|operation| self.requests_new_node(it, operation))
+        {
+            self.next_state
+                .withdraw(&Approval::Rejoin(it.address.clone()));
         }
     }
 
-    /// True if `operation` created `machine` with the order to discard the Swarm state on its volume.
+    /// True if `operation` created `machine` with the order to discard the Swarm state on its
+    /// volume.
     pub(super) fn is_rejoining(
         &self,
         it: &MemberContext<'s>,
@@ -278,11 +419,13 @@ impl<'s> Planner<'s> {
         machine: &Machine,
     ) -> bool {
         operation.is_some_and(|operation| {
-            operation.generation == machine.ownership.generation && self.requests_new_node(it, operation)
+            operation.generation == machine.ownership.generation
+                && self.requests_new_node(it, operation)
         })
     }
 
-    /// True if the recorded request of `operation` has the order to discard the Swarm state, and that order is still open.
+    /// True if the recorded request of `operation` has the order to discard the Swarm state, and
+    /// that order is still open.
     fn requests_new_node(&self, it: &MemberContext<'s>, operation: &Operation) -> bool {
         if !self.is_approved(&Approval::Rejoin(it.address.clone())) {
             return false;
@@ -290,7 +433,8 @@ impl<'s> Planner<'s> {
         let uid = &self.input.state.uid;
         let token = Token::of_generation(uid, &it.address, operation.generation);
         let spec = self.input.specs.get(&operation.revision);
-        let request = spec.and_then(|spec| machine_request(uid, spec, &it.address, operation.generation, token));
+        let request = spec
+            .and_then(|spec| machine_request(uid, spec, &it.address, operation.generation, token));
         let hash = request.map(|request| with_boot(request, |boot| boot.new_node = true).hash);
         hash == operation.request_hash
     }

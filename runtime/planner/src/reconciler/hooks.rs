@@ -16,7 +16,8 @@ pub(super) struct RunningHook {
 }
 
 impl Reconciler {
-    /// Starts the hooks that are due, if this controller manages the cluster. Returns the time when the next one is due.
+    /// Starts the hooks that are due, if this controller manages the cluster. Returns the time when
+    /// the next one is due.
     pub(super) fn start_hooks(&mut self, now: Now, out: &mut Vec<Effect>) -> Option<u64> {
         let state = &self.last_state.as_ref()?.state.value;
         if self.role != ControllerRole::LeaseHolder || state.paused.is_some() || state.destroying {
@@ -25,11 +26,20 @@ impl Reconciler {
         let (spec, answers) = (self.specs.committed(state)?, self.reconcile_state.as_ref()?);
         let (mut due, mut next_ms) = (Vec::new(), None);
         for group in spec.groups.values() {
-            let is_idle = || !self.hooks.values().any(|running| running.group == group.name);
-            let Some(autoscale) = group.autoscale.as_ref().filter(|_| is_idle()) else { continue };
+            let is_idle = || {
+                !self
+                    .hooks
+                    .values()
+                    .any(|running| running.group == group.name)
+            };
+            let Some(autoscale) = group.autoscale.as_ref().filter(|_| is_idle()) else {
+                continue;
+            };
             let answer = answers.hook_answer(&group.name, &spec.revision);
             match answer.map(|answer| answer.at_ms.saturating_add(autoscale.interval_ms)) {
-                Some(due_ms) if now.boot_ms < due_ms => next_ms = Some(due_ms.min(next_ms.unwrap_or(u64::MAX))),
+                Some(due_ms) if now.boot_ms < due_ms => {
+                    next_ms = Some(due_ms.min(next_ms.unwrap_or(u64::MAX)))
+                }
                 _ => due.push(HookRun {
                     group: group.name.clone(),
                     count: group.count,
@@ -39,7 +49,11 @@ impl Reconciler {
         }
         for run in due {
             let id = self.effect_id();
-            let running = RunningHook { group: run.group.clone(), revision: spec.revision.clone(), count: run.count };
+            let running = RunningHook {
+                group: run.group.clone(),
+                revision: spec.revision.clone(),
+                count: run.count,
+            };
             self.hooks.insert(id, running);
             out.push(Effect::RunHook { id, run });
         }
@@ -48,8 +62,18 @@ impl Reconciler {
 
     /// Stores the answer of a hook. A new one is planned at once.
     pub(super) fn on_hook_result(&mut self, id: EffectId, value: Result<String, String>, now: Now) {
-        let (Some(hook), Some(answers)) = (self.hooks.remove(&id), &mut self.reconcile_state) else { return };
-        let wanted = |answers: &ReconcileState| Some(answers.hook_answer(&hook.group, &hook.revision)?.wanted.clone());
+        let (Some(hook), Some(answers)) = (self.hooks.remove(&id), &mut self.reconcile_state)
+        else {
+            return;
+        };
+        let wanted = |answers: &ReconcileState| {
+            Some(
+                answers
+                    .hook_answer(&hook.group, &hook.revision)?
+                    .wanted
+                    .clone(),
+            )
+        };
         let before = wanted(answers);
         answers.record_hook_answer(&hook.group, hook.revision.clone(), hook.count, value, now);
         if wanted(answers) != before {
@@ -61,9 +85,17 @@ impl Reconciler {
 /// Returns a log entry for each autoscaled group with another count than before.
 pub(super) fn count_changes(before: &ClusterState, now: &ClusterState) -> Vec<Effect> {
     let changes = now.scaling.iter().filter_map(|(group, scaling)| {
-        let before = before.scaling.get(group).filter(|before| before.count != scaling.count)?;
+        let before = before
+            .scaling
+            .get(group)
+            .filter(|before| before.count != scaling.count)?;
         let text = format!("count changed from {} to {}", before.count, scaling.count);
-        Some(report(Level::Info, "scaled", Some(Address::from(group.as_str())), text))
+        Some(report(
+            Level::Info,
+            "scaled",
+            Some(Address::from(group.as_str())),
+            text,
+        ))
     });
     changes.collect()
 }

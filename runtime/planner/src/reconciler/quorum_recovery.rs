@@ -1,15 +1,15 @@
 //! Quorum recovery: the only changes without a committed write.
 //!
-//! Too few voters run to commit anything, so a member's IP address and volume are the lock. Every controller arrives at the same token,
-//! at the same address, with the same volume.
+//! Too few voters run to commit anything, so a member's IP address and volume are the lock. Every
+//! controller arrives at the same token, at the same address, with the same volume.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use kit_model::{
-    Action, Address, Approval, Authority, BlockedCondition, ClusterState, Condition, Effect, Epoch, Inventory,
-    Leadership, Level, Machine, MachineState, Now, Observation, Operation, OperationKind, Policy, Role, Spec, Step,
-    SwarmView, Token, Volume, short_duration,
+    Action, Address, Approval, Authority, BlockedCondition, ClusterState, Condition, Effect, Epoch,
+    Inventory, Leadership, Level, Machine, MachineState, Now, Observation, Operation,
+    OperationKind, Policy, Role, Spec, Step, SwarmView, Token, Volume, short_duration,
 };
 
 use super::{ControllerRole, Reconciler, report};
@@ -19,13 +19,15 @@ use crate::quorum::majority;
 use crate::reconcile_state::{RetryTracker, evidence_ms};
 use crate::repair::{self, LostMachine, RepairStep};
 
-/// Number of turns by which a recovery waits longer while managers that join or leave would be enough for a majority.
+/// Number of turns by which a recovery waits longer while managers that join or leave would be
+/// enough for a majority.
 const UNCERTAIN_TURNS: usize = 2;
 
 /// Interval of listings without a leader. A recovery needs two, a minute apart.
 const LISTING_EVERY_MS: u64 = 5_000;
 
-/// Time in milliseconds in which running managers boot and elect a leader. After it, a person must look.
+/// Time in milliseconds in which running managers boot and elect a leader. After it, a person must
+/// look.
 const ELECTION_TIMEOUT_MS: u64 = 300_000;
 
 /// Detects the loss of the quorum. Times are milliseconds of the boot clock.
@@ -47,7 +49,8 @@ pub(super) struct QuorumLoss {
     terminated_ms: Option<u64>,
     /// True if there was such a listing, so that a recovery may have started early.
     may_be_early: bool,
-    /// True if managers that join or leave would have been enough for a majority in the last such listing.
+    /// True if managers that join or leave would have been enough for a majority in the last such
+    /// listing.
     was_uncertain: bool,
     /// Managers without any listed machine, and the first listing without one.
     absent_ms: BTreeMap<Address, u64>,
@@ -62,7 +65,10 @@ pub(super) struct QuorumLoss {
 impl QuorumLoss {
     /// Resets everything, because this controller leads.
     pub(super) fn reset(&mut self, now: Now) {
-        *self = Self { first_led_ms: self.first_led_ms.or(Some(now.boot_ms)), ..Self::default() };
+        *self = Self {
+            first_led_ms: self.first_led_ms.or(Some(now.boot_ms)),
+            ..Self::default()
+        };
     }
 
     fn forget_shortage(&mut self) {
@@ -77,26 +83,43 @@ impl QuorumLoss {
         let since = *self.followed_ms.get_or_insert(now.boot_ms);
         let first_led_ms = Some(*self.first_led_ms.get_or_insert(now.boot_ms));
         if now.since(since) >= policy.takeover_ms {
-            *self = Self { followed_ms: Some(since), first_led_ms, ..Self::default() };
+            *self = Self {
+                followed_ms: Some(since),
+                first_led_ms,
+                ..Self::default()
+            };
         }
     }
 
-    /// Returns the time until which a recovery of another controller may still send requests. Each recovery ends with the first leader,
-    /// and the next one starts after a minute without one. A new controller does not know about earlier ones, unless it `was_last_holder`.
-    pub(super) fn other_recovery_deadline_ms(&self, was_last_holder: bool, policy: &Policy, now: Now) -> u64 {
-        let may_run_now =
-            self.may_be_early || self.no_leader_ms.is_some_and(|since| now.since(since) >= policy.recovery_after_ms);
+    /// Returns the time until which a recovery of another controller may still send requests. Each
+    /// recovery ends with the first leader, and the next one starts after a minute without one. A
+    /// new controller does not know about earlier ones, unless it `was_last_holder`.
+    pub(super) fn other_recovery_deadline_ms(
+        &self,
+        was_last_holder: bool,
+        policy: &Policy,
+        now: Now,
+    ) -> u64 {
+        let may_run_now = self.may_be_early
+            || self
+                .no_leader_ms
+                .is_some_and(|since| now.since(since) >= policy.recovery_after_ms);
         let led_ms = if may_run_now { None } else { self.first_led_ms };
         if was_last_holder && !may_run_now {
             0
         } else {
-            led_ms.unwrap_or(now.boot_ms).saturating_add(policy.takeover_ms)
+            led_ms
+                .unwrap_or(now.boot_ms)
+                .saturating_add(policy.takeover_ms)
         }
     }
 
-    /// True if a recovery may start and the next listing is due. Elections are observed more often, and must not wait for the provider.
+    /// True if a recovery may start and the next listing is due. Elections are observed more often,
+    /// and must not wait for the provider.
     pub(super) fn takes_listing(&mut self, now: Now) -> bool {
-        let is_due = self.listed_ms.is_none_or(|listed| now.since(listed) >= LISTING_EVERY_MS);
+        let is_due = self
+            .listed_ms
+            .is_none_or(|listed| now.since(listed) >= LISTING_EVERY_MS);
         let takes = self.no_leader_ms.is_some() && is_due;
         if takes {
             self.listed_ms = Some(now.boot_ms);
@@ -109,30 +132,50 @@ impl QuorumLoss {
         if self.no_leader_ms.is_none() {
             return u64::MAX;
         }
-        let listing_ms = self.listed_ms.map_or(now.boot_ms, |listed_ms| listed_ms.saturating_add(LISTING_EVERY_MS));
-        listing_ms.min(self.followed_ms.map_or(u64::MAX, |since_ms| since_ms.saturating_add(policy.takeover_ms)))
+        let listing_ms = self.listed_ms.map_or(now.boot_ms, |listed_ms| {
+            listed_ms.saturating_add(LISTING_EVERY_MS)
+        });
+        listing_ms.min(self.followed_ms.map_or(u64::MAX, |since_ms| {
+            since_ms.saturating_add(policy.takeover_ms)
+        }))
     }
 
     fn note_absent(&mut self, managers: &[Address], inventory: &Inventory, now: Now) {
         let before = std::mem::take(&mut self.absent_ms);
-        for address in managers.iter().filter(|address| inventory.machines_of(address).next().is_none()) {
-            let since = before.get(address).copied().unwrap_or(evidence_ms(inventory, now));
+        for address in managers
+            .iter()
+            .filter(|address| inventory.machines_of(address).next().is_none())
+        {
+            let since = before
+                .get(address)
+                .copied()
+                .unwrap_or(evidence_ms(inventory, now));
             self.absent_ms.insert(address.clone(), since);
         }
     }
 }
 
 impl Reconciler {
-    /// Starts or continues a quorum recovery if its conditions hold and it is this controller's turn.
-    pub(super) fn consider_recovery(&mut self, seen: &Observation, now: Now, out: &mut Vec<Effect>) {
+    /// Starts or continues a quorum recovery if its conditions hold and it is this controller's
+    /// turn.
+    pub(super) fn consider_recovery(
+        &mut self,
+        seen: &Observation,
+        now: Now,
+        out: &mut Vec<Effect>,
+    ) {
         let Some(why) = seen.leadership.why_no_leader() else {
             self.quorum_loss.note_leader(&self.policy, now);
             self.end_recovery();
             self.report_conditions(Vec::new(), now, out);
             return;
         };
-        self.quorum_loss.no_leader_ms.get_or_insert(seen.begun.boot_ms);
-        self.quorum_loss.leaderless_ms.get_or_insert(seen.begun.boot_ms);
+        self.quorum_loss
+            .no_leader_ms
+            .get_or_insert(seen.begun.boot_ms);
+        self.quorum_loss
+            .leaderless_ms
+            .get_or_insert(seen.begun.boot_ms);
         self.quorum_loss.followed_ms = None;
         // Between two listings, the condition of the last one stays.
         if seen.inventory.is_none() && !self.reported.is_empty() {
@@ -141,7 +184,12 @@ impl Reconciler {
         let electing_ms = self.quorum_loss.electing_ms.take();
         if let Err(mut condition) = self.recover(seen, why, now, out) {
             if matches!(condition, Condition::NoQuorum { .. }) {
-                let waited_ms = now.since(*self.quorum_loss.electing_ms.insert(electing_ms.unwrap_or(now.boot_ms)));
+                let waited_ms = now.since(
+                    *self
+                        .quorum_loss
+                        .electing_ms
+                        .insert(electing_ms.unwrap_or(now.boot_ms)),
+                );
                 if waited_ms >= ELECTION_TIMEOUT_MS {
                     let why = format!(
                         "{} has seen no leader for {} ({why})",
@@ -151,7 +199,10 @@ impl Reconciler {
                     condition = Condition::NeedsRecovery { why };
                 }
             }
-            if !matches!(condition, Condition::PartialListing | Condition::ListingFailed { .. }) {
+            if !matches!(
+                condition,
+                Condition::PartialListing | Condition::ListingFailed { .. }
+            ) {
                 self.end_recovery();
             }
             self.wait(condition, now, out);
@@ -159,40 +210,87 @@ impl Reconciler {
     }
 
     /// Sends the next requests of a recovery.
-    fn recover(&mut self, seen: &Observation, why: &str, now: Now, out: &mut Vec<Effect>) -> Result<(), Condition> {
-        let no_quorum = || Condition::NoQuorum { why: why.to_owned() };
-        let state = self.last_state.as_ref().ok_or_else(no_quorum)?.state.value.clone();
+    fn recover(
+        &mut self,
+        seen: &Observation,
+        why: &str,
+        now: Now,
+        out: &mut Vec<Effect>,
+    ) -> Result<(), Condition> {
+        let no_quorum = || Condition::NoQuorum {
+            why: why.to_owned(),
+        };
+        let state = self
+            .last_state
+            .as_ref()
+            .ok_or_else(no_quorum)?
+            .state
+            .value
+            .clone();
         if state.destroying {
             return Err(Condition::Destroying);
         }
         // It can be read again once there is a leader.
-        let spec = self.specs.get(&state.revision).cloned().ok_or_else(no_quorum)?;
+        let spec = self
+            .specs
+            .get(&state.revision)
+            .cloned()
+            .ok_or_else(no_quorum)?;
         let inventory = match &seen.inventory {
             Some(Ok(inventory)) if inventory.complete => Arc::clone(inventory),
             // The list of hosts stays incomplete until a person switches them on.
-            Some(Ok(inventory)) if inventory.machines.iter().any(|it| inventory.is_unreachable(&it.id)) => {
+            Some(Ok(inventory))
+                if inventory
+                    .machines
+                    .iter()
+                    .any(|it| inventory.is_unreachable(&it.id)) =>
+            {
                 return Err(no_quorum());
             }
             Some(Ok(_)) => return Err(Condition::PartialListing),
-            Some(Err(failed)) => return Err(Condition::ListingFailed { why: failed.clone() }),
+            Some(Err(failed)) => {
+                return Err(Condition::ListingFailed {
+                    why: failed.clone(),
+                });
+            }
             None => return Err(no_quorum()),
         };
-        // A removed manager that is demoted sees no leader even if there is one, and no later cluster state.
+        // A removed manager that is demoted sees no leader even if there is one, and no later
+        // cluster state.
         let is_removed = !spec.members.contains_key(&self.identity.member);
         let has_left = match seen.leadership {
-            // It may have been removed while it was cut off, and a host that does not answer may lead.
-            Leadership::NotManager => is_removed || spec.members.keys().any(|it| inventory.has_unreachable_host(it)),
+            // It may have been removed while it was cut off, and a host that does not answer may
+            // lead.
+            Leadership::NotManager => {
+                is_removed
+                    || spec
+                        .members
+                        .keys()
+                        .any(|it| inventory.has_unreachable_host(it))
+            }
             Leadership::Unknown(_) => is_removed,
             Leadership::Leader | Leadership::Follower(_) | Leadership::NoLeader(_) => false,
         };
-        let spec = self.specs.with_removed_voters(&state, &inventory, self.last.swarm.as_deref()).unwrap_or(spec);
-        let managers = spec.manager_group().map(|group| group.members.as_slice()).unwrap_or_default();
+        let spec = self
+            .specs
+            .with_removed_voters(&state, &inventory, self.last.swarm.as_deref())
+            .unwrap_or(spec);
+        let managers = spec
+            .manager_group()
+            .map(|group| group.members.as_slice())
+            .unwrap_or_default();
         self.quorum_loss.note_absent(managers, &inventory, now);
         // Only the last leader knows if a manager that is being removed still votes.
         let turn = [true, false]
             .into_iter()
             .find_map(|leavers_vote| self.recovery_turn(&state, &spec, &inventory, leavers_vote));
-        let Some(Shortage { mut turn, is_uncertain, obstacle, proof }) = turn.filter(|_| !has_left) else {
+        let Some(Shortage {
+            mut turn,
+            is_uncertain,
+            obstacle,
+            proof,
+        }) = turn.filter(|_| !has_left)
+        else {
             self.quorum_loss.forget_shortage();
             if state.paused.is_none() {
                 self.start_engine(now, out);
@@ -202,17 +300,30 @@ impl Reconciler {
         if state.paused.is_some() {
             self.quorum_loss.forget_shortage();
             let why = "the cluster is paused".to_owned();
-            return Err(if is_uncertain { no_quorum() } else { Condition::NeedsRecovery { why } });
+            return Err(if is_uncertain {
+                no_quorum()
+            } else {
+                Condition::NeedsRecovery { why }
+            });
         }
-        if managers.iter().any(|address| inventory.has_unreachable_host(address)) {
+        if managers
+            .iter()
+            .any(|address| inventory.has_unreachable_host(address))
+        {
             // A host that does not answer may run, and wait for the vote of this manager.
             self.start_engine(now, out);
         }
         if let Some(why) = obstacle {
             self.quorum_loss.forget_shortage();
-            // A manager that has just joined may still complete a majority, and a host that does not answer may never have joined.
-            let last_good = spec.leader.as_ref().and_then(|group| self.specs.get(state.last_good.get(group)?));
-            let is_new = |address: &Address| last_good.is_none_or(|good| !good.members.contains_key(address));
+            // A manager that has just joined may still complete a majority, and a host that does
+            // not answer may never have joined.
+            let last_good = spec
+                .leader
+                .as_ref()
+                .and_then(|group| self.specs.get(state.last_good.get(group)?));
+            let is_new = |address: &Address| {
+                last_good.is_none_or(|good| !good.members.contains_key(address))
+            };
             return Err(if is_uncertain || managers.iter().any(is_new) {
                 no_quorum()
             } else {
@@ -234,25 +345,36 @@ impl Reconciler {
             turn += managers.len();
         }
         // Two complete listings that far apart prove the loss.
-        let short_ms = *self.quorum_loss.short_ms.get_or_insert(evidence_ms(&inventory, now));
-        let proven_ms =
-            short_ms.max(self.quorum_loss.no_leader_ms.unwrap_or(0)).saturating_add(self.policy.recovery_after_ms);
+        let short_ms = *self
+            .quorum_loss
+            .short_ms
+            .get_or_insert(evidence_ms(&inventory, now));
+        let proven_ms = short_ms
+            .max(self.quorum_loss.no_leader_ms.unwrap_or(0))
+            .saturating_add(self.policy.recovery_after_ms);
         // A recovery that has begun replaces the terminated machines, and with them the proof.
         if self.role != ControllerRole::Recovering {
             let loss = &mut self.quorum_loss;
-            // The proof holds for as long as the shortage, also after the provider has forgotten the terminated machines.
+            // The proof holds for as long as the shortage, also after the provider has forgotten
+            // the terminated machines.
             let has_proof = proof != Proof::Absence || loss.terminated_ms.is_some();
             let is_proven = has_proof && !is_uncertain && spec.revision == state.revision;
-            loss.terminated_ms = is_proven.then(|| loss.terminated_ms.unwrap_or(inventory.at.boot_ms));
+            loss.terminated_ms =
+                is_proven.then(|| loss.terminated_ms.unwrap_or(inventory.at.boot_ms));
             loss.may_be_early |= is_proven;
         }
-        let lease_ms = if proof == Proof::OnlySurvivor { 0 } else { self.policy.takeover_ms };
+        let lease_ms = if proof == Proof::OnlySurvivor {
+            0
+        } else {
+            self.policy.takeover_ms
+        };
         let proven_ms = match self.quorum_loss.terminated_ms {
             Some(_) if self.role == ControllerRole::Recovering && turn == 0 => 0,
             Some(terminated_ms) => proven_ms.min(terminated_ms.saturating_add(lease_ms)),
             None => proven_ms,
         };
-        let turn_ms = proven_ms.saturating_add(self.policy.recovery_stagger_ms.saturating_mul(turn as u64));
+        let turn_ms =
+            proven_ms.saturating_add(self.policy.recovery_stagger_ms.saturating_mul(turn as u64));
         if inventory.at.boot_ms < turn_ms {
             check_any_ip_is_free(&spec, managers, &inventory)?;
             return Err(Condition::RecoveryPending {
@@ -262,20 +384,29 @@ impl Reconciler {
         }
         if self.role != ControllerRole::Recovering {
             self.role = ControllerRole::Recovering;
-            let text = "quorum lost: this controller starts stopped managers and replaces missing ones";
+            let text =
+                "quorum lost: this controller starts stopped managers and replaces missing ones";
             out.push(report(Level::Warn, "recovery", None, text.to_owned()));
         }
         let (mut steps, mut blocked) = (Vec::new(), Vec::new());
         let swarm = SwarmView::default();
         let observed = ObservedState::new(&spec, &inventory, &swarm);
         for address in managers {
-            if self.has_left(&state, &inventory, address) || inventory.has_unreachable_host(address) {
+            if self.has_left(&state, &inventory, address) || inventory.has_unreachable_host(address)
+            {
                 continue;
             }
             match self.recovery_step(&state, &spec, &observed, &inventory, address, now) {
                 Ok(None) => {}
-                Ok(Some((action, why))) => steps.push(Step { address: address.clone(), action, why }),
-                Err(reason) => blocked.push(BlockedCondition { address: Some(address.clone()), reason }),
+                Ok(Some((action, why))) => steps.push(Step {
+                    address: address.clone(),
+                    action,
+                    why,
+                }),
+                Err(reason) => blocked.push(BlockedCondition {
+                    address: Some(address.clone()),
+                    reason,
+                }),
             }
         }
         self.report_conditions(blocked, now, out);
@@ -290,8 +421,8 @@ impl Reconciler {
         Ok(())
     }
 
-    /// Returns the next request for one manager: start it, attach its volume, or create it again. Only managers with a formed volume are
-    /// created.
+    /// Returns the next request for one manager: start it, attach its volume, or create it again.
+    /// Only managers with a formed volume are created.
     fn recovery_step(
         &mut self,
         state: &ClusterState,
@@ -302,7 +433,9 @@ impl Reconciler {
         now: Now,
     ) -> Result<Option<(Action, String)>, Condition> {
         let member = observed.member(address);
-        let volume = member.volume().ok_or(Condition::VolumeDeleted { has_snapshots: false })?;
+        let volume = member.volume().ok_or(Condition::VolumeDeleted {
+            has_snapshots: false,
+        })?;
         let dead = member.dead().or_else(|| self.dead.get(address));
         if member.live().next().is_none() {
             if !volume.formed {
@@ -318,9 +451,11 @@ impl Reconciler {
             RepairStep::Send(action, why) => (action, why),
             RepairStep::Create => {
                 // The revision of the dead machine, unless the current one creates the same.
-                let is_current = dead.is_none_or(|dead| spec.content_of(address) == Some(&dead.ownership.content));
+                let is_current = dead
+                    .is_none_or(|dead| spec.content_of(address) == Some(&dead.ownership.content));
                 let former = dead.filter(|_| !is_current);
-                let former = former.and_then(|dead| self.specs.with_content(address, &dead.ownership.content));
+                let former = former
+                    .and_then(|dead| self.specs.with_content(address, &dead.ownership.content));
                 let spec = former.unwrap_or(spec);
                 let lost = LostMachine::of(dead, volume, spec);
                 let why = match dead {
@@ -328,44 +463,74 @@ impl Reconciler {
                     None => "the provider no longer lists its machine".to_owned(),
                 };
                 let retries = &mut self.quorum_loss.retries;
-                let action = repair::recreate(&state.uid, spec, address, &lost, retries, inventory.at);
+                let action =
+                    repair::recreate(&state.uid, spec, address, &lost, retries, inventory.at);
                 let action = action.ok_or(Condition::CannotReproduce)?;
                 self.count_creation(address, &action, &why)?;
                 (action, why)
             }
         };
         let retries = &self.quorum_loss.retries;
-        retries.may_send(address, &action, now).map_err(|(why, left_ms)| Condition::Backoff { why, left_ms })?;
+        retries
+            .may_send(address, &action, now)
+            .map_err(|(why, left_ms)| Condition::Backoff { why, left_ms })?;
         Ok(Some((action, why)))
     }
 
     /// Checks that listings have not shown a machine of `address` for long enough.
     fn check_absence(&self, address: &Address, inventory: &Inventory) -> Result<(), Condition> {
-        let absence_ms = if inventory.strong { 0 } else { self.policy.absence_ms };
-        let seen_boot_ms = self.quorum_loss.absent_ms.get(address).copied().unwrap_or(inventory.at.boot_ms);
+        let absence_ms = if inventory.strong {
+            0
+        } else {
+            self.policy.absence_ms
+        };
+        let seen_boot_ms = self
+            .quorum_loss
+            .absent_ms
+            .get(address)
+            .copied()
+            .unwrap_or(inventory.at.boot_ms);
         let until_boot_ms = seen_boot_ms.saturating_add(absence_ms);
         if inventory.at.boot_ms >= until_boot_ms {
             return Ok(());
         }
-        Err(Condition::ConfirmingAbsence { seen_boot_ms, until_boot_ms })
+        Err(Condition::ConfirmingAbsence {
+            seen_boot_ms,
+            until_boot_ms,
+        })
     }
 
-    /// Limits the machines that a recovery creates for one member, because no failures can be committed.
-    fn count_creation(&mut self, address: &Address, action: &Action, why: &str) -> Result<(), Condition> {
-        let Action::CreateMachine(request) = action else { return Ok(()) };
+    /// Limits the machines that a recovery creates for one member, because no failures can be
+    /// committed.
+    fn count_creation(
+        &mut self,
+        address: &Address,
+        action: &Action,
+        why: &str,
+    ) -> Result<(), Condition> {
+        let Action::CreateMachine(request) = action else {
+            return Ok(());
+        };
         let created = self.quorum_loss.created.entry(address.clone()).or_default();
         let failed = u32::try_from(created.len()).unwrap_or(u32::MAX);
         if failed >= self.policy.max_failures && !created.contains(&request.token) {
-            return Err(Condition::RecoveryFailed { made: failed, last: why.to_owned() });
+            return Err(Condition::RecoveryFailed {
+                made: failed,
+                last: why.to_owned(),
+            });
         }
         created.insert(request.token.clone());
         Ok(())
     }
 
-    /// Starts the local Docker Engine: enough managers run, but none leads, perhaps because this one stopped its Engine for a successor
-    /// that then failed.
+    /// Starts the local Docker Engine: enough managers run, but none leads, perhaps because this
+    /// one stopped its Engine for a successor that then failed.
     fn start_engine(&mut self, now: Now, out: &mut Vec<Effect>) {
-        let since_ms = self.quorum_loss.leaderless_ms.max(self.engine_started_ms).unwrap_or(now.boot_ms);
+        let since_ms = self
+            .quorum_loss
+            .leaderless_ms
+            .max(self.engine_started_ms)
+            .unwrap_or(now.boot_ms);
         if now.since(since_ms) < self.policy.recovery_after_ms || self.stopping_engine.is_some() {
             return;
         }
@@ -383,14 +548,17 @@ impl Reconciler {
 
     /// True if the revision removes a manager, and it has no vote any more.
     fn has_left(&self, state: &ClusterState, inventory: &Inventory, address: &Address) -> bool {
-        self.specs.has_left(state, inventory, self.last.swarm.as_deref(), address)
+        self.specs
+            .has_left(state, inventory, self.last.swarm.as_deref(), address)
     }
 
-    /// Returns this controller's turn if fewer managers run than a majority of the voters. Voters are the members with a formed volume,
-    /// and this one, which read the cluster state in the Swarm.
+    /// Returns this controller's turn if fewer managers run than a majority of the voters. Voters
+    /// are the members with a formed volume, and this one, which read the cluster state in the
+    /// Swarm.
     ///
-    /// A host that does not answer does not count as running: no provider will ever report its state. That is safe, because a recovery
-    /// only starts Docker on hosts that answer, and each host accepts one machine at a time.
+    /// A host that does not answer does not count as running: no provider will ever report its
+    /// state. That is safe, because a recovery only starts Docker on hosts that answer, and each
+    /// host accepts one machine at a time.
     fn recovery_turn(
         &self,
         state: &ClusterState,
@@ -403,21 +571,33 @@ impl Reconciler {
         let swarm = SwarmView::default();
         let observed = ObservedState::new(spec, inventory, &swarm);
         let may_run = |address: &Address| {
-            observed.member(address).assess(Role::Plain, true).may_run() && !inventory.has_unreachable_host(address)
+            observed.member(address).assess(Role::Plain, true).may_run()
+                && !inventory.has_unreachable_host(address)
         };
         let votes = |address: &Address| {
-            let is_formed = inventory.volume_of(address).is_some_and(|volume| volume.formed);
+            let is_formed = inventory
+                .volume_of(address)
+                .is_some_and(|volume| volume.formed);
             // A member that joins as a new node has no vote before its machine runs.
-            let rejoins = state.approvals.contains(&Approval::Rejoin(address.clone())) && !may_run(address);
-            // A manager that the revision removes is also demoted under an earlier operation of another kind.
-            let is_removed = self.specs.get(&state.revision).is_some_and(|spec| !spec.members.contains_key(address));
-            let leaves = state.operations.get(address).is_some_and(|it| is_removed || it.kind == OperationKind::Remove);
+            let rejoins =
+                state.approvals.contains(&Approval::Rejoin(address.clone())) && !may_run(address);
+            // A manager that the revision removes is also demoted under an earlier operation of
+            // another kind.
+            let is_removed = self
+                .specs
+                .get(&state.revision)
+                .is_some_and(|spec| !spec.members.contains_key(address));
+            let leaves = state
+                .operations
+                .get(address)
+                .is_some_and(|it| is_removed || it.kind == OperationKind::Remove);
             (is_formed || address == me)
                 && !rejoins
                 && !self.has_left(state, inventory, address)
                 && (leavers_vote || !leaves)
         };
-        let (voters, others): (Vec<_>, Vec<_>) = group.members.iter().partition(|address| votes(address));
+        let (voters, others): (Vec<_>, Vec<_>) =
+            group.members.iter().partition(|address| votes(address));
         let running: Vec<_> = voters.iter().filter(|address| may_run(address)).collect();
         let needed = majority(u32::try_from(voters.len()).unwrap_or(u32::MAX)) as usize;
         if voters.is_empty() || running.len() >= needed {
@@ -425,45 +605,77 @@ impl Reconciler {
         }
         // If one of the others votes, no recovery is needed.
         let others = others.iter().filter(|address| may_run(address)).count();
-        let answering = voters.iter().filter(|address| !inventory.has_unreachable_host(address)).count();
+        let answering = voters
+            .iter()
+            .filter(|address| !inventory.has_unreachable_host(address))
+            .count();
         let obstacle = (answering < needed).then(|| {
             format!("{me} reaches the hosts of {answering} of {} managers, and the Swarm needs {needed}", voters.len())
         });
         let turn = running.iter().position(|address| **address == me)?;
         // A host reports its own state, which proves nothing.
-        let is_gone = |it: &&&Address| !inventory.self_reported && is_terminated(state, &observed, inventory, it);
+        let is_gone = |it: &&&Address| {
+            !inventory.self_reported && is_terminated(state, &observed, inventory, it)
+        };
         let terminated = voters.iter().filter(is_gone).count();
-        let is_other = |it: &&Machine| it.ownership.address.group() == group.name && it.ownership.address != *me;
+        let is_other = |it: &&Machine| {
+            it.ownership.address.group() == group.name && it.ownership.address != *me
+        };
         let proof = match () {
             // A member whose volume is lost or not tagged yet may vote, too.
             () if group.members.len() - terminated > group.members.len() / 2 => Proof::Absence,
-            () if inventory.machines.iter().filter(is_other).all(|it| it.state.is_terminal()) => Proof::OnlySurvivor,
+            () if inventory
+                .machines
+                .iter()
+                .filter(is_other)
+                .all(|it| it.state.is_terminal()) =>
+            {
+                Proof::OnlySurvivor
+            }
             () => Proof::Termination,
         };
-        Some(Shortage { turn, is_uncertain: running.len() + others >= needed, obstacle, proof })
+        Some(Shortage {
+            turn,
+            is_uncertain: running.len() + others >= needed,
+            obstacle,
+            proof,
+        })
     }
 }
 
-/// True if the machine of a manager is terminated, and nothing points to a new one that the provider does not list yet. Docker lists no
-/// removed container, so a strongly consistent listing without the machine proves the same.
-fn is_terminated(state: &ClusterState, observed: &ObservedState<'_>, inventory: &Inventory, address: &Address) -> bool {
+/// True if the machine of a manager is terminated, and nothing points to a new one that the
+/// provider does not list yet. Docker lists no removed container, so a strongly consistent listing
+/// without the machine proves the same.
+fn is_terminated(
+    state: &ClusterState,
+    observed: &ObservedState<'_>,
+    inventory: &Inventory,
+    address: &Address,
+) -> bool {
     let member = observed.member(address);
     let dead = member.dead();
     if member.live().next().is_some() || (dead.is_none() && !inventory.strong) {
         return false;
     }
-    let is_requested =
-        |it: &Operation| it.request_hash.is_some() && dead.is_none_or(|dead| it.generation > dead.ownership.generation);
+    let is_requested = |it: &Operation| {
+        it.request_hash.is_some()
+            && dead.is_none_or(|dead| it.generation > dead.ownership.generation)
+    };
     !state.operations.get(address).is_some_and(is_requested)
-        && member.volume().and_then(Volume::holder).is_none_or(|holder| member.machine(&holder.machine).is_some())
+        && member
+            .volume()
+            .and_then(Volume::holder)
+            .is_none_or(|holder| member.machine(&holder.machine).is_some())
 }
 
 /// Evidence that the Swarm has no leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Proof {
-    /// Too few managers run. They may only be starting, or missing in a listing, so a second listing must confirm it.
+    /// Too few managers run. They may only be starting, or missing in a listing, so a second
+    /// listing must confirm it.
     Absence,
-    /// So many managers are terminated that the others are no majority. Only the lease of one of those may still be open.
+    /// So many managers are terminated that the others are no majority. Only the lease of one of
+    /// those may still be open.
     Termination,
     /// The same, and no other manager has a machine that could use a lease.
     OnlySurvivor,
@@ -480,22 +692,43 @@ struct Shortage {
     proof: Proof,
 }
 
-/// Checks that a recovery will have a step: not every manager that must return has lost its IP address to an unmanaged resource.
-fn check_any_ip_is_free(spec: &Spec, managers: &[Address], inventory: &Inventory) -> Result<(), Condition> {
-    let runs = |address: &Address| inventory.machines_of(address).any(|it| it.state == MachineState::Running);
+/// Checks that a recovery will have a step: not every manager that must return has lost its IP
+/// address to an unmanaged resource.
+fn check_any_ip_is_free(
+    spec: &Spec,
+    managers: &[Address],
+    inventory: &Inventory,
+) -> Result<(), Condition> {
+    let runs = |address: &Address| {
+        inventory
+            .machines_of(address)
+            .any(|it| it.state == MachineState::Running)
+    };
     let holder = |address: &Address| {
         let ip = spec.members.get(address)?.ip?;
-        inventory.unmanaged.iter().find(|unmanaged| unmanaged.ip == ip)
+        inventory
+            .unmanaged
+            .iter()
+            .find(|unmanaged| unmanaged.ip == ip)
     };
-    let holders: Option<Vec<_>> = managers.iter().filter(|address| !runs(address)).map(holder).collect();
+    let holders: Option<Vec<_>> = managers
+        .iter()
+        .filter(|address| !runs(address))
+        .map(holder)
+        .collect();
     match holders.unwrap_or_default().first() {
-        Some(holder) => Err(Condition::IpHeldByUnmanaged { what: holder.what.clone() }),
+        Some(holder) => Err(Condition::IpHeldByUnmanaged {
+            what: holder.what.clone(),
+        }),
         None => Ok(()),
     }
 }
 
-/// True if a manager was created after this epoch: this controller has not read the last cluster state.
+/// True if a manager was created after this epoch: this controller has not read the last cluster
+/// state.
 fn is_outdated(managers: &[Address], inventory: &Inventory, epoch: Epoch) -> bool {
-    let mut machines = managers.iter().flat_map(|address| inventory.machines_of(address));
+    let mut machines = managers
+        .iter()
+        .flat_map(|address| inventory.machines_of(address));
     machines.any(|machine: &Machine| machine.ownership.generation.0 > epoch.0)
 }

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use kit_model::{Address, Inventory, ServiceReport};
 use kit_model::{
-    BlockedCondition, Condition, Epoch, MachineId, MachineState, NodeId, NodeState, OperationKind, RevisionId, Risk,
-    SwarmView, VolumeId,
+    BlockedCondition, Condition, Epoch, MachineId, MachineState, NodeId, NodeState, OperationKind,
+    RevisionId, Risk, SwarmView, VolumeId,
 };
 use serde::{Deserialize, Serialize};
 
@@ -121,13 +121,32 @@ impl Reconciler {
             role: self.role,
             epoch: state.map(|state| state.epoch),
             revision: state.map(|state| state.revision.clone()),
-            holder: state.and_then(|state| state.holder.as_ref()).map(|holder| holder.member.clone()),
-            waits: plan.blocked.iter().find(|one| one.address.is_none()).map(|one| one.reason.clone()),
+            holder: state
+                .and_then(|state| state.holder.as_ref())
+                .map(|holder| holder.member.clone()),
+            waits: plan
+                .blocked
+                .iter()
+                .find(|one| one.address.is_none())
+                .map(|one| one.reason.clone()),
             blocked: plan.blocked.clone(),
-            steps: steps.map(|it| (it.address.clone(), it.action.verb().to_owned(), it.why.clone())).collect(),
+            steps: steps
+                .map(|it| {
+                    (
+                        it.address.clone(),
+                        it.action.verb().to_owned(),
+                        it.why.clone(),
+                    )
+                })
+                .collect(),
             members: BTreeMap::new(),
             groups: BTreeMap::new(),
-            services: self.last.swarm.as_ref().map(|swarm| swarm.services.clone()).unwrap_or_default(),
+            services: self
+                .last
+                .swarm
+                .as_ref()
+                .map(|swarm| swarm.services.clone())
+                .unwrap_or_default(),
             planned_wall_ms: self.last.planned.map(|planned| planned.wall_ms),
             risk: plan.risk,
             converged: self.last.converged,
@@ -135,29 +154,58 @@ impl Reconciler {
     }
 
     fn add_members(&self, status: &mut Status, inventory: &Inventory) {
-        let Some(state) = self.last_state.as_ref().map(|seen| &seen.state.value) else { return };
-        let Some(spec) = &self.specs.committed(state) else { return };
+        let Some(state) = self.last_state.as_ref().map(|seen| &seen.state.value) else {
+            return;
+        };
+        let Some(spec) = &self.specs.committed(state) else {
+            return;
+        };
         let nothing = SwarmView::default();
-        let observed = ObservedState::new(spec, inventory, self.last.swarm.as_deref().unwrap_or(&nothing));
+        let observed = ObservedState::new(
+            spec,
+            inventory,
+            self.last.swarm.as_deref().unwrap_or(&nothing),
+        );
         for group in spec.groups.values() {
-            let healthy = group.addresses().filter(|address| observed.is_healthy(address)).count();
+            let healthy = group
+                .addresses()
+                .filter(|address| observed.is_healthy(address))
+                .count();
             let healthy = u32::try_from(healthy).unwrap_or(u32::MAX);
-            let answer = self.reconcile_state.as_ref().and_then(|it| it.hook_answer(&group.name, &spec.revision));
+            let answer = self
+                .reconcile_state
+                .as_ref()
+                .and_then(|it| it.hook_answer(&group.name, &spec.revision));
             let wanted = answer.and_then(|answer| answer.wanted.clone().ok());
-            status.groups.insert(group.name.clone(), GroupStatus { count: group.count, healthy, wanted });
+            status.groups.insert(
+                group.name.clone(),
+                GroupStatus {
+                    count: group.count,
+                    healthy,
+                    wanted,
+                },
+            );
         }
         for (address, member) in &spec.members {
             let seen = observed.member(address);
             let machine = seen.live().last().or_else(|| seen.dead());
-            let node = machine.and_then(|machine| seen.node_of(machine)).or_else(|| seen.nodes.first().copied());
-            let waits = status.blocked.iter().find(|one| one.address.as_ref() == Some(address));
+            let node = machine
+                .and_then(|machine| seen.node_of(machine))
+                .or_else(|| seen.nodes.first().copied());
+            let waits = status
+                .blocked
+                .iter()
+                .find(|one| one.address.as_ref() == Some(address));
             let member = MemberStatus {
                 ip: member.ip,
                 machine: machine.map(|machine| (machine.id.clone(), machine.state)),
                 volume: seen.volume().map(|volume| volume.id.clone()),
                 node: node.map(|node| (node.id.clone(), node.state)),
                 healthy: observed.is_healthy(address),
-                operation: state.operations.get(address).map(|operation| operation.kind),
+                operation: state
+                    .operations
+                    .get(address)
+                    .map(|operation| operation.kind),
                 waits: waits.map(|one| one.reason.clone()),
             };
             status.members.insert(address.clone(), member);

@@ -8,14 +8,15 @@ use std::sync::Arc;
 
 use kit_graph::{Instance, Properties, Value};
 use kit_model::{
-    Action, Address, Amount, Approval, Attachment, Availability, Batch, BootId, BootReport, BootStage, Claim,
-    ClusterState, ClusterUid, ContentHash, ControllerIdentity, DrainHazard, Epoch, Failures, Generation, GroupSpec,
-    HostProblem, HostWork, Inventory, LeaseHolder, LeaseState, LoadBalancer, MEMBER_LABEL, Machine, MachineId,
-    MachineState, ManagerStatus, MemberSpec, NewNodeReason, Node, NodeId, NodeRole, NodeState, Now, Operation,
-    OperationKind, OwnershipTags, Plan, Policy, Reachability, RevisionId, Role, START_FIRST, ServiceChange,
-    ServiceHarm, ServiceMember, ServiceMode, ServiceReport, ServiceScripts, ServiceShortage, ServiceSpec, ServiceStage,
-    SnapshotPolicy, Spec, StoppedUpdate, SwarmService, SwarmView, Task, TaskState, Token, UnmanagedResource, Volume,
-    VolumeId, VolumeState, WaveStage, Workload,
+    Action, Address, Amount, Approval, Attachment, Availability, Batch, BootId, BootReport,
+    BootStage, Claim, ClusterState, ClusterUid, ContentHash, ControllerIdentity, DrainHazard,
+    Epoch, Failures, Generation, GroupSpec, HostProblem, HostWork, Inventory, LeaseHolder,
+    LeaseState, LoadBalancer, MEMBER_LABEL, Machine, MachineId, MachineState, ManagerStatus,
+    MemberSpec, NewNodeReason, Node, NodeId, NodeRole, NodeState, Now, Operation, OperationKind,
+    OwnershipTags, Plan, Policy, Reachability, RevisionId, Role, START_FIRST, ServiceChange,
+    ServiceHarm, ServiceMember, ServiceMode, ServiceReport, ServiceScripts, ServiceShortage,
+    ServiceSpec, ServiceStage, SnapshotPolicy, Spec, StoppedUpdate, SwarmService, SwarmView, Task,
+    TaskState, Token, UnmanagedResource, Volume, VolumeId, VolumeState, WaveStage, Workload,
 };
 use kit_planner::{ReconcileState, Specs, machine_request, plan};
 
@@ -34,7 +35,8 @@ pub struct TestCluster {
     pub me: ControllerIdentity,
     pub policy: Policy,
     pub findings: Vec<(Address, BootReport)>,
-    /// Last answer of the hook of `workers`: its revision, the count that it saw, its value and its time in seconds.
+    /// Last answer of the hook of `workers`: its revision, the count that it saw, its value and its
+    /// time in seconds.
     pub hook: Option<(RevisionId, u32, Result<String, String>, u64)>,
     /// Times of observations in seconds. The last one is that of the plan.
     pub observations: Vec<u64>,
@@ -46,10 +48,15 @@ pub fn spec(revision: &str, managers: u32, workers: u32, image: &str) -> Spec {
     let machine = |role: &str| {
         let mut properties = Properties::new();
         properties.insert("image".to_owned(), Value::String(format!("{role}-{image}")));
-        Arc::new(Instance { kind: "sim.Machine".to_owned(), properties })
+        Arc::new(Instance {
+            kind: "sim.Machine".to_owned(),
+            properties,
+        })
     };
     let content = |role: &str| ContentHash::new(format!("{role}-{image}"));
-    let addresses: Vec<Address> = (1..=managers).map(|n| Address::new(format!("managers.m{n}"))).collect();
+    let addresses: Vec<Address> = (1..=managers)
+        .map(|n| Address::new(format!("managers.m{n}")))
+        .collect();
     let members = (1u8..)
         .zip(&addresses)
         .map(|(n, address)| {
@@ -68,8 +75,16 @@ pub fn spec(revision: &str, managers: u32, workers: u32, image: &str) -> Spec {
     let group = |name: &str, role: Role, count: u32, members: Vec<Address>| GroupSpec {
         name: name.to_owned(),
         role,
-        machine: machine(if role == Role::Manager { "manager" } else { "worker" }),
-        content: content(if role == Role::Manager { "manager" } else { "worker" }),
+        machine: machine(if role == Role::Manager {
+            "manager"
+        } else {
+            "worker"
+        }),
+        content: content(if role == Role::Manager {
+            "manager"
+        } else {
+            "worker"
+        }),
         count,
         members,
         max_unavailable: Amount::Percent(25),
@@ -77,7 +92,11 @@ pub fn spec(revision: &str, managers: u32, workers: u32, image: &str) -> Spec {
         health: None,
         drain_ms: 300_000,
         service_timeout_ms: 300_000,
-        grace_ms: if role == Role::Manager { 60_000 } else { 300_000 },
+        grace_ms: if role == Role::Manager {
+            60_000
+        } else {
+            300_000
+        },
         start_timeout_ms: None,
         labels: BTreeMap::new(),
         tasks: true,
@@ -87,13 +106,22 @@ pub fn spec(revision: &str, managers: u32, workers: u32, image: &str) -> Spec {
     Spec {
         cluster: "demo".to_owned(),
         revision: RevisionId::from(revision),
-        provider: Instance { kind: "sim.Provider".to_owned(), properties: Properties::new() },
+        provider: Instance {
+            kind: "sim.Provider".to_owned(),
+            properties: Properties::new(),
+        },
         leader: Some("managers".to_owned()),
         overlay_pool: None,
         resources: Vec::new(),
         groups: BTreeMap::from([
-            ("managers".to_owned(), group("managers", Role::Manager, managers, addresses)),
-            ("workers".to_owned(), group("workers", Role::Worker, workers, Vec::new())),
+            (
+                "managers".to_owned(),
+                group("managers", Role::Manager, managers, addresses),
+            ),
+            (
+                "workers".to_owned(),
+                group("workers", Role::Worker, workers, Vec::new()),
+            ),
         ]),
         members,
         fingerprints: BTreeMap::new(),
@@ -101,7 +129,11 @@ pub fn spec(revision: &str, managers: u32, workers: u32, image: &str) -> Spec {
 }
 
 pub fn ownership(address: &Address, generation: u64, image: &str) -> OwnershipTags {
-    let role = if address.group() == "managers" { "manager" } else { "worker" };
+    let role = if address.group() == "managers" {
+        "manager"
+    } else {
+        "worker"
+    };
     let uid = ClusterUid::from(UID);
     OwnershipTags {
         uid: uid.clone(),
@@ -135,27 +167,47 @@ fn ip_of(address: &Address) -> Option<IpAddr> {
 
 /// Sets a field of all machines of a group.
 fn set_field(spec: &mut Spec, group: &str, field: &str, json: &str) {
-    let members = spec.members.values_mut().filter(|member| member.group == group).map(|member| &mut member.machine);
+    let members = spec
+        .members
+        .values_mut()
+        .filter(|member| member.group == group)
+        .map(|member| &mut member.machine);
     for machine in members.chain(spec.groups.get_mut(group).map(|group| &mut group.machine)) {
-        Arc::make_mut(machine).properties.insert(field.to_owned(), serde_json::from_str(json).expect("a value"));
+        Arc::make_mut(machine).properties.insert(
+            field.to_owned(),
+            serde_json::from_str(json).expect("a value"),
+        );
     }
 }
 
 /// Gives the workers a range, with the default interval and cool-down.
 fn set_range(spec: &mut Spec, min: u32, max: u32) {
-    let hook = kit_model::Hook::Prometheus { url: String::new(), query: String::new() };
+    let hook = kit_model::Hook::Prometheus {
+        url: String::new(),
+        query: String::new(),
+    };
     let workers = spec.groups.get_mut("workers").expect("the workers");
     workers.count = min;
-    workers.autoscale =
-        Some(Arc::new(kit_model::Autoscale { min, max, hook, interval_ms: 30_000, cooldown_ms: 300_000 }));
+    workers.autoscale = Some(Arc::new(kit_model::Autoscale {
+        min,
+        max,
+        hook,
+        interval_ms: 30_000,
+        cooldown_ms: 300_000,
+    }));
 }
 
 /// Adds the worker `db.s1`, which has a volume.
 fn add_database(spec: &mut Spec) {
     let address = Address::from("db.s1");
-    let group =
-        GroupSpec { name: "db".to_owned(), count: 1, members: vec![address.clone()], ..spec.groups["workers"].clone() };
-    spec.members.insert(address.clone(), member_of(&group, &address));
+    let group = GroupSpec {
+        name: "db".to_owned(),
+        count: 1,
+        members: vec![address.clone()],
+        ..spec.groups["workers"].clone()
+    };
+    spec.members
+        .insert(address.clone(), member_of(&group, &address));
     spec.groups.insert("db".to_owned(), group);
 }
 
@@ -175,11 +227,17 @@ fn member_of(workers: &GroupSpec, address: &Address) -> MemberSpec {
 /// Adds the stateful service `store`.
 fn add_service(spec: &mut Spec, members: u32) {
     let workers = spec.groups["workers"].clone();
-    let addresses: Vec<Address> = (1..=members).map(|n| Address::new(format!("store.s{n}"))).collect();
+    let addresses: Vec<Address> = (1..=members)
+        .map(|n| Address::new(format!("store.s{n}")))
+        .collect();
     for address in &addresses {
-        spec.members.insert(address.clone(), member_of(&workers, address));
+        spec.members
+            .insert(address.clone(), member_of(&workers, address));
     }
-    let service = ServiceSpec { data: "/data".to_owned(), scripts: ServiceScripts::default() };
+    let service = ServiceSpec {
+        data: "/data".to_owned(),
+        scripts: ServiceScripts::default(),
+    };
     let store = GroupSpec {
         name: "store".to_owned(),
         role: Role::Stateful,
@@ -198,12 +256,21 @@ impl TestCluster {
         let first = Arc::new(spec("A", 3, 0, "old"));
         let mut state = ClusterState::first(ClusterUid::from(UID), RevisionId::from("A"));
         state.epoch = Epoch(4);
-        state.last_good =
-            ["managers", "workers"].map(|group| (group.to_owned(), Some("A".into()))).into_iter().collect();
+        state.last_good = ["managers", "workers"]
+            .map(|group| (group.to_owned(), Some("A".into())))
+            .into_iter()
+            .collect();
         Self {
             specs: BTreeMap::from([("A".to_owned(), first)]),
-            inventory: Inventory { complete: true, strong: true, ..Inventory::default() },
-            swarm: SwarmView { workload: Workload::Services(Arc::default()), ..SwarmView::default() },
+            inventory: Inventory {
+                complete: true,
+                strong: true,
+                ..Inventory::default()
+            },
+            swarm: SwarmView {
+                workload: Workload::Services(Arc::default()),
+                ..SwarmView::default()
+            },
             state,
             me: ControllerIdentity {
                 member: Address::from("managers.m1"),
@@ -231,49 +298,82 @@ impl TestCluster {
             self.inventory.volumes.push(Volume {
                 id: VolumeId::new(format!("v-{id}")),
                 ownership: ownership(address, 0, "volume"),
-                state: VolumeState::Held(Attachment { machine: MachineId::new(format!("i-{id}")), attached: true }),
+                state: VolumeState::Held(Attachment {
+                    machine: MachineId::new(format!("i-{id}")),
+                    attached: true,
+                }),
                 formed: manager,
             });
         }
         if address.group() == "store" {
-            let report = ServiceReport { generation: Generation(0), failure: None, removed: None };
+            let report = ServiceReport {
+                generation: Generation(0),
+                failure: None,
+                removed: None,
+            };
             self.swarm.services.insert(address.clone(), report);
             return;
         }
-        self.swarm.nodes.push(node(&format!("n-{id}"), address, 0, manager));
+        self.swarm
+            .nodes
+            .push(node(&format!("n-{id}"), address, 0, manager));
     }
 
     fn machine(&mut self, address: &Address) -> &mut Machine {
-        let found = self.inventory.machines.iter_mut().find(|machine| machine.ownership.address == *address);
+        let found = self
+            .inventory
+            .machines
+            .iter_mut()
+            .find(|machine| machine.ownership.address == *address);
         found.unwrap_or_else(|| panic!("no machine of {address}"))
     }
 
     fn volume(&mut self, address: &Address) -> &mut Volume {
-        let found = self.inventory.volumes.iter_mut().find(|volume| volume.ownership.address == *address);
+        let found = self
+            .inventory
+            .volumes
+            .iter_mut()
+            .find(|volume| volume.ownership.address == *address);
         found.unwrap_or_else(|| panic!("no volume of {address}"))
     }
 
     fn node(&mut self, address: &Address) -> &mut Node {
-        let found = self.swarm.nodes.iter_mut().find(|node| node.address.as_ref() == Some(address));
+        let found = self
+            .swarm
+            .nodes
+            .iter_mut()
+            .find(|node| node.address.as_ref() == Some(address));
         found.unwrap_or_else(|| panic!("no node of {address}"))
     }
 
     fn set_last_good(&mut self, group: &str, revision: &str) {
-        let known = group_names(self).map(|name| (name.clone(), self.state.last_good.get(&name).cloned()));
-        self.state.last_good = known.chain([(group.to_owned(), Some(revision.into()))]).collect();
+        let known =
+            group_names(self).map(|name| (name.clone(), self.state.last_good.get(&name).cloned()));
+        self.state.last_good = known
+            .chain([(group.to_owned(), Some(revision.into()))])
+            .collect();
     }
 
     /// Hash of the first request of a batch.
     fn batch_request(&self, words: &[&str]) -> ContentHash {
-        let after = |name: &str| words.iter().position(|word| *word == name).and_then(|at| words.get(at + 1)).copied();
+        let after = |name: &str| {
+            words
+                .iter()
+                .position(|word| *word == name)
+                .and_then(|at| words.get(at + 1))
+                .copied()
+        };
         let generation = Generation(after("gen").and_then(|text| text.parse().ok()).unwrap_or(4));
         let spec = &self.specs[after("revision").unwrap_or("A")];
         let address = Address::of_slot(words[1], 1);
         let token = Token::of_generation(&self.state.uid, &address, generation);
-        machine_request(&self.state.uid, spec, &address, generation, token).expect("a slot of the group").hash
+        machine_request(&self.state.uid, spec, &address, generation, token)
+            .expect("a slot of the group")
+            .hash
     }
 
-    /// Adds a service: its name, `global`, `job` or its replicas, then tasks such as `running@workers.1` or `unplaced`, and options.
+    /// Adds a service: its name, `global`, `job` or its replicas, then tasks such as
+    /// `running@workers.1` or `unplaced`, and options.
     fn add_swarm_service(&mut self, words: &[&str]) {
         let mode = match words[1] {
             "global" => ServiceMode::Global,
@@ -285,7 +385,11 @@ impl TestCluster {
             let (word, value) = word.split_once(['@', '=']).unwrap_or((word, ""));
             let mut node = || self.node(&Address::from(value)).id.clone();
             let mut task = |state, node, error: Option<&str>| {
-                service.tasks.push(Task { node, state, error: error.map(str::to_owned) });
+                service.tasks.push(Task {
+                    node,
+                    state,
+                    error: error.map(str::to_owned),
+                });
             };
             match word {
                 "running" => task(TaskState::Running, Some(node()), None),
@@ -304,16 +408,31 @@ impl TestCluster {
                 other => panic!("unknown word \"{other}\" of a service"),
             }
         }
-        let Workload::Services(others) = &self.swarm.workload else { panic!("the tasks are unreadable") };
-        self.swarm.set_services(others.iter().cloned().chain([service]).collect());
+        let Workload::Services(others) = &self.swarm.workload else {
+            panic!("the tasks are unreadable")
+        };
+        self.swarm
+            .set_services(others.iter().cloned().chain([service]).collect());
     }
 
     /// Applies one line.
     pub fn apply(&mut self, line: &str) {
         let words: Vec<&str> = line.split_whitespace().collect();
-        let after = |name: &str| words.iter().position(|word| *word == name).and_then(|at| words.get(at + 1)).copied();
+        let after = |name: &str| {
+            words
+                .iter()
+                .position(|word| *word == name)
+                .and_then(|at| words.get(at + 1))
+                .copied()
+        };
         let has = |name: &str| words.contains(&name);
-        let address = |at: usize| Address::from(*words.get(at).unwrap_or_else(|| panic!("no address: {line}")));
+        let address = |at: usize| {
+            Address::from(
+                *words
+                    .get(at)
+                    .unwrap_or_else(|| panic!("no address: {line}")),
+            )
+        };
         match words.first().copied().unwrap_or_default() {
             "revision" => {
                 let number = |name: &str| after(name).map_or(0, |text| text.parse().unwrap_or(0));
@@ -326,44 +445,76 @@ impl TestCluster {
                     set_field(&mut made, group, "load_balancers", r#"[{"$ref": "web"}]"#);
                     made.resources.push(kit_model::ResourceSpec {
                         address: "web".into(),
-                        instance: Arc::new(Instance { kind: "aws.LoadBalancer".into(), properties: Properties::new() }),
+                        instance: Arc::new(Instance {
+                            kind: "aws.LoadBalancer".into(),
+                            properties: Properties::new(),
+                        }),
                         content: "web".into(),
                         depends_on: Vec::new(),
                     });
                 }
-                if let Some((min, max)) = after("workers").and_then(|count| count.split_once("..=")) {
-                    set_range(&mut made, min.parse().expect("a minimum"), max.parse().expect("a maximum"));
+                if let Some((min, max)) = after("workers").and_then(|count| count.split_once("..="))
+                {
+                    set_range(
+                        &mut made,
+                        min.parse().expect("a minimum"),
+                        max.parse().expect("a maximum"),
+                    );
                 }
                 if has("database") {
                     add_database(&mut made);
                     self.set_last_good("db", "A");
                 }
                 if has("data-volume") {
-                    set_field(&mut made, "db", "data_volume", r#"{"snapshots": {"every": "24h", "keep": 7}}"#);
+                    set_field(
+                        &mut made,
+                        "db",
+                        "data_volume",
+                        r#"{"snapshots": {"every": "24h", "keep": 7}}"#,
+                    );
                 }
                 if has("snapshots") {
-                    let daily = SnapshotPolicy { every_ms: 24 * HOUR_MS, keep: 7 };
-                    made.members.values_mut().for_each(|member| member.snapshots = Some(daily));
+                    let daily = SnapshotPolicy {
+                        every_ms: 24 * HOUR_MS,
+                        keep: 7,
+                    };
+                    made.members
+                        .values_mut()
+                        .for_each(|member| member.snapshots = Some(daily));
                 }
                 if let Some(name) = after("renamed") {
                     let workers = made.groups.remove("workers").expect("the workers");
-                    made.groups.insert(name.to_owned(), GroupSpec { name: name.to_owned(), ..workers });
+                    made.groups.insert(
+                        name.to_owned(),
+                        GroupSpec {
+                            name: name.to_owned(),
+                            ..workers
+                        },
+                    );
                 }
                 if has("all-at-once") {
-                    made.groups.get_mut("workers").expect("the workers").max_unavailable = Amount::Percent(100);
+                    made.groups
+                        .get_mut("workers")
+                        .expect("the workers")
+                        .max_unavailable = Amount::Percent(100);
                 }
                 if let Some(count) = after("surge") {
                     let workers = made.groups.get_mut("workers").expect("the workers");
                     workers.max_surge = Amount::Count(count.parse().expect("a number of machines"));
                 }
                 if has("health") {
-                    let script = kit_graph::Script { text: "true".to_owned(), variables: Properties::new() };
-                    made.groups.get_mut("workers").expect("the workers").health = Some(Arc::new(script));
+                    let script = kit_graph::Script {
+                        text: "true".to_owned(),
+                        variables: Properties::new(),
+                    };
+                    made.groups.get_mut("workers").expect("the workers").health =
+                        Some(Arc::new(script));
                 }
                 if has("same-managers") {
                     let former = &self.specs["A"];
                     made.members.clone_from(&former.members);
-                    made.groups.insert("managers".to_owned(), former.groups["managers"].clone());
+                    made.groups
+                        .insert("managers".to_owned(), former.groups["managers"].clone());
                 }
                 if has("no-tasks") {
                     made.groups.get_mut("managers").expect("the managers").tasks = false;
@@ -388,34 +539,54 @@ impl TestCluster {
                 let at = address(1);
                 let machine = self.machine(&at);
                 machine.state = MachineState::Unknown;
-                let problem = HostProblem::Unreachable { why: "timeout".to_owned(), has_power: has("power") };
+                let problem = HostProblem::Unreachable {
+                    why: "timeout".to_owned(),
+                    has_power: has("power"),
+                };
                 let id = machine.id.clone();
                 self.inventory.problems.insert(id, problem);
                 self.volume(&at).state = VolumeState::Unknown;
             }
             "boot-fails" => {
                 let id = self.machine(&address(1)).id.clone();
-                self.inventory.problems.insert(id, HostProblem::BootFailed("setup".to_owned()));
+                self.inventory
+                    .problems
+                    .insert(id, HostProblem::BootFailed("setup".to_owned()));
             }
             "busy" => {
                 let id = self.machine(&address(1)).id.clone();
-                self.inventory.busy.insert(id, if has("setup") { HostWork::Setup } else { HostWork::PackageManager });
+                self.inventory.busy.insert(
+                    id,
+                    if has("setup") {
+                        HostWork::Setup
+                    } else {
+                        HostWork::PackageManager
+                    },
+                );
             }
             "idle" => self.inventory.busy.clear(),
             "reports" => {
-                let stage = if has("setup") { BootStage::Setup } else { BootStage::Failed(words[2..].join(" ")) };
+                let stage = if has("setup") {
+                    BootStage::Setup
+                } else {
+                    BootStage::Failed(words[2..].join(" "))
+                };
                 let generation = self.machine(&address(1)).ownership.generation;
-                self.findings.push((address(1), BootReport::Stage(generation, stage)));
+                self.findings
+                    .push((address(1), BootReport::Stage(generation, stage)));
             }
             "health" => {
-                let generation = Generation(after("gen").map_or(4, |text| text.parse().expect("a generation")));
+                let generation =
+                    Generation(after("gen").map_or(4, |text| text.parse().expect("a generation")));
                 let failure = has("fails").then(|| "exit status 1".to_owned());
-                self.findings.push((address(1), BootReport::Health(generation, failure)));
+                self.findings
+                    .push((address(1), BootReport::Health(generation, failure)));
             }
             "start-timeout" => {
                 let spec = Arc::make_mut(self.specs.get_mut("A").expect("the revision"));
                 let group = spec.groups.get_mut(words[1]).expect("the group");
-                group.start_timeout_ms = Some(kit_graph::parse_duration_ms(words[2]).expect("a duration"));
+                group.start_timeout_ms =
+                    Some(kit_graph::parse_duration_ms(words[2]).expect("a duration"));
             }
             "ip" => {
                 let at = address(1);
@@ -424,12 +595,18 @@ impl TestCluster {
             "volume" => {
                 let at = address(1);
                 match words[2] {
-                    "gone" => self.inventory.volumes.retain(|volume| volume.ownership.address != at),
+                    "gone" => self
+                        .inventory
+                        .volumes
+                        .retain(|volume| volume.ownership.address != at),
                     "free" => self.volume(&at).state = VolumeState::Available,
                     "unformed" => self.volume(&at).formed = false,
                     "held" => {
                         let machine = MachineId::from(words[3]);
-                        self.volume(&at).state = VolumeState::Held(Attachment { machine, attached: true });
+                        self.volume(&at).state = VolumeState::Held(Attachment {
+                            machine,
+                            attached: true,
+                        });
                     }
                     other => panic!("unknown volume state {other}"),
                 }
@@ -437,7 +614,9 @@ impl TestCluster {
             "node" => {
                 let at = address(1);
                 if words[2] == "gone" {
-                    self.swarm.nodes.retain(|node| node.address.as_ref() != Some(&at));
+                    self.swarm
+                        .nodes
+                        .retain(|node| node.address.as_ref() != Some(&at));
                     return;
                 }
                 let node = self.node(&at);
@@ -447,7 +626,9 @@ impl TestCluster {
             }
             "no" => {
                 let at = address(2);
-                self.inventory.machines.retain(|machine| machine.ownership.address != at);
+                self.inventory
+                    .machines
+                    .retain(|machine| machine.ownership.address != at);
             }
             "also" if words[1] == "machine" => {
                 let at = address(3);
@@ -480,10 +661,17 @@ impl TestCluster {
             }
             "retired" => {
                 let (id, ownership) = (words[1].into(), ownership(&address(2), 0, "volume"));
-                self.inventory.retired.push(Volume { id, ownership, state: VolumeState::Available, formed: false });
+                self.inventory.retired.push(Volume {
+                    id,
+                    ownership,
+                    state: VolumeState::Available,
+                    formed: false,
+                });
             }
             "unmanaged" => self.inventory.unmanaged.push(UnmanagedResource {
-                ip: words[1].parse().unwrap_or_else(|_| panic!("no address: {line}")),
+                ip: words[1]
+                    .parse()
+                    .unwrap_or_else(|_| panic!("no address: {line}")),
                 what: words[2..].join(" "),
             }),
             "listing" => match words[1] {
@@ -515,10 +703,15 @@ impl TestCluster {
                 let at = address(1);
                 let operation = Operation {
                     kind: kind(words[2]),
-                    generation: Generation(after("gen").and_then(|text| text.parse().ok()).unwrap_or(4)),
+                    generation: Generation(
+                        after("gen").and_then(|text| text.parse().ok()).unwrap_or(4),
+                    ),
                     revision: RevisionId::from(after("revision").unwrap_or("A")),
                     request_hash: after("request").map(ContentHash::from),
-                    pending_termination: after("terminating").map(MachineId::from).into_iter().collect(),
+                    pending_termination: after("terminating")
+                        .map(MachineId::from)
+                        .into_iter()
+                        .collect(),
                     rebooted: has("rebooted") || has("rebooting"),
                     reboot_confirmed: has("rebooted"),
                     availability: after("availability").map(|_| Availability::Active),
@@ -528,17 +721,28 @@ impl TestCluster {
                 self.state.format = self.state.needed_format();
             }
             "batch" | "wave" => {
-                let stage =
-                    after("at").map(|stage| serde_json::from_value::<WaveStage>(stage.into()).expect("a stage"));
+                let stage = after("at").map(|stage| {
+                    serde_json::from_value::<WaveStage>(stage.into()).expect("a stage")
+                });
                 let (first, last) = words[2].split_once('-').unwrap_or((words[2], words[2]));
                 self.state.batches.push(Batch {
-                    kind: if stage.is_some() { OperationKind::Update } else { OperationKind::Create },
+                    kind: if stage.is_some() {
+                        OperationKind::Update
+                    } else {
+                        OperationKind::Create
+                    },
                     stage,
                     group: words[1].to_owned(),
                     slots: vec![(first.parse().unwrap_or(1), last.parse().unwrap_or(1))],
-                    generation: Generation(after("gen").and_then(|text| text.parse().ok()).unwrap_or(4)),
+                    generation: Generation(
+                        after("gen").and_then(|text| text.parse().ok()).unwrap_or(4),
+                    ),
                     revision: RevisionId::from(after("revision").unwrap_or("A")),
-                    request: if has("hashed") { self.batch_request(&words) } else { ContentHash::from("batch") },
+                    request: if has("hashed") {
+                        self.batch_request(&words)
+                    } else {
+                        ContentHash::from("batch")
+                    },
                     request_slot: 1,
                     begun_wall_ms: 0,
                 });
@@ -546,28 +750,51 @@ impl TestCluster {
             }
             "failures" => {
                 let count = words[2].parse().unwrap_or(1);
-                self.state.failures.insert(address(1), Failures { count, last: "it did not join".to_owned() });
+                self.state.failures.insert(
+                    address(1),
+                    Failures {
+                        count,
+                        last: "it did not join".to_owned(),
+                    },
+                );
             }
             "stopped" => {
-                let stopped =
-                    StoppedUpdate { revision: self.state.revision.clone(), because: address(2), why: String::new() };
-                self.state.stopped_updates.insert(words[1].to_owned(), stopped);
+                let stopped = StoppedUpdate {
+                    revision: self.state.revision.clone(),
+                    because: address(2),
+                    why: String::new(),
+                };
+                self.state
+                    .stopped_updates
+                    .insert(words[1].to_owned(), stopped);
             }
             "approve" => {
                 let at = address(2);
                 self.state.approvals.insert(match words[1] {
                     "replace-volume" => Approval::ReplaceVolume(at),
                     "rejoin" => Approval::Rejoin(at),
-                    "replace" => Approval::Replace { address: at, after: Generation(4) },
-                    "return" => Approval::ReturnVolume { address: at, after: Generation(4), volume: words[3].into() },
-                    "restore" => Approval::Restore { address: at, after: Generation(4), snapshot: words[3].into() },
+                    "replace" => Approval::Replace {
+                        address: at,
+                        after: Generation(4),
+                    },
+                    "return" => Approval::ReturnVolume {
+                        address: at,
+                        after: Generation(4),
+                        volume: words[3].into(),
+                    },
+                    "restore" => Approval::Restore {
+                        address: at,
+                        after: Generation(4),
+                        snapshot: words[3].into(),
+                    },
                     _ => Approval::Outage(at),
                 });
                 self.state.format = self.state.needed_format();
             }
             "snapshot" => {
                 let hours: u64 = words[2].parse().expect("the age in hours");
-                let last = at(self.observations.last().copied().unwrap_or(0)).wall_ms - hours * HOUR_MS;
+                let last =
+                    at(self.observations.last().copied().unwrap_or(0)).wall_ms - hours * HOUR_MS;
                 let volume = self.volume(&address(1)).id.clone();
                 self.inventory.snapshots.insert(volume, last);
             }
@@ -576,17 +803,26 @@ impl TestCluster {
                     let ip = ip_of(&Address::new(format!("store.{id}"))).expect("an IP address");
                     (
                         (*id).to_owned(),
-                        ServiceMember { ip, since: Generation(0), stage: ServiceStage::Joined, removed_by: None },
+                        ServiceMember {
+                            ip,
+                            since: Generation(0),
+                            stage: ServiceStage::Joined,
+                            removed_by: None,
+                        },
                     )
                 };
-                self.state.services.insert("store".to_owned(), words[1..].iter().map(member).collect());
+                self.state
+                    .services
+                    .insert("store".to_owned(), words[1..].iter().map(member).collect());
                 self.state.format = self.state.needed_format();
             }
             "joining" => {
                 let members = self.state.services.get_mut("store").expect("a service");
                 let member = members.get_mut(words[1]).expect("a member");
                 member.stage = ServiceStage::Joining;
-                member.since = Generation(after("since").map_or(0, |text| text.parse().expect("a generation")));
+                member.since = Generation(
+                    after("since").map_or(0, |text| text.parse().expect("a generation")),
+                );
             }
             "leaving" => {
                 let members = self.state.services.get_mut("store").expect("a service");
@@ -614,96 +850,178 @@ impl TestCluster {
                 }
             }
             "rebalance" => {
-                let generation = Generation(after("gen").and_then(|text| text.parse().ok()).unwrap_or(0));
-                self.findings.push((address(1), BootReport::Rebalance(generation)));
+                let generation =
+                    Generation(after("gen").and_then(|text| text.parse().ok()).unwrap_or(0));
+                self.findings
+                    .push((address(1), BootReport::Rebalance(generation)));
             }
             "targets" => {
-                let target =
-                    |(id, state): (&str, &str)| (id.into(), serde_json::from_value(state.into()).expect("a state"));
-                let targets = words.iter().filter_map(|word| word.split_once('=')).map(target).collect();
+                let target = |(id, state): (&str, &str)| {
+                    (
+                        id.into(),
+                        serde_json::from_value(state.into()).expect("a state"),
+                    )
+                };
+                let targets = words
+                    .iter()
+                    .filter_map(|word| word.split_once('='))
+                    .map(target)
+                    .collect();
                 let error = has("unknown").then(|| "no answer".to_owned());
-                let web = LoadBalancer { id: "lb".into(), dns_name: String::new(), targets, error };
+                let web = LoadBalancer {
+                    id: "lb".into(),
+                    dns_name: String::new(),
+                    targets,
+                    error,
+                };
                 self.inventory.load_balancers.insert("web".into(), web);
             }
             "data-volume" => {
                 let generation = after("gen").and_then(|text| text.parse().ok()).unwrap_or(0);
-                let held = after("held").map(|id| VolumeState::Held(Attachment { machine: id.into(), attached: true }));
-                let (ownership, state) =
-                    (ownership(&"db.s1/data".into(), generation, "volume"), held.unwrap_or(VolumeState::Available));
-                self.inventory.volumes.push(Volume { id: "v-data".into(), ownership, state, formed: false });
+                let held = after("held").map(|id| {
+                    VolumeState::Held(Attachment {
+                        machine: id.into(),
+                        attached: true,
+                    })
+                });
+                let (ownership, state) = (
+                    ownership(&"db.s1/data".into(), generation, "volume"),
+                    held.unwrap_or(VolumeState::Available),
+                );
+                self.inventory.volumes.push(Volume {
+                    id: "v-data".into(),
+                    ownership,
+                    state,
+                    formed: false,
+                });
             }
             "ending" => {
                 let id = self.machine(&address(1)).id.clone();
                 self.inventory.ending.insert(id);
             }
             "count" => {
-                let changed_wall_ms = after("changed").map(|seconds| at(seconds.parse().expect("a time")).wall_ms);
-                let scaling = kit_model::Scaling { count: words[1].parse().expect("a count"), changed_wall_ms };
+                let changed_wall_ms =
+                    after("changed").map(|seconds| at(seconds.parse().expect("a time")).wall_ms);
+                let scaling = kit_model::Scaling {
+                    count: words[1].parse().expect("a count"),
+                    changed_wall_ms,
+                };
                 self.state.scaling.insert("workers".to_owned(), scaling);
                 self.state.format = self.state.needed_format();
             }
             "hook" => {
-                let count = after("saw").map_or(self.state.scaling["workers"].count, |it| it.parse().expect("a count"));
-                let value = if words[1] == "fails" { Err(words[2..].join(" ")) } else { Ok(words[2].to_owned()) };
+                let count = after("saw").map_or(self.state.scaling["workers"].count, |it| {
+                    it.parse().expect("a count")
+                });
+                let value = if words[1] == "fails" {
+                    Err(words[2..].join(" "))
+                } else {
+                    Ok(words[2].to_owned())
+                };
                 let seconds = after("at").map_or(900, |seconds| seconds.parse().expect("a time"));
                 self.hook = Some((self.state.revision.clone(), count, value, seconds));
             }
             "commit" => {
-                let (committed, new) = (&self.specs[self.state.revision.as_str()], &self.specs[words[1]]);
-                let next = kit_planner::commit_revision(&self.state, &committed.revision, committed, new, &|_, _| true);
+                let (committed, new) = (
+                    &self.specs[self.state.revision.as_str()],
+                    &self.specs[words[1]],
+                );
+                let next = kit_planner::commit_revision(
+                    &self.state,
+                    &committed.revision,
+                    committed,
+                    new,
+                    &|_, _| true,
+                );
                 self.state = next.expect("an allowed change");
             }
             "swarm-service" => self.add_swarm_service(&words[1..]),
             "tasks-unreadable" => self.swarm.workload = Workload::Unreadable("timeout".to_owned()),
-            "excused" => self.state.guard.excuse(words[1], words[2].parse().expect("a number of tasks")),
+            "excused" => self
+                .state
+                .guard
+                .excuse(words[1], words[2].parse().expect("a number of tasks")),
             "moving" => {
                 self.state.guard.moving = true;
                 self.state.format = self.state.needed_format();
             }
             "may-end" => self.state.guard.may_end = true,
             "harmed" => {
-                let shortage = ServiceShortage { service: "web".to_owned(), running: 1, wanted: 2, why: None };
-                self.state.guard.stopped = Some(ServiceHarm { address: address(1), shortage });
+                let shortage = ServiceShortage {
+                    service: "web".to_owned(),
+                    running: 1,
+                    wanted: 2,
+                    why: None,
+                };
+                self.state.guard.stopped = Some(ServiceHarm {
+                    address: address(1),
+                    shortage,
+                });
             }
             "paused" => self.state.paused = Some(words[1..].join(" ")),
             "destroying" => {
                 self.state.destroying = true;
-                self.state.ended = words[1..].iter().map(|word| MachineId::from(*word)).collect();
+                self.state.ended = words[1..]
+                    .iter()
+                    .map(|word| MachineId::from(*word))
+                    .collect();
             }
             "recovered" => {
                 let at = address(1);
                 let ownership = &self.machine(&at).ownership;
-                let token = Token::of_recovery(&ownership.uid, &at, &MachineId::from("i-dead"), &ownership.content);
+                let token = Token::of_recovery(
+                    &ownership.uid,
+                    &at,
+                    &MachineId::from("i-dead"),
+                    &ownership.content,
+                );
                 self.machine(&at).ownership.token = token;
             }
             "docker-fails" => {
                 let why = "panic: tocommit(9) is out of range".to_owned();
-                self.findings.push((address(1), BootReport::DockerFails(why)));
+                self.findings
+                    .push((address(1), BootReport::DockerFails(why)));
             }
-            "new-node" => self.findings.push((address(1), BootReport::NewNode(NewNodeReason::NoState))),
+            "new-node" => self
+                .findings
+                .push((address(1), BootReport::NewNode(NewNodeReason::NoState))),
             "before" => self.earlier = Some((self.inventory.clone(), self.swarm.clone())),
-            "observations" => self.observations = words[1..].iter().map(|word| word.parse().unwrap_or(0)).collect(),
+            "observations" => {
+                self.observations = words[1..]
+                    .iter()
+                    .map(|word| word.parse().unwrap_or(0))
+                    .collect()
+            }
             other => panic!("unknown command \"{other}\" in: {line}"),
         }
     }
 
     /// Returns the state after all observations, and the time of the last one.
     pub fn observe(&self) -> (ReconcileState, Inventory, Now) {
-        let mut reconcile_state = ReconcileState::new(at(self.observations.first().copied().unwrap_or(0)));
+        let mut reconcile_state =
+            ReconcileState::new(at(self.observations.first().copied().unwrap_or(0)));
         let sorted = |seen: &Inventory| {
             let mut inventory = seen.clone();
-            inventory.machines.sort_by(|one, other| one.id.cmp(&other.id));
+            inventory
+                .machines
+                .sort_by(|one, other| one.id.cmp(&other.id));
             inventory
         };
         let last = *self.observations.last().unwrap_or(&0);
         let mut inventory = sorted(&self.inventory);
-        let mut earlier = self.earlier.as_ref().map(|(seen, swarm)| (sorted(seen), swarm));
+        let mut earlier = self
+            .earlier
+            .as_ref()
+            .map(|(seen, swarm)| (sorted(seen), swarm));
         let spec = &self.specs[self.state.revision.as_str()].scaled(&self.state);
         let mut now = Now::default();
         let mut next = self.observations.first().copied().unwrap_or(0);
         for observation in &self.observations {
             // The controller observes regularly between the given times.
-            for seconds in (next..*observation).step_by(LOOK_EVERY_S).chain([*observation]) {
+            for seconds in (next..*observation)
+                .step_by(LOOK_EVERY_S)
+                .chain([*observation])
+            {
                 now = at(seconds);
                 let (seen, swarm) = match &mut earlier {
                     Some((seen, swarm)) if seconds < last => (seen, *swarm),
@@ -724,19 +1042,38 @@ impl TestCluster {
     pub fn plan(&self) -> Plan {
         let (reconcile_state, inventory, now) = self.observe();
         let specs: Specs = self.specs.values().cloned().collect();
-        plan(&specs, &inventory, &self.swarm, &self.state, &reconcile_state, &self.policy, &self.me, now)
+        plan(
+            &specs,
+            &inventory,
+            &self.swarm,
+            &self.state,
+            &reconcile_state,
+            &self.policy,
+            &self.me,
+            now,
+        )
     }
 }
 
-/// Returns the names of the groups of all revisions, and those that only the cluster state may have.
+/// Returns the names of the groups of all revisions, and those that only the cluster state may
+/// have.
 fn group_names(cluster: &TestCluster) -> impl Iterator<Item = String> + use<> {
-    let in_revisions = cluster.specs.values().flat_map(|spec| spec.groups.keys().cloned());
-    in_revisions.chain(["db", "store"].map(str::to_owned)).collect::<BTreeSet<_>>().into_iter()
+    let in_revisions = cluster
+        .specs
+        .values()
+        .flat_map(|spec| spec.groups.keys().cloned());
+    in_revisions
+        .chain(["db", "store"].map(str::to_owned))
+        .collect::<BTreeSet<_>>()
+        .into_iter()
 }
 
 fn at(seconds: u64) -> Now {
     // Never 0, so that a time which was not set is noticed.
-    Now { boot_ms: 1_000_000 + seconds * 1000, wall_ms: 1_700_000_000_000 + seconds * 1000 }
+    Now {
+        boot_ms: 1_000_000 + seconds * 1000,
+        wall_ms: 1_700_000_000_000 + seconds * 1000,
+    }
 }
 
 fn kind(word: &str) -> OperationKind {
@@ -764,17 +1101,30 @@ fn machine_state(word: &str) -> MachineState {
 
 fn node(id: &str, address: &Address, generation: u64, voter: bool) -> Node {
     let leads = address.as_str() == "managers.m1" && voter;
-    let record = address.slot().is_none().then(|| (MEMBER_LABEL.to_owned(), address.to_string()));
+    let record = address
+        .slot()
+        .is_none()
+        .then(|| (MEMBER_LABEL.to_owned(), address.to_string()));
     Node {
         id: NodeId::from(id),
-        claim: Some(Claim { address: address.clone(), generation: Generation(generation) }),
+        claim: Some(Claim {
+            address: address.clone(),
+            generation: Generation(generation),
+        }),
         address: Some(address.clone()),
         generation: Some(Generation(generation)),
         ip: ip_of(address),
-        role: if voter { NodeRole::Manager } else { NodeRole::Worker },
+        role: if voter {
+            NodeRole::Manager
+        } else {
+            NodeRole::Worker
+        },
         availability: Availability::Active,
         state: NodeState::Ready,
-        manager: voter.then_some(ManagerStatus { leader: leads, reachability: Reachability::Reachable }),
+        manager: voter.then_some(ManagerStatus {
+            leader: leads,
+            reachability: Reachability::Reachable,
+        }),
         running_tasks: 0,
         labels: Arc::new(record.into_iter().collect()),
         version: 7,
@@ -798,7 +1148,10 @@ fn change_node(node: &mut Node, word: &str) {
         }
         "promoted" => {
             node.role = NodeRole::Manager;
-            node.manager = Some(ManagerStatus { leader: false, reachability: Reachability::Reachable });
+            node.manager = Some(ManagerStatus {
+                leader: false,
+                reachability: Reachability::Reachable,
+            });
         }
         "unlabelled" => node.claim = None,
         "demoting" => node.role = NodeRole::Worker,
@@ -807,9 +1160,12 @@ fn change_node(node: &mut Node, word: &str) {
         "paused" => node.availability = Availability::Pause,
         "labelled" => {
             let labels = [("kit.labels", "disk"), ("disk", "ssd"), ("by-hand", "yes")];
-            Arc::make_mut(&mut node.labels).extend(labels.map(|(name, value)| (name.to_owned(), value.to_owned())));
+            Arc::make_mut(&mut node.labels)
+                .extend(labels.map(|(name, value)| (name.to_owned(), value.to_owned())));
         }
-        "marked" => drop(Arc::make_mut(&mut node.labels).insert("kit.no-tasks".to_owned(), "true".to_owned())),
+        "marked" => drop(
+            Arc::make_mut(&mut node.labels).insert("kit.no-tasks".to_owned(), "true".to_owned()),
+        ),
         "busy" => node.running_tasks = 3,
         _ => {}
     }
@@ -827,12 +1183,23 @@ pub fn render(cluster: &TestCluster, plan: &Plan) -> String {
     }
     let _ = writeln!(text, "steps:");
     for step in &plan.steps {
-        let _ = writeln!(text, "  {}: {} ({})", step.address, action(&step.action), step.why);
+        let _ = writeln!(
+            text,
+            "  {}: {} ({})",
+            step.address,
+            action(&step.action),
+            step.why
+        );
     }
     let _ = writeln!(text, "conditions:");
     for blocked in &plan.blocked {
         let who = blocked.address.as_ref().map_or("all", Address::as_str);
-        let _ = writeln!(text, "  {who}: {} {}", blocked.reason.code(), blocked.reason);
+        let _ = writeln!(
+            text,
+            "  {who}: {} {}",
+            blocked.reason.code(),
+            blocked.reason
+        );
     }
     if let Some(address) = &plan.transfer_leadership {
         let _ = writeln!(text, "transfer leadership from {address}");
@@ -852,7 +1219,11 @@ fn changes(text: &mut String, cluster: &TestCluster, after: &ClusterState) {
         if before.operations.get(address) == Some(operation) {
             continue;
         }
-        let _ = write!(text, "  {address}: {:?} generation {}", operation.kind, operation.generation);
+        let _ = write!(
+            text,
+            "  {address}: {:?} generation {}",
+            operation.kind, operation.generation
+        );
         let _ = write!(text, " of {}", operation.revision);
         if operation.request_hash.is_some() {
             let _ = write!(text, ", request recorded");
@@ -868,47 +1239,105 @@ fn changes(text: &mut String, cluster: &TestCluster, after: &ClusterState) {
         }
         let _ = writeln!(text);
     }
-    for address in before.operations.keys().filter(|address| !after.operations.contains_key(*address)) {
+    for address in before
+        .operations
+        .keys()
+        .filter(|address| !after.operations.contains_key(*address))
+    {
         let _ = writeln!(text, "  {address}: ended");
     }
-    for batch in after.batches.iter().filter(|batch| !before.batches.contains(batch)) {
+    for batch in after
+        .batches
+        .iter()
+        .filter(|batch| !before.batches.contains(batch))
+    {
         let slots = &batch.slots;
-        let what = batch.stage.map_or_else(|| format!("batch {:?}", batch.kind), |stage| format!("wave at {stage:?},"));
-        let _ = writeln!(text, "  {} {slots:?}: {what} generation {}", batch.group, batch.generation);
+        let what = batch.stage.map_or_else(
+            || format!("batch {:?}", batch.kind),
+            |stage| format!("wave at {stage:?},"),
+        );
+        let _ = writeln!(
+            text,
+            "  {} {slots:?}: {what} generation {}",
+            batch.group, batch.generation
+        );
     }
-    let goes_on = |batch: &Batch| batch.stage.is_some() && after.waves().any(|wave| wave.slots == batch.slots);
-    for batch in before.batches.iter().filter(|batch| !after.batches.contains(batch) && !goes_on(batch)) {
-        let _ = writeln!(text, "  {} {:?}: batch changed or ended", batch.group, batch.slots);
+    let goes_on = |batch: &Batch| {
+        batch.stage.is_some() && after.waves().any(|wave| wave.slots == batch.slots)
+    };
+    for batch in before
+        .batches
+        .iter()
+        .filter(|batch| !after.batches.contains(batch) && !goes_on(batch))
+    {
+        let _ = writeln!(
+            text,
+            "  {} {:?}: batch changed or ended",
+            batch.group, batch.slots
+        );
     }
-    for (group, members) in
-        after.services.iter().filter(|(group, members)| before.services.get(*group) != Some(*members))
+    for (group, members) in after
+        .services
+        .iter()
+        .filter(|(group, members)| before.services.get(*group) != Some(*members))
     {
         let member = |(id, member): (&String, &ServiceMember)| match member.stage {
             _ if let Some(ip) = member.removed_by => format!("{id} (removed by {ip})"),
             ServiceStage::Joined => id.clone(),
             stage => format!("{id} ({stage:?})"),
         };
-        let _ = writeln!(text, "  {group}: members {}", members.iter().map(member).collect::<Vec<_>>().join(", "));
+        let _ = writeln!(
+            text,
+            "  {group}: members {}",
+            members.iter().map(member).collect::<Vec<_>>().join(", ")
+        );
     }
-    for (group, scaling) in after.scaling.iter().filter(|(group, it)| before.scaling.get(*group) != Some(*it)) {
-        let changed = scaling.changed_wall_ms.map(|ms| format!(", changed at {}", (ms - at(0).wall_ms) / 1000));
-        let _ = writeln!(text, "  {group}: count {}{}", scaling.count, changed.unwrap_or_default());
+    for (group, scaling) in after
+        .scaling
+        .iter()
+        .filter(|(group, it)| before.scaling.get(*group) != Some(*it))
+    {
+        let changed = scaling
+            .changed_wall_ms
+            .map(|ms| format!(", changed at {}", (ms - at(0).wall_ms) / 1000));
+        let _ = writeln!(
+            text,
+            "  {group}: count {}{}",
+            scaling.count,
+            changed.unwrap_or_default()
+        );
     }
     for (address, failures) in &after.failures {
         if before.failures.get(address) != Some(failures) {
-            let _ = writeln!(text, "  {address}: {} failures, last error: {}", failures.count, failures.last);
+            let _ = writeln!(
+                text,
+                "  {address}: {} failures, last error: {}",
+                failures.count, failures.last
+            );
         }
     }
-    for address in before.failures.keys().filter(|address| !after.failures.contains_key(*address)) {
+    for address in before
+        .failures
+        .keys()
+        .filter(|address| !after.failures.contains_key(*address))
+    {
         let _ = writeln!(text, "  {address}: failures reset");
     }
     for (group, stopped) in &after.stopped_updates {
         if before.stopped_updates.get(group) != Some(stopped) {
-            let _ = writeln!(text, "  {group}: update to {} stopped by {}", stopped.revision, stopped.because);
+            let _ = writeln!(
+                text,
+                "  {group}: update to {} stopped by {}",
+                stopped.revision, stopped.because
+            );
         }
     }
     for group in group_names(cluster) {
-        if let Some(revision) = after.last_good.get(&group).filter(|good| before.last_good.get(&group) != Some(good)) {
+        if let Some(revision) = after
+            .last_good
+            .get(&group)
+            .filter(|good| before.last_good.get(&group) != Some(good))
+        {
             let _ = writeln!(text, "  {group}: {revision} is good");
         }
     }
@@ -918,7 +1347,12 @@ fn changes(text: &mut String, cluster: &TestCluster, after: &ClusterState) {
     if before.guard.moving != after.guard.moving {
         let _ = writeln!(text, "  a service may be moving: {}", after.guard.moving);
     }
-    if let Some(harm) = after.guard.stopped.as_ref().filter(|_| before.guard.stopped.is_none()) {
+    if let Some(harm) = after
+        .guard
+        .stopped
+        .as_ref()
+        .filter(|_| before.guard.stopped.is_none())
+    {
         let _ = writeln!(text, "  disruptions stopped by {}", harm.address);
     }
     if before.approvals != after.approvals {
@@ -933,19 +1367,43 @@ fn action(action: &Action) -> String {
     let verb = action.verb();
     match action {
         Action::CreateMachine(request) => {
-            let ip = request.ip.map_or_else(String::new, |ip| format!(" at {ip}"));
-            let new = if request.boot.new_node { " as a new node" } else { "" };
-            format!("{verb} generation {} of {}{ip}{new}", request.generation, request.boot.revision)
+            let ip = request
+                .ip
+                .map_or_else(String::new, |ip| format!(" at {ip}"));
+            let new = if request.boot.new_node {
+                " as a new node"
+            } else {
+                ""
+            };
+            format!(
+                "{verb} generation {} of {}{ip}{new}",
+                request.generation, request.boot.revision
+            )
         }
-        Action::CreateVolume { generation, snapshot, .. } => {
-            let from = snapshot.as_ref().map_or_else(String::new, |snapshot| format!(" from {snapshot}"));
+        Action::CreateVolume {
+            generation,
+            snapshot,
+            ..
+        } => {
+            let from = snapshot
+                .as_ref()
+                .map_or_else(String::new, |snapshot| format!(" from {snapshot}"));
             format!("{verb} generation {generation}{from}")
         }
         Action::CreateResource { .. } | Action::ChangeTags { .. } => verb.to_owned(),
         Action::RegisterTargets { machines, .. } | Action::DeregisterTargets { machines, .. } => {
-            format!("{verb} {}", machines.iter().map(MachineId::as_str).collect::<Vec<_>>().join(" "))
+            format!(
+                "{verb} {}",
+                machines
+                    .iter()
+                    .map(MachineId::as_str)
+                    .collect::<Vec<_>>()
+                    .join(" ")
+            )
         }
-        Action::StartMachine { machine } | Action::RebootMachine { machine } | Action::TerminateMachine { machine } => {
+        Action::StartMachine { machine }
+        | Action::RebootMachine { machine }
+        | Action::TerminateMachine { machine } => {
             format!("{verb} {machine}")
         }
         Action::AttachVolume { volume, machine } => format!("{verb} {volume} to {machine}"),
@@ -955,16 +1413,24 @@ fn action(action: &Action) -> String {
         | Action::MarkFormed { volume }
         | Action::RetireVolume { volume }
         | Action::ReturnVolume { volume } => format!("{verb} {volume}"),
-        Action::SetAvailability { node, availability, .. } => format!("{verb} {node} to {availability:?}"),
+        Action::SetAvailability {
+            node, availability, ..
+        } => format!("{verb} {node} to {availability:?}"),
         Action::SetRole { node, role, .. } => format!("{verb} {node} to {role:?}"),
         Action::SetLabels { node, .. } | Action::RemoveNode { node } => format!("{verb} {node}"),
-        Action::ChangeService { change: ServiceChange::LeaveNode(node), .. } => format!("{verb} from {node}"),
+        Action::ChangeService {
+            change: ServiceChange::LeaveNode(node),
+            ..
+        } => format!("{verb} from {node}"),
         Action::ChangeService { .. } => verb.to_owned(),
     }
 }
 
 /// Gives the open lease to another controller.
 pub fn held_by(state: &mut ClusterState, member: &str) {
-    state.holder = Some(LeaseHolder { member: Address::from(member), boot_id: BootId::from("other") });
+    state.holder = Some(LeaseHolder {
+        member: Address::from(member),
+        boot_id: BootId::from("other"),
+    });
     state.lease = LeaseState::Open;
 }

@@ -1,4 +1,5 @@
-//! Checks of an account before a cluster uses it: its vCPU quota, the operator's permissions and way in, and the source of the first `kitc`.
+//! Checks of an account before a cluster uses it: its vCPU quota, the operator's permissions and
+//! way in, and the source of the first `kitc`.
 //!
 //! A check passes if AWS does not answer it. The launch then reports the reason.
 
@@ -17,30 +18,41 @@ use crate::policy::types_of;
 use crate::references::{security_groups, text};
 use crate::tags;
 
-/// "Running On-Demand Standard (A, C, D, H, I, M, R, T, Z) instances", in vCPUs. A new account has 5. Source: "Amazon EC2 instance type
-/// quotas" in the EC2 Instance Types guide.
+/// "Running On-Demand Standard (A, C, D, H, I, M, R, T, Z) instances", in vCPUs. A new account has 5.
+/// Source: "Amazon EC2 instance type quotas" in the EC2 Instance Types guide.
 pub(crate) const VCPU_QUOTA: &str = "L-1216C47A";
 
 /// True if instances of this type count towards [`VCPU_QUOTA`].
 fn is_standard(instance_type: &str) -> bool {
-    let has_own_quota = ["dl", "hpc", "inf", "mac", "trn"].iter().any(|family| instance_type.starts_with(family));
+    let has_own_quota = ["dl", "hpc", "inf", "mac", "trn"]
+        .iter()
+        .any(|family| instance_type.starts_with(family));
     !has_own_quota && instance_type.starts_with(['a', 'c', 'd', 'h', 'i', 'm', 'r', 't', 'z'])
 }
 
 /// Returns the preferred instance type of a machine, if it counts towards [`VCPU_QUOTA`].
 fn counted_type(machine: &Properties) -> Option<&str> {
-    types_of(machine).next().filter(|instance_type| is_standard(instance_type) && !is_spot(machine))
+    types_of(machine)
+        .next()
+        .filter(|instance_type| is_standard(instance_type) && !is_spot(machine))
 }
 
-/// Returns a warning if the first manager is only in security groups of the file, and none opens port 22.
+/// Returns a warning if the first manager is only in security groups of the file, and none opens
+/// port 22.
 pub(crate) fn firewall_warning(spec: &Spec) -> Option<String> {
     let opens_ssh = |group: &Value| {
         let Value::Ref(id) = group else { return true };
-        let firewall = spec.resources.iter().find(|it| id.strip_suffix(".id") == Some(it.address.as_str()));
-        let Some(Value::List(rules)) = firewall.and_then(|it| it.instance.properties.get("allow")) else {
+        let firewall = spec
+            .resources
+            .iter()
+            .find(|it| id.strip_suffix(".id") == Some(it.address.as_str()));
+        let Some(Value::List(rules)) = firewall.and_then(|it| it.instance.properties.get("allow"))
+        else {
             return false;
         };
-        rules.iter().any(|rule| rule.get("port") == Some(&Value::Int(22)))
+        rules
+            .iter()
+            .any(|rule| rule.get("port") == Some(&Value::Int(22)))
     };
     let is_closed = !security_groups(&spec.seed()?.machine.properties).any(opens_ssh);
     is_closed.then(|| {
@@ -50,10 +62,14 @@ pub(crate) fn firewall_warning(spec: &Spec) -> Option<String> {
     })
 }
 
-/// Returns a warning if a change closes port 22 for some addresses. Kit does not know the operator's public address.
+/// Returns a warning if a change closes port 22 for some addresses. Kit does not know the
+/// operator's public address.
 pub(crate) fn lockout_warning(before: &[ResourceSpec], after: &[ResourceSpec]) -> Option<String> {
     let open = ssh_sources(after.iter().map(|resource| &resource.instance.properties));
-    let closed = closed_sources(ssh_sources(before.iter().map(|resource| &resource.instance.properties)), &open);
+    let closed = closed_sources(
+        ssh_sources(before.iter().map(|resource| &resource.instance.properties)),
+        &open,
+    );
     (!closed.is_empty()).then(|| {
         format!(
             "port 22 closes for addresses in {}. If this computer has one of them, only the EC2 console can let it in again",
@@ -69,27 +85,50 @@ fn ssh_sources<'a>(groups: impl Iterator<Item = &'a Properties>) -> Vec<IpNet> {
         _ => &[],
     });
     let for_ssh = rules.filter(|rule| rule.get("port") == Some(&Value::Int(22)));
-    for_ssh.filter_map(|rule| rule.get("from")?.as_str()?.parse().ok()).collect()
+    for_ssh
+        .filter_map(|rule| rule.get("from")?.as_str()?.parse().ok())
+        .collect()
 }
 
 fn closed_sources(before: Vec<IpNet>, after: &[IpNet]) -> Vec<String> {
     let after = IpNet::aggregate(&after.to_vec());
-    before.iter().filter(|source| !after.iter().any(|open| open.contains(*source))).map(IpNet::to_string).collect()
+    before
+        .iter()
+        .filter(|source| !after.iter().any(|open| open.contains(*source)))
+        .map(IpNet::to_string)
+        .collect()
 }
 
 impl Connection {
-    /// Checks that the machines of `spec` fit into the vCPU quota, with the other instances of the region. Returns the first machine that
-    /// does not, and the reason. A file that needs no more vCPUs than the cluster has now always passes.
+    /// Checks that the machines of `spec` fit into the vCPU quota, with the other instances of the
+    /// region. Returns the first machine that does not, and the reason. A file that needs no more
+    /// vCPUs than the cluster has now always passes.
     pub(crate) async fn check_quota(&self, spec: &Spec) -> Result<(), (Address, String)> {
         let addresses = spec.groups.values().flat_map(GroupSpec::addresses);
         let machines: Vec<(Address, &str)> = addresses
-            .filter_map(|address| Some((address.clone(), counted_type(&spec.machine_of(&address)?.properties)?)))
+            .filter_map(|address| {
+                Some((
+                    address.clone(),
+                    counted_type(&spec.machine_of(&address)?.properties)?,
+                ))
+            })
             .collect();
-        let Some(quota) = self.vcpu_quota().await else { return Ok(()) };
-        let Some(running) = self.counted_instances().await else { return Ok(()) };
-        let running_types = running.iter().filter_map(|instance| Some(instance.instance_type()?.as_str()));
-        let types = machines.iter().map(|(_, instance_type)| *instance_type).chain(running_types);
-        let Some(vcpus) = self.vcpus_of(types.collect()).await else { return Ok(()) };
+        let Some(quota) = self.vcpu_quota().await else {
+            return Ok(());
+        };
+        let Some(running) = self.counted_instances().await else {
+            return Ok(());
+        };
+        let running_types = running
+            .iter()
+            .filter_map(|instance| Some(instance.instance_type()?.as_str()));
+        let types = machines
+            .iter()
+            .map(|(_, instance_type)| *instance_type)
+            .chain(running_types);
+        let Some(vcpus) = self.vcpus_of(types.collect()).await else {
+            return Ok(());
+        };
         let vcpus = |instance_type: &str| vcpus.get(instance_type).copied().unwrap_or(0);
 
         let (mut own, mut others) = (0, 0);
@@ -98,15 +137,24 @@ impl Connection {
             *(if is_own { &mut own } else { &mut others }) +=
                 instance.instance_type().map_or(0, |it| vcpus(it.as_str()));
         }
-        let needed: i64 = machines.iter().map(|(_, instance_type)| vcpus(instance_type)).sum();
+        let needed: i64 = machines
+            .iter()
+            .map(|(_, instance_type)| vcpus(instance_type))
+            .sum();
         let mut used = others;
         let first_too_many = machines.iter().find(|(_, instance_type)| {
             used += vcpus(instance_type);
             used > quota
         });
-        let Some((address, _)) = first_too_many.filter(|_| needed > own) else { return Ok(()) };
+        let Some((address, _)) = first_too_many.filter(|_| needed > own) else {
+            return Ok(());
+        };
         let (region, wanted) = (&self.region, needed + others);
-        let in_use = if others > 0 { format!(", of which other instances use {others}") } else { String::new() };
+        let in_use = if others > 0 {
+            format!(", of which other instances use {others}")
+        } else {
+            String::new()
+        };
         let why = format!(
             "the cluster needs {needed} vCPUs, and the account's quota in {region} is {quota}{in_use}. Use fewer or smaller machines, or \
              run `aws service-quotas request-service-quota-increase --region {region} --service-code ec2 --quota-code {VCPU_QUOTA} \
@@ -116,48 +164,106 @@ impl Connection {
     }
 
     async fn vcpu_quota(&self) -> Option<i64> {
-        let answer = self.quotas.get_service_quota().service_code("ec2").quota_code(VCPU_QUOTA).send().await.ok()?;
-        #[expect(clippy::cast_possible_truncation, reason = "a quota of vCPUs is a whole number")]
+        let answer = self
+            .quotas
+            .get_service_quota()
+            .service_code("ec2")
+            .quota_code(VCPU_QUOTA)
+            .send()
+            .await
+            .ok()?;
+        #[expect(
+            clippy::cast_possible_truncation,
+            reason = "a quota of vCPUs is a whole number"
+        )]
         Some(answer.quota?.value? as i64)
     }
 
     /// Returns all instances of the region that count towards [`VCPU_QUOTA`].
     async fn counted_instances(&self) -> Option<Vec<ec2::Instance>> {
-        let running = filter("instance-state-name", ["pending", "running"].map(str::to_owned));
-        let pages = self.reader.describe_instances().filters(running).into_paginator().page_size(PAGE).items().send();
+        let running = filter(
+            "instance-state-name",
+            ["pending", "running"].map(str::to_owned),
+        );
+        let pages = self
+            .reader
+            .describe_instances()
+            .filters(running)
+            .into_paginator()
+            .page_size(PAGE)
+            .items()
+            .send();
         let reservations = pages.collect::<Result<Vec<_>, _>>().await.ok()?;
-        let instances = reservations.into_iter().flat_map(|reservation| reservation.instances.unwrap_or_default());
+        let instances = reservations
+            .into_iter()
+            .flat_map(|reservation| reservation.instances.unwrap_or_default());
         let is_counted = |instance: &ec2::Instance| {
             instance.instance_lifecycle().is_none()
-                && instance.instance_type().is_some_and(|it| is_standard(it.as_str()))
+                && instance
+                    .instance_type()
+                    .is_some_and(|it| is_standard(it.as_str()))
         };
         Some(instances.filter(is_counted).collect())
     }
 
     async fn vcpus_of(&self, types: BTreeSet<&str>) -> Option<BTreeMap<String, i64>> {
         let by_name = filter("instance-type", types.into_iter().map(str::to_owned));
-        let pages = self.reader.describe_instance_types().filters(by_name).into_paginator().items().send();
+        let pages = self
+            .reader
+            .describe_instance_types()
+            .filters(by_name)
+            .into_paginator()
+            .items()
+            .send();
         let offers = pages.collect::<Result<Vec<_>, _>>().await.ok()?;
         let vcpus = |offer: ec2::InstanceTypeInfo| {
-            Some((offer.instance_type?.as_str().to_owned(), i64::from(offer.v_cpu_info?.default_v_cpus?)))
+            Some((
+                offer.instance_type?.as_str().to_owned(),
+                i64::from(offer.v_cpu_info?.default_v_cpus?),
+            ))
         };
         Some(offers.into_iter().filter_map(vcpus).collect())
     }
 
-    /// Returns a warning if the caller may not create a volume or the VPC of a cluster. Dry runs show that. Other resources need a VPC first.
+    /// Returns a warning if the caller may not create a volume or the VPC of a cluster. Dry runs
+    /// show that. Other resources need a VPC first.
     pub(crate) async fn permission_warning(&self, spec: &Spec) -> Option<String> {
-        let tagged = |kind| tags::specification(kind, vec![tags::tag(tags::CLUSTER, &spec.cluster)]);
+        let tagged =
+            |kind| tags::specification(kind, vec![tags::tag(tags::CLUSTER, &spec.cluster)]);
         let is_denied = |failure: Failure| failure.is("UnauthorizedOperation");
         let mut denied = Vec::new();
-        let vpc = spec.resources.iter().find(|resource| resource.instance.kind == "aws.Vpc");
+        let vpc = spec
+            .resources
+            .iter()
+            .find(|resource| resource.instance.kind == "aws.Vpc");
         if let Some(cidr) = vpc.and_then(|vpc| text(&vpc.instance.properties, "cidr")) {
-            let request = self.writer.create_vpc().cidr_block(cidr).tag_specifications(tagged(ResourceType::Vpc));
+            let request = self
+                .writer
+                .create_vpc()
+                .cidr_block(cidr)
+                .tag_specifications(tagged(ResourceType::Vpc));
             let answer = request.dry_run(true).send().await;
-            denied.extend(answer.is_err_and(|error| is_denied(Failure::of(&error))).then_some("ec2:CreateVpc"));
+            denied.extend(
+                answer
+                    .is_err_and(|error| is_denied(Failure::of(&error)))
+                    .then_some("ec2:CreateVpc"),
+            );
         }
-        let request = self.writer.create_volume().size(1).availability_zone(format!("{}a", self.region));
-        let answer = request.tag_specifications(tagged(ResourceType::Volume)).dry_run(true).send().await;
-        denied.extend(answer.is_err_and(|error| is_denied(Failure::of(&error))).then_some("ec2:CreateVolume"));
+        let request = self
+            .writer
+            .create_volume()
+            .size(1)
+            .availability_zone(format!("{}a", self.region));
+        let answer = request
+            .tag_specifications(tagged(ResourceType::Volume))
+            .dry_run(true)
+            .send()
+            .await;
+        denied.extend(
+            answer
+                .is_err_and(|error| is_denied(Failure::of(&error)))
+                .then_some("ec2:CreateVolume"),
+        );
         let denied = denied.join(" and ");
         (!denied.is_empty()).then(|| {
             format!("your AWS credentials do not allow {denied}, so `kitc apply` fails with them; `kitc aws iam FILE` prints the policy that it needs")
@@ -166,8 +272,14 @@ impl Connection {
 
     /// Returns the warning for a first manager that has no URL of `kitc`.
     pub(crate) async fn program_warning(&self, address: &Address, machine: &Properties) -> String {
-        let image = self.image(text(machine, "image").unwrap_or_default()).await.ok().flatten();
-        let architecture = image.and_then(|image| image.architecture).map(|it| it.as_str().replace("arm64", "aarch64"));
+        let image = self
+            .image(text(machine, "image").unwrap_or_default())
+            .await
+            .ok()
+            .flatten();
+        let architecture = image
+            .and_then(|image| image.architecture)
+            .map(|it| it.as_str().replace("arm64", "aarch64"));
         let own = std::env::consts::ARCH;
         let obstacle = match architecture.filter(|architecture| architecture != own) {
             Some(other) => format!("this kitc is for {own}, and the image is for {other}"),
@@ -192,7 +304,8 @@ mod tests {
     #[test]
     fn only_a_smaller_range_closes_port_22() {
         let closed = |before: &str, after: &str| {
-            let ranges = |text: &str| Vec::from_iter(text.split(' ').map(|range| range.parse().unwrap()));
+            let ranges =
+                |text: &str| Vec::from_iter(text.split(' ').map(|range| range.parse().unwrap()));
             closed_sources(ranges(before), &ranges(after))
         };
         assert_eq!(closed("10.0.0.0/24", "10.0.0.0/25"), ["10.0.0.0/24"]);

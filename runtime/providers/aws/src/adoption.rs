@@ -1,5 +1,5 @@
-//! Adoption of existing resources: if a resource matches the file, it gets the tags of the cluster. `kitc destroy` removes the tags again,
-//! and deletes no resource that Kit did not create.
+//! Adoption of existing resources: if a resource matches the file, it gets the tags of the cluster.
+//! `kitc destroy` removes the tags again, and deletes no resource that Kit did not create.
 
 mod machine;
 
@@ -7,7 +7,9 @@ use std::collections::BTreeMap;
 
 use aws_sdk_ec2::types::{Filter, Tag};
 use kit_graph::{Properties, Value, parse_bytes};
-use kit_model::{Address, ClusterUid, Generation, GuardedCall, ProviderError, ResourceSpec, Spec, Token};
+use kit_model::{
+    Address, ClusterUid, Generation, GuardedCall, ProviderError, ResourceSpec, Spec, Token,
+};
 use machine::AdoptionTarget;
 
 use crate::connection::Connection;
@@ -19,7 +21,8 @@ use crate::subnets::{Declared, declared};
 use crate::tags::{self, ResourceTag, Tags};
 use crate::volumes;
 
-/// EC2 IDs of resources to adopt, by their address in the file. A machine or volume has the address of its member.
+/// EC2 IDs of resources to adopt, by their address in the file. A machine or volume has the address
+/// of its member.
 pub type Adoptions = BTreeMap<Address, String>;
 
 /// Inputs of an adoption.
@@ -35,18 +38,29 @@ pub(crate) struct AdoptionInput<'a> {
 }
 
 fn otherwise(id: &str, has: &str, address: &Address, wants: &str) -> ProviderError {
-    failed("NotAsDescribed", format!("{id} does not match {address}: expected {wants}, found {has}"))
+    failed(
+        "NotAsDescribed",
+        format!("{id} does not match {address}: expected {wants}, found {has}"),
+    )
 }
 
 fn none(id: &str, what: &str) -> ProviderError {
-    failed("NotFound", format!("no {what} {id} in this AWS account and region"))
+    failed(
+        "NotFound",
+        format!("no {what} {id} in this AWS account and region"),
+    )
 }
 
 /// Sends a request and returns the one resource of its answer.
 macro_rules! only {
     ($request:expr, $field:ident, $id:expr, $what:literal) => {
         match $request.send().await.map_err(|error| Failure::of(&error)) {
-            Ok(answer) => answer.$field.unwrap_or_default().into_iter().next().ok_or_else(|| none($id, $what))?,
+            Ok(answer) => answer
+                .$field
+                .unwrap_or_default()
+                .into_iter()
+                .next()
+                .ok_or_else(|| none($id, $what))?,
             Err(failure) if failure.is_not_found() => return Err(none($id, $what)),
             Err(failure) => return Err(failure.into_provider()),
         }
@@ -59,8 +73,17 @@ const INSTANCE: &str = "i-";
 
 impl<'s> AdoptionInput<'s> {
     /// Checks that the resource `id` matches `address`, and describes it for the operator.
-    pub(crate) async fn observe(&self, address: &'s Address, id: &str) -> Result<String, ProviderError> {
-        if let Some(resource) = self.spec.resources.iter().find(|resource| resource.address == *address) {
+    pub(crate) async fn observe(
+        &self,
+        address: &'s Address,
+        id: &str,
+    ) -> Result<String, ProviderError> {
+        if let Some(resource) = self
+            .spec
+            .resources
+            .iter()
+            .find(|resource| resource.address == *address)
+        {
             return self.check_resource(resource, id).await;
         }
         let place = self.require_target(address)?;
@@ -69,16 +92,28 @@ impl<'s> AdoptionInput<'s> {
         }
         match place.volume {
             Some(fields) => self.check_volume(&place, fields, id, None).await,
-            None => Err(failed("NoSuchAddress", format!("{address} has no volume in the file"))),
+            None => Err(failed(
+                "NoSuchAddress",
+                format!("{address} has no volume in the file"),
+            )),
         }
     }
 
     fn require_target(&self, address: &'s Address) -> Result<AdoptionTarget<'s>, ProviderError> {
-        let none = || failed("NoSuchAddress", format!("the file has no resource, member or slot {address}"));
+        let none = || {
+            failed(
+                "NoSuchAddress",
+                format!("the file has no resource, member or slot {address}"),
+            )
+        };
         self.find_target(address).ok_or_else(none)
     }
 
-    async fn check_resource(&self, resource: &ResourceSpec, id: &str) -> Result<String, ProviderError> {
+    async fn check_resource(
+        &self,
+        resource: &ResourceSpec,
+        id: &str,
+    ) -> Result<String, ProviderError> {
         let (address, fields) = (&resource.address, &resource.instance.properties);
         let ec2 = &self.connection.reader;
         let cidr = text(fields, "cidr").unwrap_or_default();
@@ -112,18 +147,25 @@ impl<'s> AdoptionInput<'s> {
                 let request = ec2.describe_internet_gateways().internet_gateway_ids(id);
                 let gateway = only!(request, internet_gateways, id, "internet gateway");
                 self.is_free(id, address, gateway.tags())?;
-                let vpc = gateway.attachments().first().and_then(|attachment| attachment.vpc_id()).unwrap_or("no VPC");
+                let vpc = gateway
+                    .attachments()
+                    .first()
+                    .and_then(|attachment| attachment.vpc_id())
+                    .unwrap_or("no VPC");
                 self.check_vpc(id, vpc, address, fields)?;
                 Ok(format!("internet gateway of {vpc}"))
             }
             other => Err(failed(
                 "NotAdopted",
-                format!("{address}: cannot adopt {other}, only a VPC, subnet, internet gateway, volume or instance"),
+                format!(
+                    "{address}: cannot adopt {other}, only a VPC, subnet, internet gateway, volume or instance"
+                ),
             )),
         }
     }
 
-    /// Checks that a volume matches its member, and describes it. It may be attached to `along`, the machine that is adopted with it.
+    /// Checks that a volume matches its member, and describes it. It may be attached to `along`,
+    /// the machine that is adopted with it.
     async fn check_volume(
         &self,
         place: &AdoptionTarget<'_>,
@@ -132,23 +174,44 @@ impl<'s> AdoptionInput<'s> {
         along: Option<&str>,
     ) -> Result<String, ProviderError> {
         let address = place.address;
-        let volume = only!(self.connection.reader.describe_volumes().volume_ids(id), volumes, id, "volume");
+        let volume = only!(
+            self.connection.reader.describe_volumes().volume_ids(id),
+            volumes,
+            id,
+            "volume"
+        );
         self.is_free(id, address, volume.tags())?;
         if let Some(uid) = self.uid {
             let own = volumes::of_member(self.connection, uid, address).await;
             let own = own.map_err(|outcome| failed("NoAnswer", format!("{outcome:?}")))?;
             if let Some(own) = own.filter(|own| own.id.as_str() != id) {
-                return Err(failed("AlreadyExists", format!("{address} already has volume {}", own.id)));
+                return Err(failed(
+                    "AlreadyExists",
+                    format!("{address} already has volume {}", own.id),
+                ));
             }
         }
-        let mut holders = volume.attachments().iter().filter_map(|attachment| attachment.instance_id());
+        let mut holders = volume
+            .attachments()
+            .iter()
+            .filter_map(|attachment| attachment.instance_id());
         if let Some(holder) = holders.find(|holder| Some(*holder) != along) {
-            return Err(failed("VolumeInUse", format!("volume {id} is attached to {holder}; detach it first")));
+            return Err(failed(
+                "VolumeInUse",
+                format!("volume {id} is attached to {holder}; detach it first"),
+            ));
         }
         let has = volume.size().unwrap_or_default();
-        let wants = text(fields, "size").and_then(|size| parse_bytes(size).ok()).map_or(0, volumes::gib_of);
+        let wants = text(fields, "size")
+            .and_then(|size| parse_bytes(size).ok())
+            .map_or(0, volumes::gib_of);
         if i64::from(has) != i64::from(wants) {
-            return Err(otherwise(id, &format!("{has}GiB"), address, &format!("{wants}GiB")));
+            return Err(otherwise(
+                id,
+                &format!("{has}GiB"),
+                address,
+                &format!("{wants}GiB"),
+            ));
         }
         let zone = volume.availability_zone().unwrap_or_default();
         match self.zone_of(place).await? {
@@ -163,7 +226,8 @@ impl<'s> AdoptionInput<'s> {
         }
     }
 
-    /// Returns the availability zone of a member's machine: that of its subnet if it exists, or else the one in the file.
+    /// Returns the availability zone of a member's machine: that of its subnet if it exists, or
+    /// else the one in the file.
     async fn zone_of(&self, place: &AdoptionTarget<'_>) -> Result<Option<String>, ProviderError> {
         let id = match declared(self.spec, &place.machine.properties, place.ip) {
             None => return Ok(None),
@@ -173,33 +237,60 @@ impl<'s> AdoptionInput<'s> {
                 None => return Ok(text(&subnet.instance.properties, "zone").map(str::to_owned)),
             },
         };
-        let subnet = only!(self.connection.reader.describe_subnets().subnet_ids(id), subnets, id, "subnet");
+        let subnet = only!(
+            self.connection.reader.describe_subnets().subnet_ids(id),
+            subnets,
+            id,
+            "subnet"
+        );
         Ok(subnet.availability_zone)
     }
 
     fn id_of(&self, address: &Address) -> Option<&str> {
-        self.wanted.get(address).or_else(|| self.known.get(address)).map(String::as_str)
+        self.wanted
+            .get(address)
+            .or_else(|| self.known.get(address))
+            .map(String::as_str)
     }
 
     /// Checks that a resource is in the VPC of the file.
-    fn check_vpc(&self, id: &str, vpc: &str, address: &Address, fields: &Properties) -> Result<(), ProviderError> {
-        let Some(Value::Ref(described)) = fields.get("vpc") else { return Ok(()) };
+    fn check_vpc(
+        &self,
+        id: &str,
+        vpc: &str,
+        address: &Address,
+        fields: &Properties,
+    ) -> Result<(), ProviderError> {
+        let Some(Value::Ref(described)) = fields.get("vpc") else {
+            return Ok(());
+        };
         let described = Address::from(described.as_str());
         match self.id_of(&described) {
             Some(actual) if actual == vpc => Ok(()),
             Some(actual) => Err(otherwise(id, vpc, address, actual)),
-            None => {
-                Err(failed("NotAsDescribed", format!("{id} belongs to {vpc}: adopt that, too, with {described}={vpc}")))
-            }
+            None => Err(failed(
+                "NotAsDescribed",
+                format!("{id} belongs to {vpc}: adopt that, too, with {described}={vpc}"),
+            )),
         }
     }
 
     /// Checks that the internet gateway of an adopted VPC is adopted, too. A VPC has at most one.
     async fn gateway_comes_along(&self, address: &Address, vpc: &str) -> Result<(), ProviderError> {
         let attached = filter("attachment.vpc-id", [vpc.to_owned()]);
-        let response = self.connection.reader.describe_internet_gateways().filters(attached).send().await;
+        let response = self
+            .connection
+            .reader
+            .describe_internet_gateways()
+            .filters(attached)
+            .send()
+            .await;
         let answer = response.map_err(|error| Failure::of(&error).into_provider())?;
-        let Some(gateway) = answer.internet_gateways().iter().find_map(|gateway| gateway.internet_gateway_id()) else {
+        let Some(gateway) = answer
+            .internet_gateways()
+            .iter()
+            .find_map(|gateway| gateway.internet_gateway_id())
+        else {
             return Ok(());
         };
         let described = self.spec.resources.iter().find(|resource| {
@@ -209,7 +300,10 @@ impl<'s> AdoptionInput<'s> {
         match described {
             Some(described) if self.id_of(&described.address) != Some(gateway) => Err(failed(
                 "NotAsDescribed",
-                format!("{vpc} already has an internet gateway: adopt that, too, with {}={gateway}", described.address),
+                format!(
+                    "{vpc} already has an internet gateway: adopt that, too, with {}={gateway}",
+                    described.address
+                ),
             )),
             _ => Ok(()),
         }
@@ -218,9 +312,19 @@ impl<'s> AdoptionInput<'s> {
     /// Checks that a subnet has no other route table. Kit associates the one of the file.
     async fn follows_no_table(&self, subnet: &str) -> Result<(), ProviderError> {
         let by_subnet: Filter = filter("association.subnet-id", [subnet.to_owned()]);
-        let response = self.connection.reader.describe_route_tables().filters(by_subnet).send().await;
+        let response = self
+            .connection
+            .reader
+            .describe_route_tables()
+            .filters(by_subnet)
+            .send()
+            .await;
         let tables = response.map_err(|error| Failure::of(&error).into_provider())?;
-        match tables.route_tables().iter().find(|table| !self.is_ours(table.tags())) {
+        match tables
+            .route_tables()
+            .iter()
+            .find(|table| !self.is_ours(table.tags()))
+        {
             None => Ok(()),
             Some(table) => Err(failed(
                 "NotAsDescribed",
@@ -233,18 +337,25 @@ impl<'s> AdoptionInput<'s> {
     }
 
     fn is_ours(&self, tags: &[Tag]) -> bool {
-        tags::by_name(tags).get(tags::CLUSTER).is_some_and(|cluster| cluster == self.cluster)
+        tags::by_name(tags)
+            .get(tags::CLUSTER)
+            .is_some_and(|cluster| cluster == self.cluster)
     }
 
-    /// Refuses a resource that already belongs to a cluster, unless it has the same address in this one.
+    /// Refuses a resource that already belongs to a cluster, unless it has the same address in this
+    /// one.
     fn is_free(&self, id: &str, address: &Address, tags: &[Tag]) -> Result<(), ProviderError> {
         let tags: Tags = tags::by_name(tags);
         match (tags.get(tags::CLUSTER), tags.get(tags::ADDRESS)) {
             (None, _) => Ok(()),
             (Some(cluster), Some(at)) if cluster == self.cluster && at == address.as_str() => {
                 // Created by Kit, or a volume that already had the state of a node.
-                let was_created = tags.contains_key(tags::READY) && !tags.contains_key(tags::ADOPTED);
-                if was_created || tags.contains_key(tags::FORMED) || tags.contains_key(tags::RETIRED) {
+                let was_created =
+                    tags.contains_key(tags::READY) && !tags.contains_key(tags::ADOPTED);
+                if was_created
+                    || tags.contains_key(tags::FORMED)
+                    || tags.contains_key(tags::RETIRED)
+                {
                     return Err(failed(
                         "AdoptedAlready",
                         format!("{id} already belongs to the cluster as {at}: do not adopt it"),
@@ -254,21 +365,44 @@ impl<'s> AdoptionInput<'s> {
             }
             (Some(cluster), at) => {
                 let at = at.map_or(String::new(), |at| format!(" as {at}"));
-                Err(failed("AdoptedAlready", format!("{id} already belongs to the cluster {cluster}{at}")))
+                Err(failed(
+                    "AdoptedAlready",
+                    format!("{id} already belongs to the cluster {cluster}{at}"),
+                ))
             }
         }
     }
 
     /// Adopts a resource: adds the tags of the cluster.
-    pub(crate) async fn adopt(&self, uid: &ClusterUid, address: &'s Address, id: &str) -> Result<(), ProviderError> {
-        if let Some(resource) = self.spec.resources.iter().find(|resource| resource.address == *address) {
+    pub(crate) async fn adopt(
+        &self,
+        uid: &ClusterUid,
+        address: &'s Address,
+        id: &str,
+    ) -> Result<(), ProviderError> {
+        if let Some(resource) = self
+            .spec
+            .resources
+            .iter()
+            .find(|resource| resource.address == *address)
+        {
             let token = Token::of_generation(uid, address, Generation(0));
-            let mark = ResourceTag { address: address.clone(), content: resource.content.clone(), token };
-            let value = mark
-                .value(uid)
-                .ok_or_else(|| failed("AddressTooLong", format!("address {address} is too long for an EC2 tag")))?;
+            let mark = ResourceTag {
+                address: address.clone(),
+                content: resource.content.clone(),
+                token,
+            };
+            let value = mark.value(uid).ok_or_else(|| {
+                failed(
+                    "AddressTooLong",
+                    format!("address {address} is too long for an EC2 tag"),
+                )
+            })?;
             let mut ownership = tags::of_part(self.cluster, address);
-            ownership.extend([tags::tag(tags::RESOURCE, value), tags::tag(tags::READY, uid.as_str())]);
+            ownership.extend([
+                tags::tag(tags::RESOURCE, value),
+                tags::tag(tags::READY, uid.as_str()),
+            ]);
             ownership.push(tags::tag(tags::ADOPTED, uid.as_str()));
             return self.mark(id, ownership).await;
         }
@@ -281,11 +415,19 @@ impl<'s> AdoptionInput<'s> {
         // The volume first: a machine of the cluster without a volume would get a new one.
         if let (Some(volume), Some(fields)) = (volume, place.volume) {
             let token = Token::of_volume(uid, address, Generation(0));
-            let (ownership, request) = volumes::ownership(uid, address, Generation(0), fields, &token);
-            self.mark(&volume, tags::of_ownership(self.cluster, &ownership, &request)).await?;
+            let (ownership, request) =
+                volumes::ownership(uid, address, Generation(0), fields, &token);
+            self.mark(
+                &volume,
+                tags::of_ownership(self.cluster, &ownership, &request),
+            )
+            .await?;
         }
         match machine {
-            Some(machine) => self.mark(machine, self.ownership_of_machine(uid, &place)).await,
+            Some(machine) => {
+                self.mark(machine, self.ownership_of_machine(uid, &place))
+                    .await
+            }
             None => Ok(()),
         }
     }
@@ -293,16 +435,32 @@ impl<'s> AdoptionInput<'s> {
     /// Adds tags in one call. Tags that exist with the same value are not written again.
     async fn mark(&self, id: &str, mut ownership: Vec<Tag>) -> Result<(), ProviderError> {
         let of_it = filter("resource-id", [id.to_owned()]);
-        let response = self.connection.reader.describe_tags().filters(of_it).send().await;
+        let response = self
+            .connection
+            .reader
+            .describe_tags()
+            .filters(of_it)
+            .send()
+            .await;
         let answer = response.map_err(|error| Failure::of(&error).into_provider())?;
-        let is_set =
-            |mark: &Tag| answer.tags().iter().any(|tag| tag.key() == mark.key() && tag.value() == mark.value());
+        let is_set = |mark: &Tag| {
+            answer
+                .tags()
+                .iter()
+                .any(|tag| tag.key() == mark.key() && tag.value() == mark.value())
+        };
         // The name stays.
         ownership.retain(|mark| mark.key() != Some(tags::NAME) && !is_set(mark));
         if ownership.is_empty() {
             return Ok(());
         }
-        let create = self.connection.writer.create_tags().resources(id).set_tags(Some(ownership)).send();
+        let create = self
+            .connection
+            .writer
+            .create_tags()
+            .resources(id)
+            .set_tags(Some(ownership))
+            .send();
         let sent = send_request(&mut GuardedCall::by(&|| Ok(())), create).await;
         let sent = sent.map_err(|outcome| failed("NotSent", format!("{outcome:?}")))?;
         sent.map(|_| ()).map_err(Failure::into_provider)
@@ -313,9 +471,23 @@ impl Connection {
     /// Removes the tags of the cluster from an adopted resource.
     pub(crate) async fn let_go(&self, id: &str) -> Result<(), ProviderError> {
         // All in one call: the right to remove tags depends on one of them.
-        let names = [tags::CLUSTER, tags::ADDRESS, tags::READY, tags::ADOPTED, tags::RESOURCE];
-        let ownership = names.iter().map(|name| Tag::builder().key(*name).build()).collect();
-        let delete = self.writer.delete_tags().resources(id).set_tags(Some(ownership)).send();
+        let names = [
+            tags::CLUSTER,
+            tags::ADDRESS,
+            tags::READY,
+            tags::ADOPTED,
+            tags::RESOURCE,
+        ];
+        let ownership = names
+            .iter()
+            .map(|name| Tag::builder().key(*name).build())
+            .collect();
+        let delete = self
+            .writer
+            .delete_tags()
+            .resources(id)
+            .set_tags(Some(ownership))
+            .send();
         let sent = send_request(&mut GuardedCall::by(&|| Ok(())), delete).await;
         match sent.map_err(|outcome| failed("NotSent", format!("{outcome:?}")))? {
             Ok(_) => Ok(()),

@@ -1,11 +1,13 @@
-//! CloudFormation template that creates a cluster as `kitc apply` does: the IAM role, the network, the volumes of the managers, and the first
-//! manager. All resources have Kit's tags, so that the managers recognise them and create nothing twice.
+//! CloudFormation template that creates a cluster as `kitc apply` does: the IAM role, the network,
+//! the volumes of the managers, and the first manager. All resources have Kit's tags, so that the
+//! managers recognise them and create nothing twice.
 
 use std::net::IpAddr;
 
 use kit_graph::{Graph, Properties, Value as Field, parse_bytes};
 use kit_model::{
-    Address, BootDisk, BootDocument, ClusterUid, ContentHash, Generation, MachineRequest, OwnershipTags, Spec, Token,
+    Address, BootDisk, BootDocument, ClusterUid, ContentHash, Generation, MachineRequest,
+    OwnershipTags, Spec, Token,
 };
 use serde_json::{Map, Value, json};
 
@@ -18,8 +20,8 @@ use crate::tags::{self, ResourceTag};
 use crate::userdata::{MAX_BYTES, Program, UserData};
 use crate::{cluster_claim, policy, volumes};
 
-/// Placeholder in the user data for the serial number of the first manager's disk, which only CloudFormation knows. It is as long as a real
-/// one.
+/// Placeholder in the user data for the serial number of the first manager's disk, which only
+/// CloudFormation knows. It is as long as a real one.
 const SERIAL: &str = "@SERIAL-OF-THE-DISK@";
 
 /// Maximum length of a parameter's value: that of the name of a key pair.
@@ -58,17 +60,37 @@ impl Stack<'_> {
         for resource in &self.spec.resources {
             let properties = &resource.instance.properties;
             let (address, content) = (&resource.address, &resource.content);
-            self.resource(&resource.instance.kind, address, properties, content, &mut resources)?;
+            self.resource(
+                &resource.instance.kind,
+                address,
+                properties,
+                content,
+                &mut resources,
+            )?;
         }
-        let leaders = self.spec.manager_group().map(|group| group.members.clone()).unwrap_or_default();
+        let leaders = self
+            .spec
+            .manager_group()
+            .map(|group| group.members.clone())
+            .unwrap_or_default();
         for address in &leaders {
             self.volume(address, &mut resources)?;
         }
         self.seed(&mut resources)?;
-        if let Some(taken) = self.parameters.iter().find(|parameter| resources.contains_key(&parameter.id)) {
-            return Err(format!("a parameter and a resource are both named {} in the template: rename one", taken.id));
+        if let Some(taken) = self
+            .parameters
+            .iter()
+            .find(|parameter| resources.contains_key(&parameter.id))
+        {
+            return Err(format!(
+                "a parameter and a resource are both named {} in the template: rename one",
+                taken.id
+            ));
         }
-        let parameters = self.parameters.iter().map(|it| (it.id.clone(), it.definition.clone()));
+        let parameters = self
+            .parameters
+            .iter()
+            .map(|it| (it.id.clone(), it.definition.clone()));
         Ok(json!({
             "AWSTemplateFormatVersion": "2010-09-09",
             "Description": format!(
@@ -92,10 +114,20 @@ impl Stack<'_> {
     /// Returns a field of the first manager's machine: a reference to its parameter, or the value.
     fn seed_field(&self, field: &str) -> Option<Value> {
         let groups = &self.graph.groups;
-        let number = groups.iter().position(|group| group.name == self.seed.address.group())?;
-        let is_own = groups[number].members().first()?.machine.contains_key(field);
+        let number = groups
+            .iter()
+            .position(|group| group.name == self.seed.address.group())?;
+        let is_own = groups[number]
+            .members()
+            .first()?
+            .machine
+            .contains_key(field);
         let pointer = format!("/groups/{number}/machine/properties/{field}");
-        match self.parameters.iter().find(|parameter| !is_own && parameter.binding.0.contains_key(&pointer)) {
+        match self
+            .parameters
+            .iter()
+            .find(|parameter| !is_own && parameter.binding.0.contains_key(&pointer))
+        {
             Some(parameter) => Some(parameter.reference()),
             None => Some(self.seed.machine.properties.get(field)?.as_str()?.into()),
         }
@@ -104,28 +136,55 @@ impl Stack<'_> {
     /// Returns the managers' policy, which also allows the instance types in parameters.
     fn policy(&self) -> Value {
         let mut policy = policy::of_managers(self.spec);
-        let is_type = |it: &&StackParameter| it.binding.0.keys().any(|pointer| pointer.ends_with("/properties/type"));
+        let is_type = |it: &&StackParameter| {
+            it.binding
+                .0
+                .keys()
+                .any(|pointer| pointer.ends_with("/properties/type"))
+        };
         for statement in policy["Statement"].as_array_mut().into_iter().flatten() {
-            if let Some(Value::Array(types)) = statement.pointer_mut("/Condition/StringEquals/ec2:InstanceType") {
-                types.extend(self.parameters.iter().filter(is_type).map(StackParameter::reference));
+            if let Some(Value::Array(types)) =
+                statement.pointer_mut("/Condition/StringEquals/ec2:InstanceType")
+            {
+                types.extend(
+                    self.parameters
+                        .iter()
+                        .filter(is_type)
+                        .map(StackParameter::reference),
+                );
             }
         }
         policy
     }
 
-    /// Returns the user data with the values that only CloudFormation knows: the parameters, and the serial number of `volume`.
+    /// Returns the user data with the values that only CloudFormation knows: the parameters, and
+    /// the serial number of `volume`.
     fn user_data(&self, script: &str, volume: &str) -> Result<Value, String> {
-        let too_large =
-            || "the user data of the first manager is too large for a template; use `kitc apply`".to_owned();
+        let too_large = || {
+            "the user data of the first manager is too large for a template; use `kitc apply`"
+                .to_owned()
+        };
         let (before, after) = script.split_once(SERIAL).ok_or_else(too_large)?;
         let (prelude, document) = before.rsplit_once("kit_file ").ok_or_else(too_large)?;
         let mut parts = vec![format!("{prelude}kit_file \"$KIT_DIR/parameters\" <<'{END}'").into()];
         for parameter in self.parameters {
-            parts.extend([format!("\n{}\n", json!(parameter.binding)).into(), parameter.reference()]);
+            parts.extend([
+                format!("\n{}\n", json!(parameter.binding)).into(),
+                parameter.reference(),
+            ]);
         }
         let serial = json!({ "Fn::Join": ["", { "Fn::Split": ["-", { "Ref": volume }] }] });
-        parts.extend([format!("\n{END}\nkit_file {document}").into(), serial, after.into()]);
-        if parts.iter().map(|part: &Value| part.as_str().map_or(MAX_VALUE_BYTES, str::len)).sum::<usize>() > MAX_BYTES {
+        parts.extend([
+            format!("\n{END}\nkit_file {document}").into(),
+            serial,
+            after.into(),
+        ]);
+        if parts
+            .iter()
+            .map(|part: &Value| part.as_str().map_or(MAX_VALUE_BYTES, str::len))
+            .sum::<usize>()
+            > MAX_BYTES
+        {
             return Err(too_large());
         }
         Ok(json!({ "Fn::Base64": { "Fn::Join": ["", parts] } }))
@@ -150,7 +209,10 @@ impl Stack<'_> {
         }
         resources.insert("Role".to_owned(), retained("AWS::IAM::Role", role));
         let profile = json!({ "InstanceProfileName": name, "Roles": [{ "Ref": "Role" }] });
-        resources.insert("Profile".to_owned(), retained("AWS::IAM::InstanceProfile", profile));
+        resources.insert(
+            "Profile".to_owned(),
+            retained("AWS::IAM::InstanceProfile", profile),
+        );
     }
 
     fn resource(
@@ -167,17 +229,29 @@ impl Stack<'_> {
             content: content.clone(),
             token: Token::of_generation(self.uid, address, Generation(0)),
         };
-        let value = mark.value(self.uid).ok_or_else(|| format!("address {address} is too long for an EC2 tag"))?;
+        let value = mark
+            .value(self.uid)
+            .ok_or_else(|| format!("address {address} is too long for an EC2 tag"))?;
         let mut tags: Vec<Value> = pairs(&tags::of_resource(self.cluster(), address, fields));
-        tags.extend([pair(tags::RESOURCE, &value), pair(tags::READY, self.uid.as_str())]);
+        tags.extend([
+            pair(tags::RESOURCE, &value),
+            pair(tags::READY, self.uid.as_str()),
+        ]);
         let text = |name: &str| fields.get(name).and_then(Field::as_str).unwrap_or_default();
         let vpc = || reference(fields.get("vpc"));
         match kind {
             "aws.Vpc" => {
-                resources.insert(id, of_type("AWS::EC2::VPC", json!({ "CidrBlock": text("cidr"), "Tags": tags })));
+                resources.insert(
+                    id,
+                    of_type(
+                        "AWS::EC2::VPC",
+                        json!({ "CidrBlock": text("cidr"), "Tags": tags }),
+                    ),
+                );
             }
             "aws.Subnet" => {
-                let mut subnet = json!({ "VpcId": vpc()?, "CidrBlock": text("cidr"), "Tags": tags });
+                let mut subnet =
+                    json!({ "VpcId": vpc()?, "CidrBlock": text("cidr"), "Tags": tags });
                 if !text("zone").is_empty() {
                     subnet["AvailabilityZone"] = text("zone").into();
                 }
@@ -185,19 +259,28 @@ impl Stack<'_> {
             }
             "aws.InternetGateway" => {
                 let to = json!({ "VpcId": vpc()?, "InternetGatewayId": { "Ref": id } });
-                resources.insert(format!("{id}Attached"), of_type("AWS::EC2::VPCGatewayAttachment", to));
-                resources.insert(id, of_type("AWS::EC2::InternetGateway", json!({ "Tags": tags })));
+                resources.insert(
+                    format!("{id}Attached"),
+                    of_type("AWS::EC2::VPCGatewayAttachment", to),
+                );
+                resources.insert(
+                    id,
+                    of_type("AWS::EC2::InternetGateway", json!({ "Tags": tags })),
+                );
             }
             "aws.RouteTable" => {
                 for (number, route) in list(fields.get("routes")).iter().enumerate() {
                     let to = route.get("to").and_then(Field::as_str).unwrap_or_default();
-                    let mut route_properties = json!({ "RouteTableId": { "Ref": id }, "DestinationCidrBlock": to });
+                    let mut route_properties =
+                        json!({ "RouteTableId": { "Ref": id }, "DestinationCidrBlock": to });
                     let mut needs = None;
                     if let nat @ Some(Field::Ref(_)) = route.get("nat") {
                         route_properties["NatGatewayId"] = reference(nat)?;
                     } else {
                         let gateway = reference(route.get("through"))?;
-                        needs = gateway["Ref"].as_str().map(|gateway| format!("{gateway}Attached"));
+                        needs = gateway["Ref"]
+                            .as_str()
+                            .map(|gateway| format!("{gateway}Attached"));
                         route_properties["GatewayId"] = gateway;
                     }
                     let mut route_properties = of_type("AWS::EC2::Route", route_properties);
@@ -211,13 +294,20 @@ impl Stack<'_> {
                     let name = format!("{id}Subnet{number}");
                     resources.insert(name, of_type("AWS::EC2::SubnetRouteTableAssociation", to));
                 }
-                resources.insert(id, of_type("AWS::EC2::RouteTable", json!({ "VpcId": vpc()?, "Tags": tags })));
+                resources.insert(
+                    id,
+                    of_type(
+                        "AWS::EC2::RouteTable",
+                        json!({ "VpcId": vpc()?, "Tags": tags }),
+                    ),
+                );
             }
             "aws.NatGateway" => {
                 let gateway = reference(fields.get("gateway"))?;
                 let nat = json!({ "AvailabilityMode": "regional", "VpcId": vpc()?, "Tags": tags });
                 let mut nat = of_type("AWS::EC2::NatGateway", nat);
-                nat["DependsOn"] = format!("{}Attached", gateway["Ref"].as_str().unwrap_or_default()).into();
+                nat["DependsOn"] =
+                    format!("{}Attached", gateway["Ref"].as_str().unwrap_or_default()).into();
                 resources.insert(id, nat);
             }
             "aws.SecurityGroup" => self.firewall(&id, address, fields, tags, resources)?,
@@ -235,7 +325,11 @@ impl Stack<'_> {
                 resources.insert(format!("{id}ElasticIp"), association);
                 resources.insert(id, retained("AWS::EC2::NetworkInterface", interface));
             }
-            other => return Err(format!("a template cannot have a resource of type {other}; use `kitc apply`")),
+            other => {
+                return Err(format!(
+                    "a template cannot have a resource of type {other}; use `kitc apply`"
+                ));
+            }
         }
         Ok(())
     }
@@ -252,14 +346,21 @@ impl Stack<'_> {
             let mut inside = rule_of(rule);
             inside["GroupId"] = json!({ "Fn::GetAtt": [id, "GroupId"] });
             inside["SourceSecurityGroupId"] = json!({ "Fn::GetAtt": [id, "GroupId"] });
-            resources.insert(format!("{id}Inside{number}"), of_type("AWS::EC2::SecurityGroupIngress", inside));
+            resources.insert(
+                format!("{id}Inside{number}"),
+                of_type("AWS::EC2::SecurityGroupIngress", inside),
+            );
         }
         let allow: Vec<Value> = list(fields.get("allow"))
             .iter()
             .map(|rule| {
                 let mut allowed = rule_of(rule);
                 let from = rule.get("from").and_then(Field::as_str).unwrap_or_default();
-                allowed[if from.contains(':') { "CidrIpv6" } else { "CidrIp" }] = from.into();
+                allowed[if from.contains(':') {
+                    "CidrIpv6"
+                } else {
+                    "CidrIp"
+                }] = from.into();
                 allowed
             })
             .collect();
@@ -294,21 +395,33 @@ impl Stack<'_> {
     fn subnet(&self, fields: &Properties, ip: Option<IpAddr>) -> Result<Value, String> {
         match declared(self.spec, fields, ip) {
             Some(Declared::Existing(id)) => Ok(id.into()),
-            Some(Declared::Created(subnet)) => Ok(json!({ "Ref": logical(subnet.address.as_str()) })),
+            Some(Declared::Created(subnet)) => {
+                Ok(json!({ "Ref": logical(subnet.address.as_str()) }))
+            }
             None => Err("a machine has no subnet".to_owned()),
         }
     }
 
     fn volume(&self, address: &Address, resources: &mut Resources) -> Result<(), String> {
-        let Some(member) = self.spec.members.get(address) else { return Ok(()) };
-        let Some(fields) = &member.volume else { return Ok(()) };
+        let Some(member) = self.spec.members.get(address) else {
+            return Ok(());
+        };
+        let Some(fields) = &member.volume else {
+            return Ok(());
+        };
         let token = Token::of_volume(self.uid, address, Generation(0));
-        let (ownership, request) = volumes::ownership(self.uid, address, Generation(0), fields, &token);
+        let (ownership, request) =
+            volumes::ownership(self.uid, address, Generation(0), fields, &token);
         let subnet = self.subnet(&member.machine.properties, member.ip)?;
         if !subnet.is_object() {
-            return Err("a template cannot have volumes in an existing subnet; use `kitc apply`".to_owned());
+            return Err(
+                "a template cannot have volumes in an existing subnet; use `kitc apply`".to_owned(),
+            );
         }
-        let bytes = fields.get("size").and_then(Field::as_str).and_then(|size| parse_bytes(size).ok());
+        let bytes = fields
+            .get("size")
+            .and_then(Field::as_str)
+            .and_then(|size| parse_bytes(size).ok());
         let mut volume = json!({
             "AvailabilityZone": { "Fn::GetAtt": [subnet["Ref"], "AvailabilityZone"] },
             "Size": volumes::gib_of(bytes.ok_or_else(|| format!("the volume of {address} has no valid size"))?),
@@ -316,14 +429,21 @@ impl Stack<'_> {
             "Encrypted": !matches!(fields.get("encrypted"), Some(Field::Bool(false))),
             "Tags": pairs(&tags::of_ownership(self.cluster(), &ownership, &request)),
         });
-        for (name, field) in [("Iops", "iops"), ("Throughput", "throughput"), ("KmsKeyId", "kms_key")] {
+        for (name, field) in [
+            ("Iops", "iops"),
+            ("Throughput", "throughput"),
+            ("KmsKeyId", "kms_key"),
+        ] {
             match fields.get(field) {
                 Some(Field::Int(number)) => volume[name] = (*number).into(),
                 Some(Field::String(text)) => volume[name] = text.as_str().into(),
                 _ => {}
             }
         }
-        resources.insert(format!("{}Volume", logical(address.as_str())), retained("AWS::EC2::Volume", volume));
+        resources.insert(
+            format!("{}Volume", logical(address.as_str())),
+            retained("AWS::EC2::Volume", volume),
+        );
         Ok(())
     }
 
@@ -334,12 +454,27 @@ impl Stack<'_> {
             return Err("a template cannot describe the root disk; use `kitc apply`".to_owned());
         }
         let volume = format!("{}Volume", logical(request.address.as_str()));
-        let size = self.spec.members.get(&request.address).and_then(|member| member.volume.as_ref());
-        let size = size.and_then(|volume| volume.get("size")).and_then(Field::as_str);
-        let bytes = size.and_then(|size| parse_bytes(size).ok()).map(|bytes| u64::from(volumes::gib_of(bytes)) << 30);
-        let disk =
-            BootDisk { serial: SERIAL.to_owned(), device: Some(volumes::DEVICE.to_owned()), bytes, is_new: true };
-        let boot = BootDocument { disk: Some(disk), ..request.boot.clone() };
+        let size = self
+            .spec
+            .members
+            .get(&request.address)
+            .and_then(|member| member.volume.as_ref());
+        let size = size
+            .and_then(|volume| volume.get("size"))
+            .and_then(Field::as_str);
+        let bytes = size
+            .and_then(|size| parse_bytes(size).ok())
+            .map(|bytes| u64::from(volumes::gib_of(bytes)) << 30);
+        let disk = BootDisk {
+            serial: SERIAL.to_owned(),
+            device: Some(volumes::DEVICE.to_owned()),
+            bytes,
+            is_new: true,
+        };
+        let boot = BootDocument {
+            disk: Some(disk),
+            ..request.boot.clone()
+        };
         let setup = match fields.get("setup") {
             Some(Field::Script(script)) => {
                 if let Some(secret) = script.secrets().first() {
@@ -347,13 +482,21 @@ impl Stack<'_> {
                         "the setup script reads the secret {secret}, which a template cannot have; use `kitc apply`"
                     ));
                 }
-                Some(script.resolve(&|_| None).map_err(|why| format!("setup script: {why}"))?)
+                Some(
+                    script
+                        .resolve(&|_| None)
+                        .map_err(|why| format!("setup script: {why}"))?,
+                )
             }
             _ => None,
         };
         let program = Program::of(&request.machine, self.release)?;
         // The origins of values would take half of the user data.
-        let revision = Graph { provenance: [].into(), ..self.graph.clone() }.to_canonical_bytes();
+        let revision = Graph {
+            provenance: [].into(),
+            ..self.graph.clone()
+        }
+        .to_canonical_bytes();
         let data = UserData {
             boot: &boot,
             managers: &[],
@@ -392,9 +535,11 @@ impl Stack<'_> {
             resource["DependsOn"] = internet_dependencies.into();
         }
         resources.insert("Seed".to_owned(), resource);
-        let attached =
-            json!({ "Device": volumes::DEVICE, "InstanceId": { "Ref": "Seed" }, "VolumeId": { "Ref": volume } });
-        resources.insert("SeedVolumeAttached".to_owned(), of_type("AWS::EC2::VolumeAttachment", attached));
+        let attached = json!({ "Device": volumes::DEVICE, "InstanceId": { "Ref": "Seed" }, "VolumeId": { "Ref": volume } });
+        resources.insert(
+            "SeedVolumeAttached".to_owned(),
+            of_type("AWS::EC2::VolumeAttachment", attached),
+        );
         Ok(())
     }
 }
@@ -411,14 +556,19 @@ fn groups_of(fields: &Properties) -> Result<Vec<Value>, String> {
 
 /// Returns the resources that a machine needs to reach the internet: routes and Elastic IPs.
 fn internet_dependencies(resources: &Resources) -> Vec<String> {
-    resources.keys().filter(|name| name.contains("Route") || name.ends_with("ElasticIp")).cloned().collect()
+    resources
+        .keys()
+        .filter(|name| name.contains("Route") || name.ends_with("ElasticIp"))
+        .cloned()
+        .collect()
 }
 
 fn of_type(kind: &str, properties: Value) -> Value {
     json!({ "Type": kind, "Properties": properties })
 }
 
-/// Returns a resource that CloudFormation keeps when the stack is deleted or the resource would be replaced.
+/// Returns a resource that CloudFormation keeps when the stack is deleted or the resource would be
+/// replaced.
 fn retained(kind: &str, properties: Value) -> Value {
     json!({ "Type": kind, "DeletionPolicy": "Retain", "UpdateReplacePolicy": "Retain", "Properties": properties })
 }
@@ -428,13 +578,27 @@ fn pair(key: &str, value: &str) -> Value {
 }
 
 fn pairs(tags: &[aws_sdk_ec2::types::Tag]) -> Vec<Value> {
-    tags.iter().map(|tag| pair(tag.key().unwrap_or_default(), tag.value().unwrap_or_default())).collect()
+    tags.iter()
+        .map(|tag| {
+            pair(
+                tag.key().unwrap_or_default(),
+                tag.value().unwrap_or_default(),
+            )
+        })
+        .collect()
 }
 
 fn rule_of(rule: &Field) -> Value {
-    match (rule.get("protocol").and_then(Field::as_str).unwrap_or("tcp"), rule.get("port")) {
+    match (
+        rule.get("protocol")
+            .and_then(Field::as_str)
+            .unwrap_or("tcp"),
+        rule.get("port"),
+    ) {
         ("esp", _) => json!({ "IpProtocol": ESP }),
-        (protocol, Some(Field::Int(port))) => json!({ "IpProtocol": protocol, "FromPort": port, "ToPort": port }),
+        (protocol, Some(Field::Int(port))) => {
+            json!({ "IpProtocol": protocol, "FromPort": port, "ToPort": port })
+        }
         (protocol, _) => json!({ "IpProtocol": protocol }),
     }
 }
@@ -456,7 +620,12 @@ pub(crate) fn logical(address: &str) -> String {
         .split(|letter: char| !letter.is_ascii_alphanumeric())
         .map(|word| {
             let mut letters = word.chars();
-            letters.next().map(|first| first.to_ascii_uppercase()).into_iter().chain(letters).collect::<String>()
+            letters
+                .next()
+                .map(|first| first.to_ascii_uppercase())
+                .into_iter()
+                .chain(letters)
+                .collect::<String>()
         })
         .collect()
 }
@@ -465,7 +634,10 @@ pub(crate) fn logical(address: &str) -> String {
 mod tests {
     #[test]
     fn serial_placeholder_has_the_length_of_a_serial() {
-        assert_eq!(super::SERIAL.len(), crate::volumes::serial("vol-0123456789abcdef0").len());
+        assert_eq!(
+            super::SERIAL.len(),
+            crate::volumes::serial("vol-0123456789abcdef0").len()
+        );
     }
 
     #[test]

@@ -1,8 +1,8 @@
-//! The cluster's claim on its name: an IAM role, whose name is unique in the account. Its tags have the cluster's ID and region. It is also
-//! the role of the managers.
+//! The cluster's claim on its name: an IAM role, whose name is unique in the account. Its tags have
+//! the cluster's ID and region. It is also the role of the managers.
 //!
-//! IAM roles belong to the account, but machines are listed for one region. A request from another region would find the cluster without
-//! machines, so the region is checked.
+//! IAM roles belong to the account, but machines are listed for one region. A request from another
+//! region would find the cluster without machines, so the region is checked.
 
 use std::time::Duration;
 
@@ -33,7 +33,11 @@ pub(crate) fn name(cluster: &str) -> String {
     }
     // The hash keeps shortened names unique.
     let hash = ContentHash::of(&[cluster.as_bytes()]);
-    let readable: String = name.chars().map(|letter| if fits(letter) { letter } else { '-' }).take(31).collect();
+    let readable: String = name
+        .chars()
+        .map(|letter| if fits(letter) { letter } else { '-' })
+        .take(31)
+        .collect();
     format!("{readable}-{hash}")
 }
 
@@ -60,13 +64,18 @@ fn unmanaged_role(role: &str, cluster: &str) -> ProviderError {
     ))
 }
 
-/// Adds the command that an administrator can run, if the operator lacks the right for a call to IAM.
+/// Adds the command that an administrator can run, if the operator lacks the right for a call to
+/// IAM.
 fn needs_administrator(error: ProviderError, what: &str) -> ProviderError {
     if error.code != "AccessDenied" {
         return error;
     }
-    let help = format!("an administrator can {what} the managers' role with `kitc aws iam FILE --apply`");
-    ProviderError { message: format!("{}; {help}", error.message), ..error }
+    let help =
+        format!("an administrator can {what} the managers' role with `kitc aws iam FILE --apply`");
+    ProviderError {
+        message: format!("{}; {help}", error.message),
+        ..error
+    }
 }
 
 /// Error for a cluster in another region than `here`, or in an unknown one.
@@ -88,34 +97,46 @@ fn wrong_region(role: &str, cluster: &str, region: Option<&str>, here: &str) -> 
 const ATTEMPTS: u32 = 4;
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// Time until all of IAM shows a new role or instance profile. Source: "Changes that I make are not always immediately visible" in the IAM
-/// User Guide, which gives no limit; Terraform waits this long.
+/// Time until all of IAM shows a new role or instance profile. Source: "Changes that I make are not
+/// always immediately visible" in the IAM User Guide, which gives no limit; Terraform waits this
+/// long.
 const CREATION_DELAY: Duration = Duration::from_secs(120);
 
-/// Time until IAM lets a role be deleted whose policy was just deleted. Shorter, because the conflict is often real.
+/// Time until IAM lets a role be deleted whose policy was just deleted. Shorter, because the
+/// conflict is often real.
 const DELETION_DELAY: Duration = Duration::from_secs(15);
 
 /// Repeats a call while it fails with `stale_code`, for at most `delay`.
-async fn until_consistent<T, F>(stale_code: &str, delay: Duration, call: impl Fn() -> F) -> Result<T, ProviderError>
+async fn until_consistent<T, F>(
+    stale_code: &str,
+    delay: Duration,
+    call: impl Fn() -> F,
+) -> Result<T, ProviderError>
 where
     F: Future<Output = Result<T, ProviderError>>,
 {
     let deadline = Instant::now() + delay;
     loop {
         match call().await {
-            Err(error) if error.code == stale_code && Instant::now() < deadline => sleep(PAUSE).await,
+            Err(error) if error.code == stale_code && Instant::now() < deadline => {
+                sleep(PAUSE).await
+            }
             result => return result,
         }
     }
 }
 
-/// Sends a request to IAM, and repeats it if there is no answer. Names are unique in IAM, so a repetition creates nothing twice.
+/// Sends a request to IAM, and repeats it if there is no answer. Names are unique in IAM, so a
+/// repetition creates nothing twice.
 macro_rules! sent {
     ($request:expr) => {{
         let request = $request;
         let mut attempt = 1;
         loop {
-            match send_request(&mut GuardedCall::by(&always), request.clone().send()).await.map_err(unsent)? {
+            match send_request(&mut GuardedCall::by(&always), request.clone().send())
+                .await
+                .map_err(unsent)?
+            {
                 Err(failure) if failure.may_have_worked() && attempt < ATTEMPTS => {
                     attempt += 1;
                     sleep(PAUSE).await;
@@ -136,11 +157,15 @@ macro_rules! call {
     };
 }
 
-/// Checks that the instance profile `name` has the role of the same name. The managers' machines get the role of the profile.
+/// Checks that the instance profile `name` has the role of the same name. The managers' machines
+/// get the role of the profile.
 fn only_its_own(name: &str, roles: &[Role]) -> Result<(), ProviderError> {
     match roles {
         [role] if role.role_name == name => Ok(()),
-        [] => Err(failed("NotYet", format!("IAM does not show the role of the instance profile {name} yet"))),
+        [] => Err(failed(
+            "NotYet",
+            format!("IAM does not show the role of the instance profile {name} yet"),
+        )),
         [other, ..] => Err(conflict(format!(
             "the instance profile {name} has the role {other} instead of {name}. Remove it: `aws iam \
              remove-role-from-instance-profile --instance-profile-name {name} --role-name {other}`",
@@ -150,15 +175,29 @@ fn only_its_own(name: &str, roles: &[Role]) -> Result<(), ProviderError> {
 }
 
 impl Connection {
-    pub(crate) async fn cluster_claim(&self, cluster: &str) -> Result<Option<ClusterClaim>, ProviderError> {
+    pub(crate) async fn cluster_claim(
+        &self,
+        cluster: &str,
+    ) -> Result<Option<ClusterClaim>, ProviderError> {
         let name = name(cluster);
-        let answer = match self.iam.get_role().role_name(&name).send().await.map_err(|error| Failure::of(&error)) {
+        let answer = match self
+            .iam
+            .get_role()
+            .role_name(&name)
+            .send()
+            .await
+            .map_err(|error| Failure::of(&error))
+        {
             Ok(answer) => answer,
             Err(failure) if failure.is_not_found() => return Ok(None),
             Err(failure) => return Err(failure.into_provider()),
         };
         let tags = answer.role.and_then(|role| role.tags).unwrap_or_default();
-        let text = |key: &str| tags.iter().find(|tag| tag.key == key).map(|tag| tag.value.as_str());
+        let text = |key: &str| {
+            tags.iter()
+                .find(|tag| tag.key == key)
+                .map(|tag| tag.value.as_str())
+        };
         let (Some(of), Some(uid)) = (text(tags::CLUSTER), text(tags::UID)) else {
             return Err(unmanaged_role(&name, cluster));
         };
@@ -166,7 +205,9 @@ impl Connection {
             return Err(unmanaged_role(&name, cluster));
         }
         match text(tags::REGION) {
-            Some(region) if region == self.region => Ok(Some(ClusterClaim { uid: ClusterUid::from(uid) })),
+            Some(region) if region == self.region => Ok(Some(ClusterClaim {
+                uid: ClusterUid::from(uid),
+            })),
             region => Err(wrong_region(&name, cluster, region, &self.region)),
         }
     }
@@ -179,7 +220,11 @@ impl Connection {
         boundary: Option<&str>,
     ) -> Result<ClusterClaim, ProviderError> {
         let tag = |key: &str, value: &str| {
-            Tag::builder().key(key).value(value).build().map_err(|error| failed("InvalidTag", error.to_string()))
+            Tag::builder()
+                .key(key)
+                .value(value)
+                .build()
+                .map_err(|error| failed("InvalidTag", error.to_string()))
         };
         let request = self
             .iam
@@ -195,7 +240,10 @@ impl Connection {
             Ok(()) => Ok(ClusterClaim { uid: uid.clone() }),
             // If two operators create it at once, the first one wins.
             Err(failure) if failure.is("EntityAlreadyExists") => {
-                until_consistent(NO_SUCH_ENTITY, CREATION_DELAY, || self.existing_claim(cluster)).await
+                until_consistent(NO_SUCH_ENTITY, CREATION_DELAY, || {
+                    self.existing_claim(cluster)
+                })
+                .await
             }
             Err(failure) => Err(needs_administrator(failure.into_provider(), "create")),
         }
@@ -203,18 +251,34 @@ impl Connection {
 
     async fn existing_claim(&self, cluster: &str) -> Result<ClusterClaim, ProviderError> {
         let cluster_claim = self.cluster_claim(cluster).await?;
-        cluster_claim.ok_or_else(|| failed(NO_SUCH_ENTITY, format!("IAM does not show the role {}", name(cluster))))
+        cluster_claim.ok_or_else(|| {
+            failed(
+                NO_SUCH_ENTITY,
+                format!("IAM does not show the role {}", name(cluster)),
+            )
+        })
     }
 
-    /// Creates the policy and the instance profile of the role. Writes nothing that is up to date, because the operator may lack the right.
+    /// Creates the policy and the instance profile of the role. Writes nothing that is up to date,
+    /// because the operator may lack the right.
     pub(crate) async fn ensure_manager_role(&self, spec: &Spec) -> Result<(), ProviderError> {
-        until_consistent(NO_SUCH_ENTITY, CREATION_DELAY, || self.complete_manager_role(spec)).await
+        until_consistent(NO_SUCH_ENTITY, CREATION_DELAY, || {
+            self.complete_manager_role(spec)
+        })
+        .await
     }
 
     async fn complete_manager_role(&self, spec: &Spec) -> Result<(), ProviderError> {
         let name = name(&spec.cluster);
-        self.write_policy(spec, &self.existing_claim(&spec.cluster).await?.uid).await?;
-        let profile = match self.iam.get_instance_profile().instance_profile_name(&name).send().await {
+        self.write_policy(spec, &self.existing_claim(&spec.cluster).await?.uid)
+            .await?;
+        let profile = match self
+            .iam
+            .get_instance_profile()
+            .instance_profile_name(&name)
+            .send()
+            .await
+        {
             Ok(answer) => answer.instance_profile,
             Err(error) => match Failure::of(&error) {
                 failure if failure.is_not_found() => None,
@@ -222,13 +286,22 @@ impl Connection {
             },
         };
         if profile.is_none() {
-            call!(self.iam.create_instance_profile().instance_profile_name(&name), "EntityAlreadyExists")
-                .map_err(|error| needs_administrator(error, "create"))?;
+            call!(
+                self.iam
+                    .create_instance_profile()
+                    .instance_profile_name(&name),
+                "EntityAlreadyExists"
+            )
+            .map_err(|error| needs_administrator(error, "create"))?;
         }
         let roles = profile.map(|profile| profile.roles).unwrap_or_default();
         match roles.as_slice() {
             [] => {
-                let add = self.iam.add_role_to_instance_profile().instance_profile_name(&name).role_name(&name);
+                let add = self
+                    .iam
+                    .add_role_to_instance_profile()
+                    .instance_profile_name(&name)
+                    .role_name(&name);
                 match sent!(add) {
                     Ok(()) => Ok(()),
                     // A profile has at most one role, and another operator just added one.
@@ -240,34 +313,60 @@ impl Connection {
         }
     }
 
-    /// Sets the permissions boundary of the file if the role has another one or none. Returns false if nothing was changed. A boundary that
-    /// the file does not name stays.
+    /// Sets the permissions boundary of the file if the role has another one or none. Returns false
+    /// if nothing was changed. A boundary that the file does not name stays.
     async fn set_boundary(&self, name: &str, spec: &Spec) -> Result<bool, ProviderError> {
-        let Some(wanted) = policy::boundary_of(&spec.provider.properties) else { return Ok(false) };
+        let Some(wanted) = policy::boundary_of(&spec.provider.properties) else {
+            return Ok(false);
+        };
         let response = self.iam.get_role().role_name(name).send().await;
-        let role = response.map_err(|error| Failure::of(&error).into_provider())?.role;
-        let has =
-            role.and_then(|role| role.permissions_boundary).and_then(|boundary| boundary.permissions_boundary_arn);
+        let role = response
+            .map_err(|error| Failure::of(&error).into_provider())?
+            .role;
+        let has = role
+            .and_then(|role| role.permissions_boundary)
+            .and_then(|boundary| boundary.permissions_boundary_arn);
         if has.as_deref() == Some(wanted) {
             return Ok(false);
         }
-        let put = self.iam.put_role_permissions_boundary().role_name(name).permissions_boundary(wanted);
+        let put = self
+            .iam
+            .put_role_permissions_boundary()
+            .role_name(name)
+            .permissions_boundary(wanted);
         call!(put,).map_err(|error| needs_administrator(error, "change"))?;
         Ok(true)
     }
 
-    /// Adds the rights that managers of this version need for the machines of `spec`, and sets the permissions boundary of the file. Returns
-    /// the name of the role if something changed. Instance types that are allowed or in use stay allowed: machines of an earlier revision may
+    /// Adds the rights that managers of this version need for the machines of `spec`, and sets the
+    /// permissions boundary of the file. Returns the name of the role if something changed.
+    /// Instance types that are allowed or in use stay allowed: machines of an earlier revision may
     /// have to be replaced.
-    pub(crate) async fn update_iam_policy(&self, spec: &Spec) -> Result<Option<String>, ProviderError> {
-        let Some(cluster_claim) = self.cluster_claim(&spec.cluster).await? else { return Ok(None) };
+    pub(crate) async fn update_iam_policy(
+        &self,
+        spec: &Spec,
+    ) -> Result<Option<String>, ProviderError> {
+        let Some(cluster_claim) = self.cluster_claim(&spec.cluster).await? else {
+            return Ok(None);
+        };
         self.write_policy(spec, &cluster_claim.uid).await
     }
 
-    async fn write_policy(&self, spec: &Spec, uid: &ClusterUid) -> Result<Option<String>, ProviderError> {
+    async fn write_policy(
+        &self,
+        spec: &Spec,
+        uid: &ClusterUid,
+    ) -> Result<Option<String>, ProviderError> {
         let name = name(&spec.cluster);
         let is_limited = self.set_boundary(&name, spec).await?;
-        let has = match self.iam.get_role_policy().role_name(&name).policy_name(POLICY).send().await {
+        let has = match self
+            .iam
+            .get_role_policy()
+            .role_name(&name)
+            .policy_name(POLICY)
+            .send()
+            .await
+        {
             Ok(answer) => policy::read(&answer.policy_document),
             Err(error) => match Failure::of(&error) {
                 failure if failure.is_not_found() => None,
@@ -276,24 +375,51 @@ impl Connection {
         };
         let mut types = policy::types_in(spec);
         types.extend(has.as_ref().map(policy::types_allowed).unwrap_or_default());
-        types.extend(self.types_in_use(uid).await.map_err(Failure::into_provider)?);
+        types.extend(
+            self.types_in_use(uid)
+                .await
+                .map_err(Failure::into_provider)?,
+        );
         let wanted = policy::managers(spec, &self.region, &types);
-        if has.as_ref().is_some_and(|has| policy::allows_all(has, &wanted)) {
+        if has
+            .as_ref()
+            .is_some_and(|has| policy::allows_all(has, &wanted))
+        {
             return Ok(is_limited.then(|| format!("IAM role {name}")));
         }
         let policy = policy::completed(has, wanted).to_string();
-        let put = self.iam.put_role_policy().role_name(&name).policy_name(POLICY).policy_document(policy);
+        let put = self
+            .iam
+            .put_role_policy()
+            .role_name(&name)
+            .policy_name(POLICY)
+            .policy_document(policy);
         call!(put,).map_err(|error| needs_administrator(error, "change"))?;
         Ok(Some(format!("IAM role {name}")))
     }
 
     async fn has_its_role(&self, name: &str) -> Result<(), ProviderError> {
-        let response = self.iam.get_instance_profile().instance_profile_name(name).send().await;
+        let response = self
+            .iam
+            .get_instance_profile()
+            .instance_profile_name(name)
+            .send()
+            .await;
         let answer = response.map_err(|error| Failure::of(&error).into_provider())?;
-        only_its_own(name, &answer.instance_profile.map(|profile| profile.roles).unwrap_or_default())
+        only_its_own(
+            name,
+            &answer
+                .instance_profile
+                .map(|profile| profile.roles)
+                .unwrap_or_default(),
+        )
     }
 
-    pub(crate) async fn release_cluster(&self, cluster: &str, uid: &ClusterUid) -> Result<(), ProviderError> {
+    pub(crate) async fn release_cluster(
+        &self,
+        cluster: &str,
+        uid: &ClusterUid,
+    ) -> Result<(), ProviderError> {
         match self.cluster_claim(cluster).await? {
             None => return Ok(()),
             Some(cluster_claim) if cluster_claim.uid == *uid => {}
@@ -310,10 +436,19 @@ impl Connection {
 
     async fn delete_role(&self, name: &str) -> Result<(), ProviderError> {
         let iam = &self.iam;
-        let profile = iam.remove_role_from_instance_profile().instance_profile_name(name).role_name(name);
+        let profile = iam
+            .remove_role_from_instance_profile()
+            .instance_profile_name(name)
+            .role_name(name);
         call!(profile, "NoSuchEntity")?;
-        call!(iam.delete_instance_profile().instance_profile_name(name), "NoSuchEntity")?;
-        call!(iam.delete_role_policy().role_name(name).policy_name(POLICY), "NoSuchEntity")?;
+        call!(
+            iam.delete_instance_profile().instance_profile_name(name),
+            "NoSuchEntity"
+        )?;
+        call!(
+            iam.delete_role_policy().role_name(name).policy_name(POLICY),
+            "NoSuchEntity"
+        )?;
         // The role is deleted last: an interrupted deletion finds the rest by it.
         call!(iam.delete_role().role_name(name), "NoSuchEntity")
     }
@@ -326,9 +461,17 @@ mod tests {
     #[test]
     fn names_of_roles_fit_and_are_kept_apart() {
         assert_eq!(name("demo"), "kit-demo");
-        let long = [name(&"x".repeat(80)), name(&"x".repeat(81)), name("a b"), name("a/b")];
+        let long = [
+            name(&"x".repeat(80)),
+            name(&"x".repeat(81)),
+            name("a b"),
+            name("a/b"),
+        ];
         for one in &long {
-            assert!(one.len() <= MAX_NAME_CHARACTERS && !one.contains([' ', '/']), "{one}");
+            assert!(
+                one.len() <= MAX_NAME_CHARACTERS && !one.contains([' ', '/']),
+                "{one}"
+            );
         }
         assert_ne!(long[0], long[1]);
         assert_ne!(long[2], long[3]);

@@ -33,18 +33,22 @@ pub(crate) struct Connection {
     pub(crate) elb: aws_sdk_elasticloadbalancingv2::Client,
     /// IAM roles and instance profiles, which belong to no region.
     pub(crate) iam: aws_sdk_iam::Client,
-    /// Secrets Manager. Its calls are sent before the cluster is formed and may be repeated: they need no lease.
+    /// Secrets Manager. Its calls are sent before the cluster is formed and may be repeated: they
+    /// need no lease.
     pub(crate) secrets: aws_sdk_secretsmanager::Client,
     /// Service Quotas, which Kit only reads.
     pub(crate) quotas: aws_sdk_servicequotas::Client,
 }
 
 impl Connection {
-    /// Creates the clients for `region`, with the credentials and the endpoint that aws-config finds. Sends nothing.
+    /// Creates the clients for `region`, with the credentials and the endpoint that aws-config
+    /// finds. Sends nothing.
     pub(crate) async fn to(region: &str) -> Self {
         let http = http();
-        let timeouts =
-            TimeoutConfig::builder().connect_timeout(CONNECT_TIME).operation_attempt_timeout(CALL_TIME).build();
+        let timeouts = TimeoutConfig::builder()
+            .connect_timeout(CONNECT_TIME)
+            .operation_attempt_timeout(CALL_TIME)
+            .build();
         let config = aws_config::defaults(BehaviorVersion::latest())
             .region(Region::new(region.to_owned()))
             .http_client(http.clone())
@@ -61,8 +65,9 @@ impl Connection {
         let elb = aws_sdk_elasticloadbalancingv2::config::Builder::from(&config)
             .http_client(guarded.clone())
             .retry_config(RetryConfig::disabled());
-        let iam =
-            aws_sdk_iam::config::Builder::from(&config).http_client(guarded).retry_config(RetryConfig::disabled());
+        let iam = aws_sdk_iam::config::Builder::from(&config)
+            .http_client(guarded)
+            .retry_config(RetryConfig::disabled());
         Self {
             region: region.to_owned(),
             reader: aws_sdk_ec2::Client::from_conf(reader.build()),
@@ -77,11 +82,21 @@ impl Connection {
 
 /// Returns the region from the environment, the AWS profile or the machine's metadata service.
 pub(crate) async fn ambient_region() -> Option<String> {
-    let config = aws_config::defaults(BehaviorVersion::latest()).http_client(http()).load().await;
-    config.region().map(|region| region.as_ref().to_owned()).filter(|region| !region.is_empty())
+    let config = aws_config::defaults(BehaviorVersion::latest())
+        .http_client(http())
+        .load()
+        .await;
+    config
+        .region()
+        .map(|region| region.as_ref().to_owned())
+        .filter(|region| !region.is_empty())
 }
 
 pub(crate) fn http() -> SharedHttpClient {
     let ring = tls::Provider::Rustls(tls::rustls_provider::CryptoMode::Ring);
-    SharedHttpClient::new(TracedClient(aws_smithy_http_client::Builder::new().tls_provider(ring).build_https()))
+    SharedHttpClient::new(TracedClient(
+        aws_smithy_http_client::Builder::new()
+            .tls_provider(ring)
+            .build_https(),
+    ))
 }

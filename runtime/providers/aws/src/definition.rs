@@ -25,14 +25,17 @@ pub const DEFINITION: ProviderDefinition = ProviderDefinition {
     rebalance_recommendation: Some(|interval| Box::pin(rebalance_recommendation(interval))),
 };
 
-/// Returns the running `kitc` with the URL that its release is served from. None for a build that is no release.
+/// Returns the running `kitc` with the URL that its release is served from. None for a build that
+/// is no release.
 #[must_use]
 pub fn release() -> Option<Program> {
     Program::new(option_env!("KIT_RELEASE_URL")?, own_sha256().ok()?).ok()
 }
 
 fn open(cluster: &str, provider: &Instance) -> Result<AwsProvider, OperatorError> {
-    Ok(AwsProvider::of(cluster, provider).map_err(|why| invalid_settings(PROVIDER, why))?.with_release(release()))
+    Ok(AwsProvider::of(cluster, provider)
+        .map_err(|why| invalid_settings(PROVIDER, why))?
+        .with_release(release()))
 }
 
 fn for_manager(cluster: &Cluster) -> Result<Arc<dyn Provider>, OperatorError> {
@@ -44,9 +47,16 @@ fn for_manager(cluster: &Cluster) -> Result<Arc<dyn Provider>, OperatorError> {
     }))
 }
 
-fn for_operator(cluster: &str, settings: &serde_json::Value) -> Result<OperatorProvider, OperatorError> {
+fn for_operator(
+    cluster: &str,
+    settings: &serde_json::Value,
+) -> Result<OperatorProvider, OperatorError> {
     let provider = Arc::new(open(cluster, &ProviderDefinition::instance(settings)?)?);
-    Ok(OperatorProvider { provider: Arc::clone(&provider) as _, bootstrap: provider, machines: None })
+    Ok(OperatorProvider {
+        provider: Arc::clone(&provider) as _,
+        bootstrap: provider,
+        machines: None,
+    })
 }
 
 #[async_trait]
@@ -67,8 +77,13 @@ impl Bootstrap for AwsProvider {
 
     /// The controller of the first manager creates the other machines, and needs its role for that.
     async fn finish_claim(&self, revision: &Revision) -> Result<(), OperatorError> {
-        self.ensure_manager_role(&revision.spec).await.map_err(|error| {
-            OperatorError::new(codes::PROVIDER_SILENT, format!("cannot set up the managers' IAM role: {error}"))
-        })
+        self.ensure_manager_role(&revision.spec)
+            .await
+            .map_err(|error| {
+                OperatorError::new(
+                    codes::PROVIDER_SILENT,
+                    format!("cannot set up the managers' IAM role: {error}"),
+                )
+            })
     }
 }

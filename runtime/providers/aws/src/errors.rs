@@ -1,5 +1,6 @@
-//! Classification of AWS errors. One table maps each error code to the way in which the call is retried. A code that is not in the
-//! table is fatal if EC2 refused the call. If EC2 itself failed, the result of the call is unknown.
+//! Classification of AWS errors. One table maps each error code to the way in which the call is
+//! retried. A code that is not in the table is fatal if EC2 refused the call. If EC2 itself failed,
+//! the result of the call is unknown.
 
 use aws_sdk_ec2::error::{ProvideErrorMetadata, SdkError};
 use aws_smithy_runtime_api::client::orchestrator::HttpResponse;
@@ -21,80 +22,257 @@ use ErrorMeaning::{AlreadySo, Refused, Unknown};
 /// Page of the AWS documentation that describes a code.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Source {
-    /// "Error codes for the Amazon EC2 API": docs.aws.amazon.com/AWSEC2/latest/APIReference/errors-overview.html
+    /// "Error codes for the Amazon EC2 API":
+    /// docs.aws.amazon.com/AWSEC2/latest/APIReference/errors-overview.html
     ErrorCodes,
-    /// "Request throttling for the Amazon EC2 API": docs.aws.amazon.com/ec2/latest/devguide/ec2-api-throttling.html
+    /// "Request throttling for the Amazon EC2 API":
+    /// docs.aws.amazon.com/ec2/latest/devguide/ec2-api-throttling.html
     Throttling,
-    /// "Ensuring idempotency in Amazon EC2 API requests": docs.aws.amazon.com/ec2/latest/devguide/ec2-api-idempotency.html
+    /// "Ensuring idempotency in Amazon EC2 API requests":
+    /// docs.aws.amazon.com/ec2/latest/devguide/ec2-api-idempotency.html
     Idempotency,
-    /// "Eventual consistency in the Amazon EC2 API": docs.aws.amazon.com/ec2/latest/devguide/eventual-consistency.html
+    /// "Eventual consistency in the Amazon EC2 API":
+    /// docs.aws.amazon.com/ec2/latest/devguide/eventual-consistency.html
     Consistency,
     /// "Troubleshoot launch issues", about capacity and limits:
     /// docs.aws.amazon.com/AWSEC2/latest/UserGuide/troubleshooting-launch.html
     Launching,
     /// "Common errors" of IAM: docs.aws.amazon.com/IAM/latest/APIReference/CommonErrors.html
     Iam,
-    /// Errors of each action in the Elastic Load Balancing API Reference: docs.aws.amazon.com/elasticloadbalancing/latest/APIReference
+    /// Errors of each action in the Elastic Load Balancing API Reference:
+    /// docs.aws.amazon.com/elasticloadbalancing/latest/APIReference
     LoadBalancing,
 }
 
 /// Error codes, in order of meaning. Each code occurs once.
 pub const CODES: &[(&str, ErrorMeaning, Source)] = &[
     // Retried later: EC2 did not process the call.
-    ("RequestLimitExceeded", Refused(ErrorClass::Throttled), Source::Throttling),
+    (
+        "RequestLimitExceeded",
+        Refused(ErrorClass::Throttled),
+        Source::Throttling,
+    ),
     ("Throttling", Refused(ErrorClass::Throttled), Source::Iam),
-    ("ThrottlingException", Refused(ErrorClass::Throttled), Source::Iam),
-    ("EC2ThrottledException", Refused(ErrorClass::Throttled), Source::Throttling),
+    (
+        "ThrottlingException",
+        Refused(ErrorClass::Throttled),
+        Source::Iam,
+    ),
+    (
+        "EC2ThrottledException",
+        Refused(ErrorClass::Throttled),
+        Source::Throttling,
+    ),
     // Retried later, and not counted as a failure: EC2 has no capacity now.
-    ("InsufficientInstanceCapacity", Refused(ErrorClass::Capacity), Source::Launching),
-    ("InsufficientHostCapacity", Refused(ErrorClass::Capacity), Source::Launching),
-    ("InsufficientReservedInstanceCapacity", Refused(ErrorClass::Capacity), Source::Launching),
-    ("InsufficientAddressCapacity", Refused(ErrorClass::Capacity), Source::ErrorCodes),
-    ("InsufficientFreeAddressesInSubnet", Refused(ErrorClass::Capacity), Source::ErrorCodes),
-    ("InsufficientVolumeCapacity", Refused(ErrorClass::Capacity), Source::ErrorCodes),
-    ("InstanceLimitExceeded", Refused(ErrorClass::Capacity), Source::Launching),
-    ("VcpuLimitExceeded", Refused(ErrorClass::Capacity), Source::Launching),
-    ("VolumeLimitExceeded", Refused(ErrorClass::Capacity), Source::ErrorCodes),
-    ("MaxSpotInstanceCountExceeded", Refused(ErrorClass::Capacity), Source::ErrorCodes),
-    ("SpotMaxPriceTooLow", Refused(ErrorClass::Capacity), Source::ErrorCodes),
+    (
+        "InsufficientInstanceCapacity",
+        Refused(ErrorClass::Capacity),
+        Source::Launching,
+    ),
+    (
+        "InsufficientHostCapacity",
+        Refused(ErrorClass::Capacity),
+        Source::Launching,
+    ),
+    (
+        "InsufficientReservedInstanceCapacity",
+        Refused(ErrorClass::Capacity),
+        Source::Launching,
+    ),
+    (
+        "InsufficientAddressCapacity",
+        Refused(ErrorClass::Capacity),
+        Source::ErrorCodes,
+    ),
+    (
+        "InsufficientFreeAddressesInSubnet",
+        Refused(ErrorClass::Capacity),
+        Source::ErrorCodes,
+    ),
+    (
+        "InsufficientVolumeCapacity",
+        Refused(ErrorClass::Capacity),
+        Source::ErrorCodes,
+    ),
+    (
+        "InstanceLimitExceeded",
+        Refused(ErrorClass::Capacity),
+        Source::Launching,
+    ),
+    (
+        "VcpuLimitExceeded",
+        Refused(ErrorClass::Capacity),
+        Source::Launching,
+    ),
+    (
+        "VolumeLimitExceeded",
+        Refused(ErrorClass::Capacity),
+        Source::ErrorCodes,
+    ),
+    (
+        "MaxSpotInstanceCountExceeded",
+        Refused(ErrorClass::Capacity),
+        Source::ErrorCodes,
+    ),
+    (
+        "SpotMaxPriceTooLow",
+        Refused(ErrorClass::Capacity),
+        Source::ErrorCodes,
+    ),
     // Retried after the next listing: a resource is not ready yet, or EC2 does not show it yet.
-    ("IncorrectState", Refused(ErrorClass::NotYet), Source::ErrorCodes),
-    ("IncorrectInstanceState", Refused(ErrorClass::NotYet), Source::ErrorCodes),
-    ("InvalidAttachment.NotFound", Refused(ErrorClass::NotYet), Source::ErrorCodes),
-    ("InvalidInstanceID.NotFound", Refused(ErrorClass::NotYet), Source::Consistency),
-    ("InvalidVolume.NotFound", Refused(ErrorClass::NotYet), Source::Consistency),
-    ("InvalidVpcID.NotFound", Refused(ErrorClass::NotYet), Source::Consistency),
-    ("InvalidSubnetID.NotFound", Refused(ErrorClass::NotYet), Source::Consistency),
-    ("InvalidGroup.NotFound", Refused(ErrorClass::NotYet), Source::Consistency),
-    ("InvalidGroupId.NotFound", Refused(ErrorClass::NotYet), Source::Consistency),
-    ("InvalidInternetGatewayID.NotFound", Refused(ErrorClass::NotYet), Source::Consistency),
-    ("InvalidRouteTableID.NotFound", Refused(ErrorClass::NotYet), Source::Consistency),
-    ("InvalidNetworkInterfaceID.NotFound", Refused(ErrorClass::NotYet), Source::Consistency),
-    ("LoadBalancerNotFound", Refused(ErrorClass::NotYet), Source::LoadBalancing),
-    ("TargetGroupNotFound", Refused(ErrorClass::NotYet), Source::LoadBalancing),
-    ("InvalidTarget", Refused(ErrorClass::NotYet), Source::LoadBalancing),
-    ("ResourceInUse", Refused(ErrorClass::NotYet), Source::LoadBalancing),
+    (
+        "IncorrectState",
+        Refused(ErrorClass::NotYet),
+        Source::ErrorCodes,
+    ),
+    (
+        "IncorrectInstanceState",
+        Refused(ErrorClass::NotYet),
+        Source::ErrorCodes,
+    ),
+    (
+        "InvalidAttachment.NotFound",
+        Refused(ErrorClass::NotYet),
+        Source::ErrorCodes,
+    ),
+    (
+        "InvalidInstanceID.NotFound",
+        Refused(ErrorClass::NotYet),
+        Source::Consistency,
+    ),
+    (
+        "InvalidVolume.NotFound",
+        Refused(ErrorClass::NotYet),
+        Source::Consistency,
+    ),
+    (
+        "InvalidVpcID.NotFound",
+        Refused(ErrorClass::NotYet),
+        Source::Consistency,
+    ),
+    (
+        "InvalidSubnetID.NotFound",
+        Refused(ErrorClass::NotYet),
+        Source::Consistency,
+    ),
+    (
+        "InvalidGroup.NotFound",
+        Refused(ErrorClass::NotYet),
+        Source::Consistency,
+    ),
+    (
+        "InvalidGroupId.NotFound",
+        Refused(ErrorClass::NotYet),
+        Source::Consistency,
+    ),
+    (
+        "InvalidInternetGatewayID.NotFound",
+        Refused(ErrorClass::NotYet),
+        Source::Consistency,
+    ),
+    (
+        "InvalidRouteTableID.NotFound",
+        Refused(ErrorClass::NotYet),
+        Source::Consistency,
+    ),
+    (
+        "InvalidNetworkInterfaceID.NotFound",
+        Refused(ErrorClass::NotYet),
+        Source::Consistency,
+    ),
+    (
+        "LoadBalancerNotFound",
+        Refused(ErrorClass::NotYet),
+        Source::LoadBalancing,
+    ),
+    (
+        "TargetGroupNotFound",
+        Refused(ErrorClass::NotYet),
+        Source::LoadBalancing,
+    ),
+    (
+        "InvalidTarget",
+        Refused(ErrorClass::NotYet),
+        Source::LoadBalancing,
+    ),
+    (
+        "ResourceInUse",
+        Refused(ErrorClass::NotYet),
+        Source::LoadBalancing,
+    ),
     // An Elastic IP needs an internet gateway.
-    ("Gateway.NotAttached", Refused(ErrorClass::NotYet), Source::ErrorCodes),
-    ("DependencyViolation", Refused(ErrorClass::NotYet), Source::ErrorCodes),
-    ("ConcurrentTagAccess", Refused(ErrorClass::NotYet), Source::ErrorCodes),
-    ("ConcurrentModification", Refused(ErrorClass::NotYet), Source::Iam),
-    ("ConcurrentIdempotentRequest", Refused(ErrorClass::NotYet), Source::Idempotency),
-    ("EntityTemporarilyUnmodifiable", Refused(ErrorClass::NotYet), Source::Iam),
+    (
+        "Gateway.NotAttached",
+        Refused(ErrorClass::NotYet),
+        Source::ErrorCodes,
+    ),
+    (
+        "DependencyViolation",
+        Refused(ErrorClass::NotYet),
+        Source::ErrorCodes,
+    ),
+    (
+        "ConcurrentTagAccess",
+        Refused(ErrorClass::NotYet),
+        Source::ErrorCodes,
+    ),
+    (
+        "ConcurrentModification",
+        Refused(ErrorClass::NotYet),
+        Source::Iam,
+    ),
+    (
+        "ConcurrentIdempotentRequest",
+        Refused(ErrorClass::NotYet),
+        Source::Idempotency,
+    ),
+    (
+        "EntityTemporarilyUnmodifiable",
+        Refused(ErrorClass::NotYet),
+        Source::Iam,
+    ),
     // The clock of this machine is wrong by more than five minutes. It may be corrected.
-    ("RequestExpired", Refused(ErrorClass::NotYet), Source::ErrorCodes),
+    (
+        "RequestExpired",
+        Refused(ErrorClass::NotYet),
+        Source::ErrorCodes,
+    ),
     // In use by something else.
-    ("InvalidIPAddress.InUse", Refused(ErrorClass::Conflict), Source::ErrorCodes),
-    ("InvalidNetworkInterface.InUse", Refused(ErrorClass::Conflict), Source::ErrorCodes),
-    ("VolumeInUse", Refused(ErrorClass::Conflict), Source::ErrorCodes),
-    ("InvalidSubnet.Conflict", Refused(ErrorClass::Conflict), Source::ErrorCodes),
-    ("InvalidGroup.Duplicate", Refused(ErrorClass::Conflict), Source::ErrorCodes),
+    (
+        "InvalidIPAddress.InUse",
+        Refused(ErrorClass::Conflict),
+        Source::ErrorCodes,
+    ),
+    (
+        "InvalidNetworkInterface.InUse",
+        Refused(ErrorClass::Conflict),
+        Source::ErrorCodes,
+    ),
+    (
+        "VolumeInUse",
+        Refused(ErrorClass::Conflict),
+        Source::ErrorCodes,
+    ),
+    (
+        "InvalidSubnet.Conflict",
+        Refused(ErrorClass::Conflict),
+        Source::ErrorCodes,
+    ),
+    (
+        "InvalidGroup.Duplicate",
+        Refused(ErrorClass::Conflict),
+        Source::ErrorCodes,
+    ),
     // Done already. For an Elastic IP, it only says that something uses it: the caller checks what.
     ("Resource.AlreadyAssociated", AlreadySo, Source::ErrorCodes),
     ("RouteAlreadyExists", AlreadySo, Source::ErrorCodes),
     ("InvalidPermission.Duplicate", AlreadySo, Source::ErrorCodes),
     // The machine that was created with this token is terminated. The next listing shows it.
-    ("IdempotentInstanceTerminated", AlreadySo, Source::Idempotency),
+    (
+        "IdempotentInstanceTerminated",
+        AlreadySo,
+        Source::Idempotency,
+    ),
     // EC2 itself failed: the call may have had an effect.
     ("InternalError", Unknown, Source::ErrorCodes),
     ("InternalFailure", Unknown, Source::Iam),
@@ -102,23 +280,87 @@ pub const CODES: &[(&str, ErrorMeaning, Source)] = &[
     ("ServiceUnavailable", Unknown, Source::ErrorCodes),
     ("Unavailable", Unknown, Source::ErrorCodes),
     // The same request always fails.
-    ("IdempotentParameterMismatch", Refused(ErrorClass::Fatal), Source::Idempotency),
-    ("InvalidVolume.ZoneMismatch", Refused(ErrorClass::Fatal), Source::ErrorCodes),
-    ("InvalidAllocationID.NotFound", Refused(ErrorClass::Fatal), Source::ErrorCodes),
-    ("InvalidKeyPair.NotFound", Refused(ErrorClass::Fatal), Source::ErrorCodes),
-    ("InvalidAMIID.NotFound", Refused(ErrorClass::Fatal), Source::ErrorCodes),
-    ("InvalidAMIID.Malformed", Refused(ErrorClass::Fatal), Source::ErrorCodes),
-    ("InvalidParameterValue", Refused(ErrorClass::Fatal), Source::ErrorCodes),
-    ("InvalidParameterCombination", Refused(ErrorClass::Fatal), Source::ErrorCodes),
-    ("InvalidZone.NotFound", Refused(ErrorClass::Fatal), Source::ErrorCodes),
-    ("OperationNotPermitted", Refused(ErrorClass::Fatal), Source::ErrorCodes),
-    ("UnauthorizedOperation", Refused(ErrorClass::Fatal), Source::ErrorCodes),
-    ("AuthFailure", Refused(ErrorClass::Fatal), Source::ErrorCodes),
+    (
+        "IdempotentParameterMismatch",
+        Refused(ErrorClass::Fatal),
+        Source::Idempotency,
+    ),
+    (
+        "InvalidVolume.ZoneMismatch",
+        Refused(ErrorClass::Fatal),
+        Source::ErrorCodes,
+    ),
+    (
+        "InvalidAllocationID.NotFound",
+        Refused(ErrorClass::Fatal),
+        Source::ErrorCodes,
+    ),
+    (
+        "InvalidKeyPair.NotFound",
+        Refused(ErrorClass::Fatal),
+        Source::ErrorCodes,
+    ),
+    (
+        "InvalidAMIID.NotFound",
+        Refused(ErrorClass::Fatal),
+        Source::ErrorCodes,
+    ),
+    (
+        "InvalidAMIID.Malformed",
+        Refused(ErrorClass::Fatal),
+        Source::ErrorCodes,
+    ),
+    (
+        "InvalidParameterValue",
+        Refused(ErrorClass::Fatal),
+        Source::ErrorCodes,
+    ),
+    (
+        "InvalidParameterCombination",
+        Refused(ErrorClass::Fatal),
+        Source::ErrorCodes,
+    ),
+    (
+        "InvalidZone.NotFound",
+        Refused(ErrorClass::Fatal),
+        Source::ErrorCodes,
+    ),
+    (
+        "OperationNotPermitted",
+        Refused(ErrorClass::Fatal),
+        Source::ErrorCodes,
+    ),
+    (
+        "UnauthorizedOperation",
+        Refused(ErrorClass::Fatal),
+        Source::ErrorCodes,
+    ),
+    (
+        "AuthFailure",
+        Refused(ErrorClass::Fatal),
+        Source::ErrorCodes,
+    ),
     ("Blocked", Refused(ErrorClass::Fatal), Source::ErrorCodes),
-    ("Unsupported", Refused(ErrorClass::Fatal), Source::ErrorCodes),
-    ("UnsupportedOperation", Refused(ErrorClass::Fatal), Source::ErrorCodes),
-    ("OptInRequired", Refused(ErrorClass::Fatal), Source::ErrorCodes),
-    ("PendingVerification", Refused(ErrorClass::Fatal), Source::ErrorCodes),
+    (
+        "Unsupported",
+        Refused(ErrorClass::Fatal),
+        Source::ErrorCodes,
+    ),
+    (
+        "UnsupportedOperation",
+        Refused(ErrorClass::Fatal),
+        Source::ErrorCodes,
+    ),
+    (
+        "OptInRequired",
+        Refused(ErrorClass::Fatal),
+        Source::ErrorCodes,
+    ),
+    (
+        "PendingVerification",
+        Refused(ErrorClass::Fatal),
+        Source::ErrorCodes,
+    ),
 ];
 
 /// Returns the meaning of a code with this HTTP status and message.
@@ -128,8 +370,15 @@ pub fn meaning_of(code: &str, status: u16, message: &str) -> ErrorMeaning {
     if code == "InvalidParameterValue" && message.contains("IAM Instance Profile") {
         return Refused(ErrorClass::NotYet);
     }
-    let known = CODES.iter().find(|(known, ..)| *known == code).map(|(_, meaning, _)| *meaning);
-    known.unwrap_or(if status >= 500 { Unknown } else { Refused(ErrorClass::Fatal) })
+    let known = CODES
+        .iter()
+        .find(|(known, ..)| *known == code)
+        .map(|(_, meaning, _)| *meaning);
+    known.unwrap_or(if status >= 500 {
+        Unknown
+    } else {
+        Refused(ErrorClass::Fatal)
+    })
 }
 
 /// Returns what a person must do about an error with this code.
@@ -145,12 +394,15 @@ pub(crate) fn remedy(code: &str) -> Option<&'static str> {
         quota if quota.ends_with("LimitExceeded") => {
             "delete unused resources of this kind, or raise the account's quota in the Service Quotas console"
         }
-        // Reasons of an instance that ends at its launch. Source: EC2 user guide, "Instance terminates immediately".
+        // Reasons of an instance that ends at its launch. Source: EC2 user guide, "Instance
+        // terminates immediately".
         "Client.InternalError" | "Client.InvalidKMSKey.InvalidState" => {
             "the KMS key of the disks must be enabled, and its policy must let the operators and the managers' role use it. Without \
              `disk_key`, it is the account's default key for EBS"
         }
-        "Client.InvalidSnapshot.NotFound" => "choose another `image`: the snapshot of this one no longer exists",
+        "Client.InvalidSnapshot.NotFound" => {
+            "choose another `image`: the snapshot of this one no longer exists"
+        }
         "InsufficientFreeAddressesInSubnet" => "use fewer machines, or add a subnet to the network",
         "UnauthorizedOperation" | "AccessDenied" => {
             "`kitc aws iam FILE` prints the policy that operators need, and `kitc aws iam FILE --apply` updates the managers' role"
@@ -172,7 +424,11 @@ pub(crate) fn remedy(code: &str) -> Option<&'static str> {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Failure {
     /// AWS answered with an error.
-    Answered { code: String, message: String, meaning: ErrorMeaning },
+    Answered {
+        code: String,
+        message: String,
+        meaning: ErrorMeaning,
+    },
     /// No answer, or an unreadable one.
     Silent(String),
 }
@@ -182,12 +438,21 @@ impl Failure {
     where
         E: ProvideErrorMetadata + std::error::Error + 'static,
     {
-        let status = error.raw_response().map_or(0, |response| response.status().as_u16());
+        let status = error
+            .raw_response()
+            .map_or(0, |response| response.status().as_u16());
         match error.as_service_error().and_then(|reply| reply.code()) {
             Some(code) => {
-                let message = error.as_service_error().and_then(|reply| reply.message()).unwrap_or_default();
+                let message = error
+                    .as_service_error()
+                    .and_then(|reply| reply.message())
+                    .unwrap_or_default();
                 let meaning = meaning_of(code, status, message);
-                Self::Answered { code: code.to_owned(), message: message.to_owned(), meaning }
+                Self::Answered {
+                    code: code.to_owned(),
+                    message: message.to_owned(),
+                    meaning,
+                }
             }
             None => Self::Silent(in_words(error)),
         }
@@ -200,10 +465,18 @@ impl Failure {
 
     /// True if the call may have had an effect.
     pub(crate) const fn may_have_worked(&self) -> bool {
-        matches!(self, Self::Silent(_) | Self::Answered { meaning: Unknown, .. })
+        matches!(
+            self,
+            Self::Silent(_)
+                | Self::Answered {
+                    meaning: Unknown,
+                    ..
+                }
+        )
     }
 
-    /// True if EC2 has no capacity of this instance type in this zone, or the account reached its limit. Another type or zone may have some.
+    /// True if EC2 has no capacity of this instance type in this zone, or the account reached its
+    /// limit. Another type or zone may have some.
     pub(crate) fn is_insufficient_capacity(&self) -> bool {
         let codes = [
             "InsufficientFreeAddressesInSubnet",
@@ -222,11 +495,23 @@ impl Failure {
     /// Outcome of a call that was sent.
     pub(crate) fn into_outcome(self) -> Outcome {
         match self {
-            Self::Answered { meaning: AlreadySo, .. } => Outcome::Done,
-            Self::Answered { code, message, meaning: Refused(class) } => {
-                Outcome::Refused(CallError { class, code, message })
-            }
-            Self::Answered { code, message, meaning: Unknown } => Outcome::Unknown(format!("{code}: {message}")),
+            Self::Answered {
+                meaning: AlreadySo, ..
+            } => Outcome::Done,
+            Self::Answered {
+                code,
+                message,
+                meaning: Refused(class),
+            } => Outcome::Refused(CallError {
+                class,
+                code,
+                message,
+            }),
+            Self::Answered {
+                code,
+                message,
+                meaning: Unknown,
+            } => Outcome::Unknown(format!("{code}: {message}")),
             Self::Silent(why) => Outcome::Unknown(why),
         }
     }
@@ -234,9 +519,15 @@ impl Failure {
     /// Error of a request that only reads.
     pub(crate) fn into_provider(self) -> ProviderError {
         match self {
-            Self::Answered { code, message, meaning } => {
-                ProviderError { code, message, is_permanent: meaning == Refused(ErrorClass::Fatal) }
-            }
+            Self::Answered {
+                code,
+                message,
+                meaning,
+            } => ProviderError {
+                code,
+                message,
+                is_permanent: meaning == Refused(ErrorClass::Fatal),
+            },
             Self::Silent(message) => ProviderError::new("", message),
         }
     }
@@ -253,7 +544,8 @@ impl Failure {
 /// Beginning of the SDK's error if no source has credentials. The error of each source follows.
 const NO_CREDENTIALS: &str = "no credentials found in chain";
 
-/// Joins the causes of an SDK error, which its own text shows only in part. Absent credentials have a text of their own.
+/// Joins the causes of an SDK error, which its own text shows only in part. Absent credentials have
+/// a text of their own.
 fn in_words(error: &(dyn std::error::Error + 'static)) -> String {
     let mut reply = error.to_string();
     let mut cause = error.source();
@@ -270,19 +562,27 @@ fn in_words(error: &(dyn std::error::Error + 'static)) -> String {
     }
 }
 
-/// Text for absent credentials. `sources` has the errors of the SDK's sources, which name a profile that does not exist.
+/// Text for absent credentials. `sources` has the errors of the SDK's sources, which name a profile
+/// that does not exist.
 fn no_credentials(sources: &str) -> String {
-    let missing =
-        sources.split_once("profile `").and_then(|(_, rest)| rest.split_once("` was not defined: could not find"));
+    let missing = sources
+        .split_once("profile `")
+        .and_then(|(_, rest)| rest.split_once("` was not defined: could not find"));
     let profile = match missing {
         Some((name, _)) if name != "default" => format!(": profile `{name}` does not exist"),
         _ => String::new(),
     };
-    format!("no AWS credentials found{profile}. Set AWS_PROFILE, or AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY")
+    format!(
+        "no AWS credentials found{profile}. Set AWS_PROFILE, or AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY"
+    )
 }
 
 pub(crate) fn refused(class: ErrorClass, code: &str, message: impl Into<String>) -> Outcome {
-    Outcome::Refused(CallError { class, code: code.to_owned(), message: message.into() })
+    Outcome::Refused(CallError {
+        class,
+        code: code.to_owned(),
+        message: message.into(),
+    })
 }
 
 pub(crate) fn failed(code: &str, message: impl Into<String>) -> ProviderError {
@@ -304,13 +604,24 @@ mod tests {
 
     #[test]
     fn unknown_code_is_fatal_only_for_refused_calls() {
-        assert_eq!(meaning_of("NeverHeardOf", 400, ""), Refused(ErrorClass::Fatal));
+        assert_eq!(
+            meaning_of("NeverHeardOf", 400, ""),
+            Refused(ErrorClass::Fatal)
+        );
         assert_eq!(meaning_of("NeverHeardOf", 500, ""), Unknown);
-        assert_eq!(meaning_of("RequestLimitExceeded", 503, ""), Refused(ErrorClass::Throttled));
-        let message =
-            "Value (kit-demo) for parameter iamInstanceProfile.name is invalid. Invalid IAM Instance Profile name";
-        assert_eq!(meaning_of("InvalidParameterValue", 400, message), Refused(ErrorClass::NotYet));
-        assert_eq!(meaning_of("InvalidParameterValue", 400, "x"), Refused(ErrorClass::Fatal));
+        assert_eq!(
+            meaning_of("RequestLimitExceeded", 503, ""),
+            Refused(ErrorClass::Throttled)
+        );
+        let message = "Value (kit-demo) for parameter iamInstanceProfile.name is invalid. Invalid IAM Instance Profile name";
+        assert_eq!(
+            meaning_of("InvalidParameterValue", 400, message),
+            Refused(ErrorClass::NotYet)
+        );
+        assert_eq!(
+            meaning_of("InvalidParameterValue", 400, "x"),
+            Refused(ErrorClass::Fatal)
+        );
     }
 
     #[test]
@@ -325,10 +636,15 @@ mod tests {
         };
         let help = "Set AWS_PROFILE, or AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY";
         assert_eq!(error(""), format!("no AWS credentials found. {help}"));
-        let missing =
-            ": profile `ops` was not defined: could not find source profile ops referenced from the root profile";
-        assert_eq!(error(missing), format!("no AWS credentials found: profile `ops` does not exist. {help}"));
+        let missing = ": profile `ops` was not defined: could not find source profile ops referenced from the root profile";
+        assert_eq!(
+            error(missing),
+            format!("no AWS credentials found: profile `ops` does not exist. {help}")
+        );
         assert_eq!(error(&missing.replace("ops", "default")), error(""));
-        assert_eq!(in_words(&std::io::Error::other("connection refused")), "connection refused");
+        assert_eq!(
+            in_words(&std::io::Error::other("connection refused")),
+            "connection refused"
+        );
     }
 }

@@ -25,16 +25,24 @@ fn client() -> imds::Client {
         .build()
 }
 
-/// Returns once EC2 recommends replacing this spot instance. Errors of the metadata service are retried.
+/// Returns once EC2 recommends replacing this spot instance. Errors of the metadata service are
+/// retried.
 pub(crate) async fn rebalance_recommendation(check_every: Duration) {
     let service = client();
-    while service.get("/latest/meta-data/events/recommendations/rebalance").await.is_err() {
+    while service
+        .get("/latest/meta-data/events/recommendations/rebalance")
+        .await
+        .is_err()
+    {
         tokio::time::sleep(check_every).await;
     }
 }
 
 /// Answers a question below `meta.aws.instance`.
-pub(crate) async fn look_up(path: &str, question: &MetadataQuery) -> Result<MetadataAnswer, MetadataError> {
+pub(crate) async fn look_up(
+    path: &str,
+    question: &MetadataQuery,
+) -> Result<MetadataAnswer, MetadataError> {
     let service = client();
     let meta = |rest: &str| format!("/latest/meta-data/{rest}");
     let path = match path {
@@ -46,17 +54,28 @@ pub(crate) async fn look_up(path: &str, question: &MetadataQuery) -> Result<Meta
         "public_ip" => meta("public-ipv4"),
         "role" => meta("iam/security-credentials/"),
         "subnet" | "vpc" => {
-            let mac = get(&service, &meta("mac")).await?.map_err(MetadataError::new)?;
+            let mac = get(&service, &meta("mac"))
+                .await?
+                .map_err(MetadataError::new)?;
             meta(&format!("network/interfaces/macs/{mac}/{path}-id"))
         }
         "tag" => {
-            let name = question.arguments.iter().find(|(name, _)| name == "name").and_then(|(_, name)| name.as_str());
+            let name = question
+                .arguments
+                .iter()
+                .find(|(name, _)| name == "name")
+                .and_then(|(_, name)| name.as_str());
             let name = name.filter(|name| !name.is_empty() && !name.contains(['/', '?', '#', '%']));
-            let name =
-                name.ok_or_else(|| MetadataError::new("`name`: expected a tag name without `/`, `?`, `#` and `%`"))?;
+            let name = name.ok_or_else(|| {
+                MetadataError::new("`name`: expected a tag name without `/`, `?`, `#` and `%`")
+            })?;
             meta(&format!("tags/instance/{name}"))
         }
-        other => return Err(MetadataError::new(format!("unknown data source `instance.{other}`"))),
+        other => {
+            return Err(MetadataError::new(format!(
+                "unknown data source `instance.{other}`"
+            )));
+        }
     };
     Ok(match get(&service, &path).await? {
         Ok(text) => MetadataAnswer::data(Value::String(text), BY),

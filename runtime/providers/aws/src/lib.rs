@@ -1,7 +1,8 @@
 //! The `aws` provider: machines, volumes and networks on Amazon EC2.
 //!
-//! Tags identify everything that Kit created. Four things that AWS keeps unique serve as locks: the name of an IAM role, the client token
-//! of a call, the private IP address of a machine, and the attachment of a volume.
+//! Tags identify everything that Kit created. Four things that AWS keeps unique serve as locks: the
+//! name of an IAM role, the client token of a call, the private IP address of a machine, and the
+//! attachment of a volume.
 
 mod account;
 mod addresses;

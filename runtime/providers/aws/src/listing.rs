@@ -1,14 +1,16 @@
-//! Inventory of a cluster from EC2. If one page fails, the whole listing fails. EC2 may show new resources only after some time, so an
-//! inventory is never strongly consistent.
+//! Inventory of a cluster from EC2. If one page fails, the whole listing fails. EC2 may show new
+//! resources only after some time, so an inventory is never strongly consistent.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use aws_sdk_ec2::primitives::{DateTime, DateTimeFormat};
-use aws_sdk_ec2::types::{self as ec2, Filter, InstanceLifecycleType, InstanceStateName, VolumeAttachmentState};
+use aws_sdk_ec2::types::{
+    self as ec2, Filter, InstanceLifecycleType, InstanceStateName, VolumeAttachmentState,
+};
 use kit_model::{
-    Attachment, ClusterUid, Details, Inventory, LiveResource, Machine, MachineId, MachineState, Now, ResourceId,
-    UnmanagedResource, Volume, VolumeId, VolumeState,
+    Attachment, ClusterUid, Details, Inventory, LiveResource, Machine, MachineId, MachineState,
+    Now, ResourceId, UnmanagedResource, Volume, VolumeId, VolumeState,
 };
 use tokio::task::JoinSet;
 
@@ -38,7 +40,10 @@ pub(crate) struct Resource {
 }
 
 pub(crate) fn filter(name: &str, values: impl IntoIterator<Item = String>) -> Filter {
-    Filter::builder().name(name).set_values(Some(values.into_iter().collect())).build()
+    Filter::builder()
+        .name(name)
+        .set_values(Some(values.into_iter().collect()))
+        .build()
 }
 
 fn of_tag(name: &str, value: &str) -> Filter {
@@ -46,22 +51,49 @@ fn of_tag(name: &str, value: &str) -> Filter {
 }
 
 impl Connection {
-    /// Returns the cluster's inventory. Takes one call for each thousand resources of a kind, and two more.
-    pub(crate) async fn list(&self, uid: &ClusterUid, ips: &[IpAddr], at: Now) -> Result<Inventory, Failure> {
-        // Machines first: if one is terminated during the listing, it is shown as before, and its volume as it is afterwards.
+    /// Returns the cluster's inventory. Takes one call for each thousand resources of a kind, and
+    /// two more.
+    pub(crate) async fn list(
+        &self,
+        uid: &ClusterUid,
+        ips: &[IpAddr],
+        at: Now,
+    ) -> Result<Inventory, Failure> {
+        // Machines first: if one is terminated during the listing, it is shown as before, and its
+        // volume as it is afterwards.
         let instances = self.instances(uid).await?;
         let volumes = self.volumes(uid).await?;
         let resources = self.resources(uid).await?;
         let unmanaged = self.unmanaged(uid, ips, &instances, &resources).await?;
-        let machines = instances.values().filter_map(|instance| machine(instance, uid)).collect();
+        let machines = instances
+            .values()
+            .filter_map(|instance| machine(instance, uid))
+            .collect();
         let unclear = unclear(instances.values(), &volumes, uid);
-        let mut listed: Vec<(Volume, bool)> = volumes.iter().filter_map(|volume| volume_of(volume, uid)).collect();
+        let mut listed: Vec<(Volume, bool)> = volumes
+            .iter()
+            .filter_map(|volume| volume_of(volume, uid))
+            .collect();
         listed.sort_by(|(a, _), (b, _)| a.id.cmp(&b.id));
-        let of = |retired: bool| listed.iter().filter(move |(_, is)| *is == retired).map(|(volume, _)| volume.clone());
+        let of = |retired: bool| {
+            listed
+                .iter()
+                .filter(move |(_, is)| *is == retired)
+                .map(|(volume, _)| volume.clone())
+        };
         let mut reading = JoinSet::new();
-        for resource in resources.iter().filter(|resource| resource.is_load_balancer && resource.ready).cloned() {
+        for resource in resources
+            .iter()
+            .filter(|resource| resource.is_load_balancer && resource.ready)
+            .cloned()
+        {
             let connection = self.clone();
-            reading.spawn(async move { (resource.mark.address, connection.read_load_balancer(&resource.id).await) });
+            reading.spawn(async move {
+                (
+                    resource.mark.address,
+                    connection.read_load_balancer(&resource.id).await,
+                )
+            });
         }
         let mut live: Vec<LiveResource> = resources
             .into_iter()
@@ -98,12 +130,22 @@ impl Connection {
     /// Returns the instance types of the cluster's machines.
     pub(crate) async fn types_in_use(&self, uid: &ClusterUid) -> Result<BTreeSet<String>, Failure> {
         let instances = self.instances(uid).await?;
-        Ok(instances.values().filter_map(|one| one.instance_type()).map(|kind| kind.as_str().to_owned()).collect())
+        Ok(instances
+            .values()
+            .filter_map(|one| one.instance_type())
+            .map(|kind| kind.as_str().to_owned())
+            .collect())
     }
 
     /// Returns the cluster's instances by ID. Includes terminated ones while EC2 shows them.
-    async fn instances(&self, uid: &ClusterUid) -> Result<BTreeMap<String, ec2::Instance>, Failure> {
-        let request = self.reader.describe_instances().filters(of_tag(tags::UID, uid.as_str()));
+    async fn instances(
+        &self,
+        uid: &ClusterUid,
+    ) -> Result<BTreeMap<String, ec2::Instance>, Failure> {
+        let request = self
+            .reader
+            .describe_instances()
+            .filters(of_tag(tags::UID, uid.as_str()));
         let mut pages = request.into_paginator().page_size(PAGE).send();
         let mut found = BTreeMap::new();
         while let Some(page) = pages.next().await {
@@ -117,16 +159,38 @@ impl Connection {
         Ok(found)
     }
 
-    /// Returns the spot instances that EC2 will interrupt within two minutes. If there is no answer, they end without a warning. Source: "Spot
-    /// request status codes" in the EC2 User Guide.
-    async fn interrupted(&self, mut instances: impl Iterator<Item = &ec2::Instance>) -> BTreeSet<MachineId> {
-        if !instances.any(|instance| instance.instance_lifecycle() == Some(&InstanceLifecycleType::Spot)) {
+    /// Returns the spot instances that EC2 will interrupt within two minutes. If there is no
+    /// answer, they end without a warning. Source: "Spot request status codes" in the EC2 User
+    /// Guide.
+    async fn interrupted(
+        &self,
+        mut instances: impl Iterator<Item = &ec2::Instance>,
+    ) -> BTreeSet<MachineId> {
+        if !instances
+            .any(|instance| instance.instance_lifecycle() == Some(&InstanceLifecycleType::Spot))
+        {
             return BTreeSet::new();
         }
-        let marked = filter("status-code", ["marked-for-stop", "marked-for-termination"].map(str::to_owned));
-        let found = self.reader.describe_spot_instance_requests().filters(marked).into_paginator().items().send();
-        let found = found.collect::<Result<Vec<_>, _>>().await.unwrap_or_default();
-        found.iter().filter_map(|request| request.instance_id()).map(MachineId::from).collect()
+        let marked = filter(
+            "status-code",
+            ["marked-for-stop", "marked-for-termination"].map(str::to_owned),
+        );
+        let found = self
+            .reader
+            .describe_spot_instance_requests()
+            .filters(marked)
+            .into_paginator()
+            .items()
+            .send();
+        let found = found
+            .collect::<Result<Vec<_>, _>>()
+            .await
+            .unwrap_or_default();
+        found
+            .iter()
+            .filter_map(|request| request.instance_id())
+            .map(MachineId::from)
+            .collect()
     }
 
     /// Returns the cluster's volumes, including retired ones.
@@ -134,12 +198,24 @@ impl Connection {
         self.volumes_by(vec![of_tag(tags::UID, uid.as_str())]).await
     }
 
-    pub(crate) async fn volumes_by(&self, filters: Vec<Filter>) -> Result<Vec<ec2::Volume>, Failure> {
-        let mut pages =
-            self.reader.describe_volumes().set_filters(Some(filters)).into_paginator().page_size(PAGE).send();
+    pub(crate) async fn volumes_by(
+        &self,
+        filters: Vec<Filter>,
+    ) -> Result<Vec<ec2::Volume>, Failure> {
+        let mut pages = self
+            .reader
+            .describe_volumes()
+            .set_filters(Some(filters))
+            .into_paginator()
+            .page_size(PAGE)
+            .send();
         let mut found = Vec::new();
         while let Some(page) = pages.next().await {
-            found.extend(page.map_err(|error| Failure::of(&error))?.volumes.unwrap_or_default());
+            found.extend(
+                page.map_err(|error| Failure::of(&error))?
+                    .volumes
+                    .unwrap_or_default(),
+            );
         }
         Ok(found)
     }
@@ -147,15 +223,38 @@ impl Connection {
     /// Returns the declared resources of all kinds, by their tags, in one call.
     pub(crate) async fn resources(&self, uid: &ClusterUid) -> Result<Vec<Resource>, Failure> {
         let filters = vec![
-            filter("key", [tags::RESOURCE, tags::READY, tags::ADOPTED, tags::LOAD_BALANCER].map(str::to_owned)),
+            filter(
+                "key",
+                [
+                    tags::RESOURCE,
+                    tags::READY,
+                    tags::ADOPTED,
+                    tags::LOAD_BALANCER,
+                ]
+                .map(str::to_owned),
+            ),
             filter("value", [format!("{uid}*")]),
         ];
-        let mut pages = self.reader.describe_tags().set_filters(Some(filters)).into_paginator().page_size(PAGE).send();
+        let mut pages = self
+            .reader
+            .describe_tags()
+            .set_filters(Some(filters))
+            .into_paginator()
+            .page_size(PAGE)
+            .send();
         let mut ownership = BTreeMap::new();
-        let (mut ready, mut adopted, mut balancers) = (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
+        let (mut ready, mut adopted, mut balancers) =
+            (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
         while let Some(page) = pages.next().await {
-            for tag in page.map_err(|error| Failure::of(&error))?.tags.unwrap_or_default() {
-                let (Some(key), Some(value), Some(id)) = (tag.key, tag.value, tag.resource_id) else { continue };
+            for tag in page
+                .map_err(|error| Failure::of(&error))?
+                .tags
+                .unwrap_or_default()
+            {
+                let (Some(key), Some(value), Some(id)) = (tag.key, tag.value, tag.resource_id)
+                else {
+                    continue;
+                };
                 if key == tags::READY && value == uid.as_str() {
                     ready.insert(id);
                 } else if key == tags::ADOPTED && value == uid.as_str() {
@@ -177,8 +276,9 @@ impl Connection {
         Ok(ownership.into_iter().map(resource).collect())
     }
 
-    /// Returns resources that use one of `ips` in the cluster's networks and do not belong to the cluster. An existing VPC is known only
-    /// from the cluster's machines; before the first one, its launch reports a conflict.
+    /// Returns resources that use one of `ips` in the cluster's networks and do not belong to the
+    /// cluster. An existing VPC is known only from the cluster's machines; before the first one,
+    /// its launch reports a conflict.
     async fn unmanaged(
         &self,
         uid: &ClusterUid,
@@ -186,28 +286,47 @@ impl Connection {
         instances: &BTreeMap<String, ec2::Instance>,
         resources: &[Resource],
     ) -> Result<Vec<UnmanagedResource>, Failure> {
-        let own = resources.iter().map(|resource| resource.id.as_str()).filter(|id| id.starts_with(VPC));
-        let vpcs: BTreeSet<&str> = own.chain(instances.values().filter_map(ec2::Instance::vpc_id)).collect();
+        let own = resources
+            .iter()
+            .map(|resource| resource.id.as_str())
+            .filter(|id| id.starts_with(VPC));
+        let vpcs: BTreeSet<&str> = own
+            .chain(instances.values().filter_map(ec2::Instance::vpc_id))
+            .collect();
         let mut unmanaged = Vec::new();
         for some in ips.chunks(MAX_FILTER_VALUES).filter(|_| !vpcs.is_empty()) {
-            let addresses = filter("addresses.private-ip-address", some.iter().map(ToString::to_string));
-            let filters = vec![addresses, filter("vpc-id", vpcs.iter().map(|vpc| (*vpc).to_owned()))];
-            let request = self.reader.describe_network_interfaces().set_filters(Some(filters));
+            let addresses = filter(
+                "addresses.private-ip-address",
+                some.iter().map(ToString::to_string),
+            );
+            let filters = vec![
+                addresses,
+                filter("vpc-id", vpcs.iter().map(|vpc| (*vpc).to_owned())),
+            ];
+            let request = self
+                .reader
+                .describe_network_interfaces()
+                .set_filters(Some(filters));
             let mut pages = request.into_paginator().page_size(PAGE).send();
             while let Some(page) = pages.next().await {
                 let page = page.map_err(|error| Failure::of(&error))?;
                 for interface in page.network_interfaces.unwrap_or_default() {
-                    let of = interface.attachment().and_then(|attachment| attachment.instance_id());
+                    let of = interface
+                        .attachment()
+                        .and_then(|attachment| attachment.instance_id());
                     let tags = tags::by_name(interface.tag_set());
-                    // Created with a machine, or declared. A declared one has the address even without a machine.
+                    // Created with a machine, or declared. A declared one has the address even
+                    // without a machine.
                     let ours = of.is_some_and(|id| instances.contains_key(id))
                         || tags.get(tags::UID).is_some_and(|of| of == uid.as_str())
-                        || tags.get(tags::RESOURCE).is_some_and(|mark| ResourceTag::read(mark, uid).is_some());
+                        || tags
+                            .get(tags::RESOURCE)
+                            .is_some_and(|mark| ResourceTag::read(mark, uid).is_some());
                     if !ours {
-                        unmanaged.extend(
-                            held_by(&interface, some)
-                                .map(|ip| UnmanagedResource { ip, what: describe_interface(&interface) }),
-                        );
+                        unmanaged.extend(held_by(&interface, some).map(|ip| UnmanagedResource {
+                            ip,
+                            what: describe_interface(&interface),
+                        }));
                     }
                 }
             }
@@ -221,16 +340,26 @@ impl Connection {
 
 /// Returns those of `ips` that an interface has.
 fn held_by(interface: &ec2::NetworkInterface, ips: &[IpAddr]) -> impl Iterator<Item = IpAddr> {
-    let more = interface.private_ip_addresses().iter().filter_map(|address| address.private_ip_address());
-    let address: BTreeSet<IpAddr> =
-        interface.private_ip_address().into_iter().chain(more).filter_map(|ip| ip.parse().ok()).collect();
+    let more = interface
+        .private_ip_addresses()
+        .iter()
+        .filter_map(|address| address.private_ip_address());
+    let address: BTreeSet<IpAddr> = interface
+        .private_ip_address()
+        .into_iter()
+        .chain(more)
+        .filter_map(|ip| ip.parse().ok())
+        .collect();
     ips.iter().copied().filter(move |ip| address.contains(ip))
 }
 
 /// Describes an interface for the operator.
 fn describe_interface(interface: &ec2::NetworkInterface) -> String {
     let id = interface.network_interface_id().unwrap_or_default();
-    match interface.attachment().and_then(|attachment| attachment.instance_id()) {
+    match interface
+        .attachment()
+        .and_then(|attachment| attachment.instance_id())
+    {
         Some(instance) => format!("instance {instance}"),
         None => format!("network interface {id}"),
     }
@@ -243,13 +372,18 @@ fn details<'a>(
 ) -> BTreeMap<String, Details> {
     let instances = instances.map(|instance| {
         let details = Details {
-            type_name: instance.instance_type().map(|kind| kind.as_str().to_owned()),
+            type_name: instance
+                .instance_type()
+                .map(|kind| kind.as_str().to_owned()),
             created_wall_ms: instance.launch_time().and_then(wall_ms),
             public_ip: instance.public_ip_address().and_then(|ip| ip.parse().ok()),
             termination_reason: termination_reason(instance),
             size: None,
         };
-        (instance.instance_id().unwrap_or_default().to_owned(), details)
+        (
+            instance.instance_id().unwrap_or_default().to_owned(),
+            details,
+        )
     });
     let volumes = volumes.iter().map(|volume| {
         let details = Details {
@@ -262,12 +396,18 @@ fn details<'a>(
     instances.chain(volumes).collect()
 }
 
-/// Returns why EC2 terminated an instance by itself. Source: EC2 API reference, `StateReason`. Its message begins with the code.
+/// Returns why EC2 terminated an instance by itself. Source: EC2 API reference, `StateReason`. Its
+/// message begins with the code.
 fn termination_reason(instance: &ec2::Instance) -> Option<String> {
-    let has_ended = matches!(instance.state()?.name()?.as_str(), "shutting-down" | "terminated");
+    let has_ended = matches!(
+        instance.state()?.name()?.as_str(),
+        "shutting-down" | "terminated"
+    );
     let reason = instance.state_reason().filter(|_| has_ended)?;
     let (code, message) = (reason.code()?, reason.message().unwrap_or_default());
-    let message = message.strip_prefix(code).map_or(message, |rest| rest.trim_start_matches([':', ' ']));
+    let message = message
+        .strip_prefix(code)
+        .map_or(message, |rest| rest.trim_start_matches([':', ' ']));
     (!code.ends_with("InitiatedShutdown")).then(|| format!("{code}: {message}"))
 }
 
@@ -277,9 +417,16 @@ pub(crate) fn wall_ms(time: &DateTime) -> Option<u64> {
 
 /// Returns the time of a volume's last snapshot, from its tag, or else that of its creation.
 fn last_snapshot(volume: &ec2::Volume) -> Option<(VolumeId, u64)> {
-    let tag = volume.tags().iter().find(|tag| tag.key() == Some(tags::SNAPSHOT)).and_then(|tag| tag.value());
+    let tag = volume
+        .tags()
+        .iter()
+        .find(|tag| tag.key() == Some(tags::SNAPSHOT))
+        .and_then(|tag| tag.value());
     let tagged = tag.and_then(|text| DateTime::from_str(text, DateTimeFormat::DateTime).ok());
-    Some((VolumeId::from(volume.volume_id()?), wall_ms(tagged.as_ref().or(volume.create_time())?)?))
+    Some((
+        VolumeId::from(volume.volume_id()?),
+        wall_ms(tagged.as_ref().or(volume.create_time())?)?,
+    ))
 }
 
 /// Converts an instance to a machine. None without an ID or ownership tags.
@@ -304,24 +451,37 @@ pub(crate) const fn state(name: Option<&InstanceStateName>) -> MachineState {
     }
 }
 
-/// Returns the IDs of resources with the cluster's ID but incomplete ownership tags: someone changed them, so their member is unknown.
-/// Terminated instances are left out, because EC2 removes their tags.
+/// Returns the IDs of resources with the cluster's ID but incomplete ownership tags: someone
+/// changed them, so their member is unknown. Terminated instances are left out, because EC2 removes
+/// their tags.
 fn unclear<'a>(
     instances: impl IntoIterator<Item = &'a ec2::Instance>,
     volumes: &'a [ec2::Volume],
     uid: &ClusterUid,
 ) -> Vec<String> {
     let unmarked = |tags: &[ec2::Tag]| tags::ownership(&tags::by_name(tags), uid).is_none();
-    let lives = |instance: &&ec2::Instance| !state(instance.state().and_then(|state| state.name())).is_terminal();
-    let instances = instances.into_iter().filter(lives).filter(|instance| unmarked(instance.tags()));
-    let volumes = volumes.iter().filter(|volume| !is_going(volume) && unmarked(volume.tags()));
-    let ids = instances.map(ec2::Instance::instance_id).chain(volumes.map(ec2::Volume::volume_id));
+    let lives = |instance: &&ec2::Instance| {
+        !state(instance.state().and_then(|state| state.name())).is_terminal()
+    };
+    let instances = instances
+        .into_iter()
+        .filter(lives)
+        .filter(|instance| unmarked(instance.tags()));
+    let volumes = volumes
+        .iter()
+        .filter(|volume| !is_going(volume) && unmarked(volume.tags()));
+    let ids = instances
+        .map(ec2::Instance::instance_id)
+        .chain(volumes.map(ec2::Volume::volume_id));
     ids.map(|id| id.unwrap_or("(no ID)").to_owned()).collect()
 }
 
 /// True if a volume is being deleted, or is deleted.
 pub(crate) fn is_going(volume: &ec2::Volume) -> bool {
-    matches!(volume.state(), Some(ec2::VolumeState::Deleting | ec2::VolumeState::Deleted))
+    matches!(
+        volume.state(),
+        Some(ec2::VolumeState::Deleting | ec2::VolumeState::Deleted)
+    )
 }
 
 /// Converts a volume, and returns whether it is retired. None if it is deleted.
@@ -331,8 +491,10 @@ fn volume_of(volume: &ec2::Volume, uid: &ClusterUid) -> Option<(Volume, bool)> {
     if is_going(volume) {
         return None;
     }
-    let holder =
-        volume.attachments().iter().find(|attachment| attachment.state() != Some(&VolumeAttachmentState::Detached));
+    let holder = volume
+        .attachments()
+        .iter()
+        .find(|attachment| attachment.state() != Some(&VolumeAttachmentState::Detached));
     let state = match (holder, volume.state()) {
         (Some(attachment), _) => VolumeState::Held(Attachment {
             machine: MachineId::from(attachment.instance_id()?),
@@ -358,9 +520,15 @@ mod tests {
 
     #[test]
     fn missing_state_is_unknown_not_terminated() {
-        assert_eq!(state(Some(&InstanceStateName::from("hibernating"))), MachineState::Unknown);
+        assert_eq!(
+            state(Some(&InstanceStateName::from("hibernating"))),
+            MachineState::Unknown
+        );
         assert_eq!(state(None), MachineState::Unknown);
-        assert_eq!(state(Some(&InstanceStateName::Terminated)), MachineState::Terminated);
+        assert_eq!(
+            state(Some(&InstanceStateName::Terminated)),
+            MachineState::Terminated
+        );
         let ownership = kit_model::OwnershipTags {
             uid: "u".into(),
             address: "a".into(),
@@ -370,9 +538,14 @@ mod tests {
         };
         let volume = |state: &str| {
             let tags = tags::of_ownership("demo", &ownership, &"r".into());
-            ec2::Volume::builder().volume_id("vol-1").state(state.into()).set_tags(Some(tags)).build()
+            ec2::Volume::builder()
+                .volume_id("vol-1")
+                .state(state.into())
+                .set_tags(Some(tags))
+                .build()
         };
-        let seen = |state: &str| volume_of(&volume(state), &"u".into()).map(|(volume, _)| volume.state);
+        let seen =
+            |state: &str| volume_of(&volume(state), &"u".into()).map(|(volume, _)| volume.state);
         assert_eq!(seen("in-use"), Some(VolumeState::Unknown));
         assert_eq!(seen("error"), Some(VolumeState::Unknown));
         assert_eq!(seen("available"), Some(VolumeState::Available));
@@ -384,12 +557,23 @@ mod tests {
         let only_uid = || Some(vec![tags::tag(tags::UID, "u")]);
         let instance = |id: &str, state: InstanceStateName| {
             let state = ec2::InstanceState::builder().name(state).build();
-            ec2::Instance::builder().instance_id(id).state(state).set_tags(only_uid()).build()
+            ec2::Instance::builder()
+                .instance_id(id)
+                .state(state)
+                .set_tags(only_uid())
+                .build()
         };
         let volume = |id: &str, state: &str| {
-            ec2::Volume::builder().volume_id(id).state(state.into()).set_tags(only_uid()).build()
+            ec2::Volume::builder()
+                .volume_id(id)
+                .state(state.into())
+                .set_tags(only_uid())
+                .build()
         };
-        let instances = [instance("i-1", InstanceStateName::Terminated), instance("i-2", InstanceStateName::Running)];
+        let instances = [
+            instance("i-1", InstanceStateName::Terminated),
+            instance("i-2", InstanceStateName::Running),
+        ];
         let volumes = [volume("vol-1", "deleting"), volume("vol-2", "available")];
         assert_eq!(unclear(&instances, &volumes, &"u".into()), ["i-2", "vol-2"]);
     }

@@ -1,17 +1,22 @@
 //! Network Load Balancers.
 //!
-//! Each one has a security group, which is created first and deleted last. The group has the ownership tags, so EC2's listing finds it, and its ID
-//! is part of the names of the load balancer and its target groups. These names are unique in a region, so a repeated request creates nothing twice.
+//! Each one has a security group, which is created first and deleted last. The group has the
+//! ownership tags, so EC2's listing finds it, and its ID is part of the names of the load balancer
+//! and its target groups. These names are unique in a region, so a repeated request creates nothing
+//! twice.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use aws_sdk_elasticloadbalancingv2::types::{
-    self as elb, ActionTypeEnum, Certificate, LoadBalancerSchemeEnum, LoadBalancerTypeEnum, ProtocolEnum,
-    TargetDescription, TargetGroup, TargetGroupAttribute, TargetHealthStateEnum, TargetTypeEnum,
+    self as elb, ActionTypeEnum, Certificate, LoadBalancerSchemeEnum, LoadBalancerTypeEnum,
+    ProtocolEnum, TargetDescription, TargetGroup, TargetGroupAttribute, TargetHealthStateEnum,
+    TargetTypeEnum,
 };
 use kit_graph::{Properties, Value};
-use kit_model::{ErrorClass, GuardedCall, LoadBalancer, MachineId, Outcome, ResourceId, TargetState};
+use kit_model::{
+    ErrorClass, GuardedCall, LoadBalancer, MachineId, Outcome, ResourceId, TargetState,
+};
 use tokio::time::timeout;
 
 use crate::connection::Connection;
@@ -28,77 +33,161 @@ pub(crate) const LOAD_BALANCER: &str = "aws.LoadBalancer";
 /// Security policy with TLS 1.2 and 1.3. The API's default also accepts TLS 1.0.
 const TLS_POLICY: &str = "ELBSecurityPolicy-TLS13-1-2-2021-06";
 
-/// Seconds for open connections of a deregistered target. The default of 300 is longer than the notice of a spot interruption.
+/// Seconds for open connections of a deregistered target. The default of 300 is longer than the
+/// notice of a spot interruption.
 const DRAIN_S: &str = "30";
 
 /// Timeout for reading one load balancer. Repairs wait for the listing.
 const READ_TIMEOUT: Duration = Duration::from_secs(4);
 
-/// Returns the name of the load balancer with this security group. With a port, it has at most 27 of the 32 possible characters.
+/// Returns the name of the load balancer with this security group. With a port, it has at most 27
+/// of the 32 possible characters.
 fn name_of(group: &str) -> String {
     group.replacen("sg", "kit", 1)
 }
 
 /// Returns the listeners in the fields of a load balancer.
 pub(crate) fn listeners(fields: &Properties) -> impl Iterator<Item = &Properties> {
-    list(fields.get("listeners")).iter().filter_map(Value::as_map)
+    list(fields.get("listeners"))
+        .iter()
+        .filter_map(Value::as_map)
 }
 
 impl ResourceCreation<'_> {
-    /// Creates or changes the load balancer of a security group, with its target groups and listeners. May be repeated.
-    pub(crate) async fn apply_load_balancer(&self, group: &str, call: &mut GuardedCall<'_>) -> Result<(), Outcome> {
+    /// Creates or changes the load balancer of a security group, with its target groups and
+    /// listeners. May be repeated.
+    pub(crate) async fn apply_load_balancer(
+        &self,
+        group: &str,
+        call: &mut GuardedCall<'_>,
+    ) -> Result<(), Outcome> {
         let elb = &self.connection.elb;
         let arn = self.ensure_load_balancer_subnets(group, call).await?;
-        let response = elb.describe_listeners().load_balancer_arn(&arn).send().await;
-        let mut former = response.map_err(|error| Failure::of(&error).before_sending())?.listeners.unwrap_or_default();
-        let existing = self.connection.target_groups_named(group).await.map_err(Failure::before_sending)?;
+        let response = elb
+            .describe_listeners()
+            .load_balancer_arn(&arn)
+            .send()
+            .await;
+        let mut former = response
+            .map_err(|error| Failure::of(&error).before_sending())?
+            .listeners
+            .unwrap_or_default();
+        let existing = self
+            .connection
+            .target_groups_named(group)
+            .await
+            .map_err(Failure::before_sending)?;
         let mut used = BTreeSet::new();
         for listener in listeners(&self.instance.properties) {
-            let targets = self.apply_target_group(group, listener, &existing, call).await?;
-            let action = elb::Action::builder().r#type(ActionTypeEnum::Forward).target_group_arn(&targets).build();
+            let targets = self
+                .apply_target_group(group, listener, &existing, call)
+                .await?;
+            let action = elb::Action::builder()
+                .r#type(ActionTypeEnum::Forward)
+                .target_group_arn(&targets)
+                .build();
             used.insert(targets);
             let (port, certificate) = (int(listener, "port"), text(listener, "certificate"));
-            let protocol = if certificate.is_some() { ProtocolEnum::Tls } else { ProtocolEnum::Tcp };
+            let protocol = if certificate.is_some() {
+                ProtocolEnum::Tls
+            } else {
+                ProtocolEnum::Tcp
+            };
             let policy = certificate.map(|_| TLS_POLICY.to_owned());
-            let certificates = certificate.map(|arn| vec![Certificate::builder().certificate_arn(arn).build()]);
+            let certificates =
+                certificate.map(|arn| vec![Certificate::builder().certificate_arn(arn).build()]);
             if let Some(at) = former.iter().position(|former| former.port == port) {
-                let request = elb.modify_listener().set_listener_arn(former.swap_remove(at).listener_arn);
-                let request = request.protocol(protocol).set_ssl_policy(policy).set_certificates(certificates);
+                let request = elb
+                    .modify_listener()
+                    .set_listener_arn(former.swap_remove(at).listener_arn);
+                let request = request
+                    .protocol(protocol)
+                    .set_ssl_policy(policy)
+                    .set_certificates(certificates);
                 done(call, request.default_actions(action).send()).await?;
             } else {
-                let request = elb.create_listener().load_balancer_arn(&arn).set_port(port).tags(self.cluster_tag());
-                let request = request.protocol(protocol).set_ssl_policy(policy).set_certificates(certificates);
+                let request = elb
+                    .create_listener()
+                    .load_balancer_arn(&arn)
+                    .set_port(port)
+                    .tags(self.cluster_tag());
+                let request = request
+                    .protocol(protocol)
+                    .set_ssl_policy(policy)
+                    .set_certificates(certificates);
                 done(call, request.default_actions(action).send()).await?;
             }
         }
         for listener in former {
-            done(call, elb.delete_listener().set_listener_arn(listener.listener_arn).send()).await?;
+            done(
+                call,
+                elb.delete_listener()
+                    .set_listener_arn(listener.listener_arn)
+                    .send(),
+            )
+            .await?;
         }
-        for unused in existing.iter().filter_map(TargetGroup::target_group_arn).filter(|arn| !used.contains(*arn)) {
-            done(call, elb.delete_target_group().target_group_arn(unused).send()).await?;
+        for unused in existing
+            .iter()
+            .filter_map(TargetGroup::target_group_arn)
+            .filter(|arn| !used.contains(*arn))
+        {
+            done(
+                call,
+                elb.delete_target_group().target_group_arn(unused).send(),
+            )
+            .await?;
         }
         Ok(())
     }
 
     /// Creates the load balancer, or changes its subnets. Returns its ARN.
-    async fn ensure_load_balancer_subnets(&self, group: &str, call: &mut GuardedCall<'_>) -> Result<String, Outcome> {
+    async fn ensure_load_balancer_subnets(
+        &self,
+        group: &str,
+        call: &mut GuardedCall<'_>,
+    ) -> Result<String, Outcome> {
         let elb = &self.connection.elb;
         let subnets = self.load_balancer_subnets().await?;
-        let scheme =
-            if self.is_internal() { LoadBalancerSchemeEnum::Internal } else { LoadBalancerSchemeEnum::InternetFacing };
-        if let Some(existing) = self.connection.load_balancer(group).await.map_err(Failure::before_sending)? {
+        let scheme = if self.is_internal() {
+            LoadBalancerSchemeEnum::Internal
+        } else {
+            LoadBalancerSchemeEnum::InternetFacing
+        };
+        if let Some(existing) = self
+            .connection
+            .load_balancer(group)
+            .await
+            .map_err(Failure::before_sending)?
+        {
             if let Some(other) = existing.scheme().filter(|other| **other != scheme) {
-                let why = format!("it exists and is {other}, which cannot change: give the resource another name");
+                let why = format!(
+                    "it exists and is {other}, which cannot change: give the resource another name"
+                );
                 return Err(refused(ErrorClass::Fatal, "InvalidScheme", why));
             }
             let arn = id_of(existing.load_balancer_arn.clone())?;
-            let before: BTreeSet<&str> = existing.availability_zones().iter().filter_map(|it| it.subnet_id()).collect();
+            let before: BTreeSet<&str> = existing
+                .availability_zones()
+                .iter()
+                .filter_map(|it| it.subnet_id())
+                .collect();
             if before != subnets.iter().map(String::as_str).collect() {
-                done(call, elb.set_subnets().load_balancer_arn(&arn).set_subnets(Some(subnets)).send()).await?;
+                done(
+                    call,
+                    elb.set_subnets()
+                        .load_balancer_arn(&arn)
+                        .set_subnets(Some(subnets))
+                        .send(),
+                )
+                .await?;
             }
             return Ok(arn);
         }
-        let groups = self.known.groups_of(self.connection, self.uid, &self.instance.properties).await?;
+        let groups = self
+            .known
+            .groups_of(self.connection, self.uid, &self.instance.properties)
+            .await?;
 
         let request = elb
             .create_load_balancer()
@@ -110,26 +199,53 @@ impl ResourceCreation<'_> {
             .security_groups(group)
             .tags(self.cluster_tag());
         let created = sent(call, request.send()).await?;
-        id_of(created.load_balancers().first().and_then(|it| it.load_balancer_arn.clone()))
+        id_of(
+            created
+                .load_balancers()
+                .first()
+                .and_then(|it| it.load_balancer_arn.clone()),
+        )
     }
 
-    /// Returns the IDs of the load balancer's subnets, after comparing them with those of the machines.
+    /// Returns the IDs of the load balancer's subnets, after comparing them with those of the
+    /// machines.
     async fn load_balancer_subnets(&self) -> Result<Vec<String>, Outcome> {
         let fields = &self.instance.properties;
         let mut ids = Vec::new();
         for subnet in list(fields.get("subnets")) {
-            ids.push(self.known.id(self.connection, self.uid, Some(subnet), "subnets").await?);
+            ids.push(
+                self.known
+                    .id(self.connection, self.uid, Some(subnet), "subnets")
+                    .await?,
+            );
         }
-        let own = self.connection.reader.describe_subnets().filters(filter("subnet-id", ids.clone())).send().await;
+        let own = self
+            .connection
+            .reader
+            .describe_subnets()
+            .filters(filter("subnet-id", ids.clone()))
+            .send()
+            .await;
         let own = own.map_err(|error| Failure::of(&error).before_sending())?;
-        for subnet in self.known.subnets_for(self.connection, (self.cluster, self.uid), fields, None).await? {
+        for subnet in self
+            .known
+            .subnets_for(self.connection, (self.cluster, self.uid), fields, None)
+            .await?
+        {
             let why = if ids.contains(&subnet.id) {
                 format!(
                     "machines use {}, where the load balancer could take a member's IP: give it other subnets",
                     subnet.id
                 )
-            } else if !own.subnets().iter().any(|own| own.availability_zone() == Some(&subnet.zone)) {
-                format!("machines in {} would get no connections: give the load balancer a subnet there", subnet.zone)
+            } else if !own
+                .subnets()
+                .iter()
+                .any(|own| own.availability_zone() == Some(&subnet.zone))
+            {
+                format!(
+                    "machines in {} would get no connections: give the load balancer a subnet there",
+                    subnet.zone
+                )
             } else {
                 continue;
             };
@@ -149,39 +265,70 @@ impl ResourceCreation<'_> {
         let elb = &self.connection.elb;
         let port = int(listener, "target_port").unwrap_or_default();
         let path = text(listener, "health_path").map(str::to_owned);
-        let check = if path.is_some() { ProtocolEnum::Http } else { ProtocolEnum::Tcp };
-        let arn = if let Some(existing) = existing.iter().find(|existing| existing.port == Some(port)) {
-            let request = elb.modify_target_group().set_target_group_arn(existing.target_group_arn.clone());
-            done(call, request.health_check_protocol(check).set_health_check_path(path).send()).await?;
-            existing.target_group_arn.clone()
+        let check = if path.is_some() {
+            ProtocolEnum::Http
         } else {
-            let vpc = of_network(&self.instance.properties, "id");
-            let request = elb
-                .create_target_group()
-                .name(format!("{}-{port}", name_of(group)))
-                .vpc_id(self.known.id(self.connection, self.uid, vpc, "network").await?)
-                .target_type(TargetTypeEnum::Instance)
-                .protocol(ProtocolEnum::Tcp)
-                .port(port)
-                .health_check_protocol(check)
-                .set_health_check_path(path)
-                // With the defaults, a failed machine gets connections for a minute.
-                .health_check_interval_seconds(10)
-                .health_check_timeout_seconds(5)
-                .healthy_threshold_count(2)
-                .unhealthy_threshold_count(2)
-                .tags(self.cluster_tag());
-            sent(call, request.send()).await?.target_groups().first().and_then(|it| it.target_group_arn.clone())
+            ProtocolEnum::Tcp
         };
+        let arn =
+            if let Some(existing) = existing.iter().find(|existing| existing.port == Some(port)) {
+                let request = elb
+                    .modify_target_group()
+                    .set_target_group_arn(existing.target_group_arn.clone());
+                done(
+                    call,
+                    request
+                        .health_check_protocol(check)
+                        .set_health_check_path(path)
+                        .send(),
+                )
+                .await?;
+                existing.target_group_arn.clone()
+            } else {
+                let vpc = of_network(&self.instance.properties, "id");
+                let request = elb
+                    .create_target_group()
+                    .name(format!("{}-{port}", name_of(group)))
+                    .vpc_id(
+                        self.known
+                            .id(self.connection, self.uid, vpc, "network")
+                            .await?,
+                    )
+                    .target_type(TargetTypeEnum::Instance)
+                    .protocol(ProtocolEnum::Tcp)
+                    .port(port)
+                    .health_check_protocol(check)
+                    .set_health_check_path(path)
+                    // With the defaults, a failed machine gets connections for a minute.
+                    .health_check_interval_seconds(10)
+                    .health_check_timeout_seconds(5)
+                    .healthy_threshold_count(2)
+                    .unhealthy_threshold_count(2)
+                    .tags(self.cluster_tag());
+                sent(call, request.send())
+                    .await?
+                    .target_groups()
+                    .first()
+                    .and_then(|it| it.target_group_arn.clone())
+            };
         let arn = id_of(arn)?;
         let attributes = [
             ("deregistration_delay.timeout_seconds", DRAIN_S),
             // A zone has no target while its only machine is replaced.
             ("load_balancing.cross_zone.enabled", "true"),
-            // With the client's address, a target cannot connect to itself through an internal load balancer.
-            ("preserve_client_ip.enabled", if self.is_internal() { "false" } else { "true" }),
+            // With the client's address, a target cannot connect to itself through an internal load
+            // balancer.
+            (
+                "preserve_client_ip.enabled",
+                if self.is_internal() { "false" } else { "true" },
+            ),
         ];
-        let attributes = attributes.map(|(key, value)| TargetGroupAttribute::builder().key(key).value(value).build());
+        let attributes = attributes.map(|(key, value)| {
+            TargetGroupAttribute::builder()
+                .key(key)
+                .value(value)
+                .build()
+        });
         let request = elb.modify_target_group_attributes().target_group_arn(&arn);
         done(call, request.set_attributes(Some(attributes.into())).send()).await?;
         Ok(arn)
@@ -192,38 +339,85 @@ impl ResourceCreation<'_> {
     }
 
     fn cluster_tag(&self) -> elb::Tag {
-        elb::Tag::builder().key(tags::CLUSTER).value(self.cluster).build()
+        elb::Tag::builder()
+            .key(tags::CLUSTER)
+            .value(self.cluster)
+            .build()
     }
 }
 
 impl Connection {
     /// Returns the load balancer of a security group, if it exists.
-    pub(crate) async fn load_balancer(&self, group: &str) -> Result<Option<elb::LoadBalancer>, Failure> {
-        match self.elb.describe_load_balancers().names(name_of(group)).send().await.map_err(|it| Failure::of(&it)) {
+    pub(crate) async fn load_balancer(
+        &self,
+        group: &str,
+    ) -> Result<Option<elb::LoadBalancer>, Failure> {
+        match self
+            .elb
+            .describe_load_balancers()
+            .names(name_of(group))
+            .send()
+            .await
+            .map_err(|it| Failure::of(&it))
+        {
             Ok(answer) => Ok(answer.load_balancers.unwrap_or_default().pop()),
             Err(failure) if failure.is_not_found() => Ok(None),
             Err(failure) => Err(failure),
         }
     }
 
-    /// Returns all target groups of a security group's load balancer, also those without a listener.
-    pub(crate) async fn target_groups_named(&self, group: &str) -> Result<Vec<TargetGroup>, Failure> {
-        let all = self.elb.describe_target_groups().into_paginator().items().send();
-        let mut all = all.collect::<Result<Vec<_>, _>>().await.map_err(|error| Failure::of(&error))?;
+    /// Returns all target groups of a security group's load balancer, also those without a
+    /// listener.
+    pub(crate) async fn target_groups_named(
+        &self,
+        group: &str,
+    ) -> Result<Vec<TargetGroup>, Failure> {
+        let all = self
+            .elb
+            .describe_target_groups()
+            .into_paginator()
+            .items()
+            .send();
+        let mut all = all
+            .collect::<Result<Vec<_>, _>>()
+            .await
+            .map_err(|error| Failure::of(&error))?;
         let prefix = format!("{}-", name_of(group));
-        all.retain(|targets| targets.target_group_name().is_some_and(|name| name.starts_with(&prefix)));
+        all.retain(|targets| {
+            targets
+                .target_group_name()
+                .is_some_and(|name| name.starts_with(&prefix))
+        });
         Ok(all)
     }
 
     /// Returns the DNS name of a load balancer, and the ARNs of Kit's target groups that it uses.
     async fn target_groups(&self, group: &str) -> Result<(String, Vec<String>), Failure> {
         let name = name_of(group);
-        let deleted = || Failure::Silent(format!("{name} was deleted; applying the same file creates it again"));
+        let deleted = || {
+            Failure::Silent(format!(
+                "{name} was deleted; applying the same file creates it again"
+            ))
+        };
         let balancer = self.load_balancer(group).await?.ok_or_else(deleted)?;
-        let response = self.elb.describe_target_groups().set_load_balancer_arn(balancer.load_balancer_arn).send().await;
-        let response = response.map_err(|error| Failure::of(&error))?.target_groups.unwrap_or_default();
-        let own = response.into_iter().filter(|it| it.target_group_name().is_some_and(|it| it.starts_with(&name)));
-        Ok((balancer.dns_name.unwrap_or_default(), own.filter_map(|it| it.target_group_arn).collect()))
+        let response = self
+            .elb
+            .describe_target_groups()
+            .set_load_balancer_arn(balancer.load_balancer_arn)
+            .send()
+            .await;
+        let response = response
+            .map_err(|error| Failure::of(&error))?
+            .target_groups
+            .unwrap_or_default();
+        let own = response.into_iter().filter(|it| {
+            it.target_group_name()
+                .is_some_and(|it| it.starts_with(&name))
+        });
+        Ok((
+            balancer.dns_name.unwrap_or_default(),
+            own.filter_map(|it| it.target_group_arn).collect(),
+        ))
     }
 
     /// Returns a load balancer for the inventory. Takes two calls, and one for each target port.
@@ -232,24 +426,55 @@ impl Connection {
             let (dns_name, arns) = self.target_groups(group).await?;
             let mut states: BTreeMap<MachineId, Vec<TargetState>> = BTreeMap::new();
             for arn in &arns {
-                let response = self.elb.describe_target_health().target_group_arn(arn).send().await;
-                for target in response.map_err(|error| Failure::of(&error))?.target_health_descriptions() {
-                    let Some(id) = target.target().and_then(|target| target.id()) else { continue };
-                    states.entry(id.into()).or_default().push(match target.target_health().and_then(|it| it.state()) {
-                        Some(TargetHealthStateEnum::Healthy) => TargetState::Healthy,
-                        Some(TargetHealthStateEnum::Initial) => TargetState::Initial,
-                        Some(TargetHealthStateEnum::Draining) => TargetState::Draining,
-                        _ => TargetState::Unhealthy,
-                    });
+                let response = self
+                    .elb
+                    .describe_target_health()
+                    .target_group_arn(arn)
+                    .send()
+                    .await;
+                for target in response
+                    .map_err(|error| Failure::of(&error))?
+                    .target_health_descriptions()
+                {
+                    let Some(id) = target.target().and_then(|target| target.id()) else {
+                        continue;
+                    };
+                    states.entry(id.into()).or_default().push(
+                        match target.target_health().and_then(|it| it.state()) {
+                            Some(TargetHealthStateEnum::Healthy) => TargetState::Healthy,
+                            Some(TargetHealthStateEnum::Initial) => TargetState::Initial,
+                            Some(TargetHealthStateEnum::Draining) => TargetState::Draining,
+                            _ => TargetState::Unhealthy,
+                        },
+                    );
                 }
             }
-            Ok((dns_name, states.into_iter().map(|(id, states)| (id, combined(&states, arns.len()))).collect()))
+            Ok((
+                dns_name,
+                states
+                    .into_iter()
+                    .map(|(id, states)| (id, combined(&states, arns.len())))
+                    .collect(),
+            ))
         };
-        let silent = |_| Err(Failure::Silent(format!("no answer within {} s", READ_TIMEOUT.as_secs())));
+        let silent = |_| {
+            Err(Failure::Silent(format!(
+                "no answer within {} s",
+                READ_TIMEOUT.as_secs()
+            )))
+        };
         let read = timeout(READ_TIMEOUT, read).await.unwrap_or_else(silent);
-        let error = read.as_ref().err().map(|failure| failure.clone().into_provider().to_string());
+        let error = read
+            .as_ref()
+            .err()
+            .map(|failure| failure.clone().into_provider().to_string());
         let (dns_name, targets) = read.unwrap_or_default();
-        LoadBalancer { id: group.into(), dns_name, targets, error }
+        LoadBalancer {
+            id: group.into(),
+            dns_name,
+            targets,
+            error,
+        }
     }
 
     /// Registers or deregisters machines in all target groups of a load balancer.
@@ -260,13 +485,39 @@ impl Connection {
         is_registered: bool,
         call: &mut GuardedCall<'_>,
     ) -> Result<(), Outcome> {
-        let targets = || Some(machines.iter().map(|id| TargetDescription::builder().id(id.as_str()).build()).collect());
-        let (_, arns) = self.target_groups(group.as_str()).await.map_err(Failure::before_sending)?;
+        let targets = || {
+            Some(
+                machines
+                    .iter()
+                    .map(|id| TargetDescription::builder().id(id.as_str()).build())
+                    .collect(),
+            )
+        };
+        let (_, arns) = self
+            .target_groups(group.as_str())
+            .await
+            .map_err(Failure::before_sending)?;
         for arn in arns {
             if is_registered {
-                done(call, self.elb.register_targets().target_group_arn(arn).set_targets(targets()).send()).await?;
+                done(
+                    call,
+                    self.elb
+                        .register_targets()
+                        .target_group_arn(arn)
+                        .set_targets(targets())
+                        .send(),
+                )
+                .await?;
             } else {
-                done(call, self.elb.deregister_targets().target_group_arn(arn).set_targets(targets()).send()).await?;
+                done(
+                    call,
+                    self.elb
+                        .deregister_targets()
+                        .target_group_arn(arn)
+                        .set_targets(targets())
+                        .send(),
+                )
+                .await?;
             }
         }
         Ok(())
@@ -275,7 +526,11 @@ impl Connection {
 
 /// Returns the state of a machine from its states in some of a load balancer's `groups`.
 fn combined(states: &[TargetState], groups: usize) -> TargetState {
-    match states.iter().filter(|state| **state != TargetState::Draining).count() {
+    match states
+        .iter()
+        .filter(|state| **state != TargetState::Draining)
+        .count()
+    {
         0 => TargetState::Draining,
         registered if registered < groups => TargetState::Partial,
         _ => states.iter().copied().min().unwrap_or(TargetState::Partial),
@@ -288,7 +543,16 @@ mod tests {
 
     #[test]
     fn states_of_two_ports_are_combined() {
-        let states = [&[Healthy, Healthy][..], &[Healthy, Initial], &[Healthy], &[Healthy, Draining], &[Draining]];
-        assert_eq!(states.map(|states| super::combined(states, 2)), [Healthy, Initial, Partial, Partial, Draining]);
+        let states = [
+            &[Healthy, Healthy][..],
+            &[Healthy, Initial],
+            &[Healthy],
+            &[Healthy, Draining],
+            &[Draining],
+        ];
+        assert_eq!(
+            states.map(|states| super::combined(states, 2)),
+            [Healthy, Initial, Partial, Partial, Draining]
+        );
     }
 }

@@ -1,5 +1,5 @@
-//! Machines as EC2 instances. The private IP address of the network interface is the lock of a member: EC2 gives it to one instance at a
-//! time, and keeps it until that instance is terminated.
+//! Machines as EC2 instances. The private IP address of the network interface is the lock of a
+//! member: EC2 gives it to one instance at a time, and keeps it until that instance is terminated.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -7,17 +7,18 @@ use std::time::Instant;
 
 use aws_sdk_ec2::operation::run_instances::builders::RunInstancesFluentBuilder;
 use aws_sdk_ec2::types::{
-    BlockDeviceMapping, EbsBlockDevice, EventCode, HttpTokensState, IamInstanceProfileSpecification,
-    InstanceMarketOptionsRequest, InstanceMetadataEndpointState, InstanceMetadataOptionsRequest,
-    InstanceNetworkInterfaceSpecification, InstanceType, MarketType, NetworkInterface, Placement, ResourceType,
-    ShutdownBehavior, SpotInstanceType, SpotMarketOptions, SummaryStatus, Tag, VolumeType,
+    BlockDeviceMapping, EbsBlockDevice, EventCode, HttpTokensState,
+    IamInstanceProfileSpecification, InstanceMarketOptionsRequest, InstanceMetadataEndpointState,
+    InstanceMetadataOptionsRequest, InstanceNetworkInterfaceSpecification, InstanceType,
+    MarketType, NetworkInterface, Placement, ResourceType, ShutdownBehavior, SpotInstanceType,
+    SpotMarketOptions, SummaryStatus, Tag, VolumeType,
 };
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use kit_graph::{Properties, Script, Value, parse_bytes};
 use kit_model::{
-    Address, Authority, BootDisk, BootDocument, CallError, ClusterUid, ContentHash, DataDisk, Epoch, ErrorClass,
-    GuardedCall, MachineId, MachineRequest, Outcome, OwnershipTags,
+    Address, Authority, BootDisk, BootDocument, CallError, ClusterUid, ContentHash, DataDisk,
+    Epoch, ErrorClass, GuardedCall, MachineId, MachineRequest, Outcome, OwnershipTags,
 };
 
 use crate::cluster_claim;
@@ -58,8 +59,9 @@ pub(crate) struct InstanceLaunch<'a> {
     pub(crate) release: Option<&'a Program>,
 }
 
-/// Checks that the user data of `request` is not too long, with the `revision` for the first manager. Sends nothing: values that only EC2 and the
-/// managers know are assumed to have their maximum length.
+/// Checks that the user data of `request` is not too long, with the `revision` for the first
+/// manager. Sends nothing: values that only EC2 and the managers know are assumed to have their
+/// maximum length.
 ///
 /// # Errors
 /// If it is too long; the reason.
@@ -74,7 +76,11 @@ pub(crate) fn check_user_data_size(
         formed: true,
         zone: String::new(),
     };
-    let boot = boot_document(request, request.boot.has_volume.then(|| volume("own")), Some(volume("data")));
+    let boot = boot_document(
+        request,
+        request.boot.has_volume.then(|| volume("own")),
+        Some(volume("data")),
+    );
     let setup = match request.machine.properties.get("setup") {
         Some(Value::Script(script)) => {
             let any = |address: &str| Some(any_id("subnet-", address));
@@ -84,14 +90,32 @@ pub(crate) fn check_user_data_size(
     };
     let program = Program::of(&request.machine, release)?;
     let hash = ContentHash::of(&[b"kitc"]);
-    let others = request.boot.manager_ips.iter().filter(|_| !request.boot.seed);
-    let managers: Vec<String> = others.map(|ip| format!("http://{ip}:65535/kitc/{hash}")).collect();
+    let others = request
+        .boot
+        .manager_ips
+        .iter()
+        .filter(|_| !request.boot.seed);
+    let managers: Vec<String> = others
+        .map(|ip| format!("http://{ip}:65535/kitc/{hash}"))
+        .collect();
     let (program, setup) = (program.as_ref(), setup.as_ref());
-    UserData { boot: &boot, program, managers: &managers, setup, revision }.render().map(|_| ())
+    UserData {
+        boot: &boot,
+        program,
+        managers: &managers,
+        setup,
+        revision,
+    }
+    .render()
+    .map(|_| ())
 }
 
 /// Returns the boot document with the fields that the provider adds.
-fn boot_document(request: &MachineRequest, volume: Option<MemberVolume>, data: Option<MemberVolume>) -> BootDocument {
+fn boot_document(
+    request: &MachineRequest,
+    volume: Option<MemberVolume>,
+    data: Option<MemberVolume>,
+) -> BootDocument {
     let machine = &request.machine.properties;
     let disk = |volume: MemberVolume, device: &str| BootDisk {
         serial: volumes::serial(volume.id.as_str()),
@@ -99,10 +123,17 @@ fn boot_document(request: &MachineRequest, volume: Option<MemberVolume>, data: O
         bytes: Some(volume.bytes),
         is_new: !volume.formed,
     };
-    let data = data.map(|volume| disk(volume, volumes::DATA_DEVICE)).zip(data_mount(machine));
+    let data = data
+        .map(|volume| disk(volume, volumes::DATA_DEVICE))
+        .zip(data_mount(machine));
     BootDocument {
         disk: volume.map(|volume| disk(volume, volumes::DEVICE)),
-        data_disk: data.map(|(disk, mount)| Box::new(DataDisk { disk, mount: mount.to_owned() })),
+        data_disk: data.map(|(disk, mount)| {
+            Box::new(DataDisk {
+                disk,
+                mount: mount.to_owned(),
+            })
+        }),
         spot: is_spot(machine),
         ..request.boot.clone()
     }
@@ -117,12 +148,21 @@ pub(crate) fn is_spot(machine: &Properties) -> bool {
     machine.get("spot") == Some(&Value::Bool(true))
 }
 
-/// Returns an ID that is as long as EC2's, unique for `thing`, and compresses worse: it has 36 different digits instead of 16.
+/// Returns an ID that is as long as EC2's, unique for `thing`, and compresses worse: it has 36
+/// different digits instead of 16.
 fn any_id(kind: &str, thing: &str) -> String {
     let hash = ContentHash::of(&[thing.as_bytes()]);
-    let value =
-        |digits: &[u8]| digits.iter().filter_map(|digit| char::from(*digit).to_digit(16)).fold(0, |a, b| a * 16 + b);
-    let digits = hash.as_str().as_bytes().chunks(2).filter_map(|two| char::from_digit(value(two) % 36, 36));
+    let value = |digits: &[u8]| {
+        digits
+            .iter()
+            .filter_map(|digit| char::from(*digit).to_digit(16))
+            .fold(0, |a, b| a * 16 + b)
+    };
+    let digits = hash
+        .as_str()
+        .as_bytes()
+        .chunks(2)
+        .filter_map(|two| char::from_digit(value(two) % 36, 36));
     format!("{kind}0{}", digits.collect::<String>())
 }
 
@@ -131,7 +171,10 @@ enum Interface {
     /// ID of a declared one, which outlives the machine.
     Declared(String),
     /// A new one, in the first subnet that has capacity.
-    New { subnets: Vec<Subnet>, groups: Vec<String> },
+    New {
+        subnets: Vec<Subnet>,
+        groups: Vec<String>,
+    },
 }
 
 impl Interface {
@@ -155,7 +198,10 @@ impl Interface {
                 .set_subnet_id(subnet.map(|subnet| subnet.id.clone()))
                 .set_groups(Some(groups.clone()))
                 .set_private_ip_address(ip.map(|ip| ip.to_string()))
-                .associate_public_ip_address(!matches!(of_network(machine, "public_ips"), Some(Value::Bool(false))))
+                .associate_public_ip_address(!matches!(
+                    of_network(machine, "public_ips"),
+                    Some(Value::Bool(false))
+                ))
                 .set_ipv6_address_count(subnet.filter(|subnet| subnet.has_ipv6).map(|_| 1))
                 .delete_on_termination(true)
                 .build(),
@@ -165,7 +211,9 @@ impl Interface {
 
 /// True if the file describes the root disk of a machine.
 pub(crate) fn has_root_disk(machine: &Properties) -> bool {
-    ["disk", "disk_type", "disk_key"].iter().any(|field| text(machine, field).is_some())
+    ["disk", "disk_type", "disk_key"]
+        .iter()
+        .any(|field| text(machine, field).is_some())
 }
 
 impl InstanceLaunch<'_> {
@@ -173,10 +221,15 @@ impl InstanceLaunch<'_> {
         let request = self.request;
         let machine = &request.machine.properties;
         if request.machine.kind != MACHINE {
-            let why = format!("the aws provider cannot create a machine of type {}", request.machine.kind);
+            let why = format!(
+                "the aws provider cannot create a machine of type {}",
+                request.machine.kind
+            );
             return Err(refused(ErrorClass::Fatal, "UnknownKind", why));
         }
-        let volume = self.volume(request.boot.has_volume.then(|| request.address.clone())).await?;
+        let volume = self
+            .volume(request.boot.has_volume.then(|| request.address.clone()))
+            .await?;
         let interface = self.interface(volume.as_ref()).await?;
         let user_data = STANDARD.encode(self.user_data(volume).await?);
         let spot = is_spot(machine);
@@ -204,10 +257,18 @@ impl InstanceLaunch<'_> {
             .http_tokens(HttpTokensState::Required)
             .http_put_response_hop_limit(int(machine, "metadata_hops").unwrap_or(HOP_LIMIT))
             .build();
-        let own = request.boot.manager.then(|| cluster_claim::name(self.cluster));
+        let own = request
+            .boot
+            .manager
+            .then(|| cluster_claim::name(self.cluster));
         let profile = own.or_else(|| text(machine, "role").map(str::to_owned));
-        let profile = profile.map(|name| IamInstanceProfileSpecification::builder().name(name).build());
-        let placement = text(machine, "placement_group").map(|group| Placement::builder().group_name(group).build());
+        let profile = profile.map(|name| {
+            IamInstanceProfileSpecification::builder()
+                .name(name)
+                .build()
+        });
+        let placement = text(machine, "placement_group")
+            .map(|group| Placement::builder().group_name(group).build());
         let launch = self
             .connection
             .writer
@@ -227,36 +288,58 @@ impl InstanceLaunch<'_> {
                 ShutdownBehavior::Stop
             })
             .set_instance_market_options(spot.then(|| {
-                let once = SpotMarketOptions::builder().spot_instance_type(SpotInstanceType::OneTime).build();
-                InstanceMarketOptionsRequest::builder().market_type(MarketType::Spot).spot_options(once).build()
+                let once = SpotMarketOptions::builder()
+                    .spot_instance_type(SpotInstanceType::OneTime)
+                    .build();
+                InstanceMarketOptionsRequest::builder()
+                    .market_type(MarketType::Spot)
+                    .spot_options(once)
+                    .build()
             }))
             .user_data(user_data)
             .set_tag_specifications(Some(tagged));
         self.launch(&launch, &interface, call).await
     }
 
-    /// Returns the network interface of the launch: the declared one, which outlives the machine, or a new one. A machine is in the zone of its
-    /// `volume`.
+    /// Returns the network interface of the launch: the declared one, which outlives the machine,
+    /// or a new one. A machine is in the zone of its `volume`.
     async fn interface(&self, volume: Option<&MemberVolume>) -> Result<Interface, Outcome> {
         let machine = &self.request.machine.properties;
         if let declared @ Some(Value::Ref(_)) = machine.get("interface") {
-            return Ok(Interface::Declared(self.known.id(self.connection, self.uid, declared, "interface").await?));
+            return Ok(Interface::Declared(
+                self.known
+                    .id(self.connection, self.uid, declared, "interface")
+                    .await?,
+            ));
         }
         let of = (self.cluster, self.uid);
-        let mut subnets = self.known.subnets_for(self.connection, of, machine, self.request.ip).await?;
+        let mut subnets = self
+            .known
+            .subnets_for(self.connection, of, machine, self.request.ip)
+            .await?;
         match volume {
             Some(volume) => subnets.retain(|subnet| subnet.zone == volume.zone),
-            None => rotate(&mut subnets, self.request.address.slot().unwrap_or_default()),
+            None => rotate(
+                &mut subnets,
+                self.request.address.slot().unwrap_or_default(),
+            ),
         }
         if let (Some(volume), true) = (volume, subnets.is_empty()) {
-            let why = format!("volume {} is in {}, where the network has no subnet", volume.id, volume.zone);
+            let why = format!(
+                "volume {} is in {}, where the network has no subnet",
+                volume.id, volume.zone
+            );
             return Err(refused(ErrorClass::Conflict, "VolumeInOtherZone", why));
         }
-        let groups = self.known.groups_of(self.connection, self.uid, machine).await?;
+        let groups = self
+            .known
+            .groups_of(self.connection, self.uid, machine)
+            .await?;
         Ok(Interface::New { subnets, groups })
     }
 
-    /// Launches the machine with the first instance type, in the first subnet, for which EC2 has capacity.
+    /// Launches the machine with the first instance type, in the first subnet, for which EC2 has
+    /// capacity.
     async fn launch(
         &self,
         launch: &RunInstancesFluentBuilder,
@@ -269,7 +352,10 @@ impl InstanceLaunch<'_> {
         let subnets = interface.subnets();
         let options: Vec<(&str, Option<&Subnet>)> = match subnets {
             [] => kinds.iter().map(|kind| (*kind, None)).collect(),
-            subnets => kinds.iter().flat_map(|kind| subnets.iter().map(|subnet| (*kind, Some(subnet)))).collect(),
+            subnets => kinds
+                .iter()
+                .flat_map(|kind| subnets.iter().map(|subnet| (*kind, Some(subnet))))
+                .collect(),
         };
         let has_others = options.len() > 1;
         let token = &self.request.token;
@@ -277,7 +363,11 @@ impl InstanceLaunch<'_> {
         let varies = has_others || chooses_ip;
         let mut attempt = match self.known.next_attempt(token) {
             Some(attempt) => attempt,
-            None if !varies || !self.created_by_another_manager(kinds.len() > 1 || chooses_ip).await? => {
+            None if !varies
+                || !self
+                    .created_by_another_manager(kinds.len() > 1 || chooses_ip)
+                    .await? =>
+            {
                 Attempt::default()
             }
             None => return Ok(()),
@@ -294,18 +384,27 @@ impl InstanceLaunch<'_> {
             if varies {
                 self.known.record_attempt(token, attempt);
             }
-            let interface = interface.specification(subnet, self.request.ip.or(attempt.ip), machine);
+            let interface =
+                interface.specification(subnet, self.request.ip.or(attempt.ip), machine);
             let request = launch.clone().network_interfaces(interface);
-            let request = request.client_token(attempt.token(token)).instance_type(InstanceType::from(kind));
+            let request = request
+                .client_token(attempt.token(token))
+                .instance_type(InstanceType::from(kind));
             return match send_request(call, request.send()).await? {
                 Ok(_) => Ok(()),
                 // `Unsupported`: the zone does not offer this instance type.
-                Err(failure) if has_others && (failure.is_insufficient_capacity() || failure.is("Unsupported")) => {
+                Err(failure)
+                    if has_others
+                        && (failure.is_insufficient_capacity() || failure.is("Unsupported")) =>
+                {
                     if failure.is_insufficient_capacity() {
                         lack_of_capacity = Some(failure.clone());
                     }
                     if attempt.option + 1 < options.len() {
-                        attempt = Attempt { option: attempt.option + 1, ip: None };
+                        attempt = Attempt {
+                            option: attempt.option + 1,
+                            ip: None,
+                        };
                         continue;
                     }
                     self.known.record_attempt(token, Attempt::default());
@@ -319,25 +418,44 @@ impl InstanceLaunch<'_> {
                     if tried.len() < MAX_ADDRESSES {
                         continue;
                     }
-                    let why =
-                        "other machines took all IP addresses that were chosen; the next attempt chooses another one";
+                    let why = "other machines took all IP addresses that were chosen; the next attempt chooses another one";
                     Err(refused(ErrorClass::NotYet, "InvalidIPAddress.InUse", why))
                 }
-                // An earlier request with this token had other user data: since then, the volume was marked as formed, or the Swarm
-                // got a new key. The machine of the earlier request counts.
-                Err(failure) if failure.is("IdempotentParameterMismatch") => self.check_same_request(failure).await,
-                Err(failure) if failure.is("UnauthorizedOperation") => Err(not_allowed(failure, kind)),
-                Err(failure) if failure.is("InvalidKeyPair.NotFound") => Err(self.no_key_pair(failure)),
-                Err(failure) if failure.is("InvalidIPAddress.InUse") => Err(self.explain_ip_conflict(failure).await),
+                // An earlier request with this token had other user data: since then, the volume
+                // was marked as formed, or the Swarm got a new key. The machine of the earlier
+                // request counts.
+                Err(failure) if failure.is("IdempotentParameterMismatch") => {
+                    self.check_same_request(failure).await
+                }
+                Err(failure) if failure.is("UnauthorizedOperation") => {
+                    Err(not_allowed(failure, kind))
+                }
+                Err(failure) if failure.is("InvalidKeyPair.NotFound") => {
+                    Err(self.no_key_pair(failure))
+                }
+                Err(failure) if failure.is("InvalidIPAddress.InUse") => {
+                    Err(self.explain_ip_conflict(failure).await)
+                }
                 Err(failure) => Err(failure.into_outcome()),
             };
         }
-        Err(refused(ErrorClass::Fatal, "MissingType", "the machine has no instance type"))
+        Err(refused(
+            ErrorClass::Fatal,
+            "MissingType",
+            "the machine has no instance type",
+        ))
     }
 
-    /// True if Kit chooses a free IP address of the subnet, because EC2 might assign a member's. A member gets its own in any case.
-    async fn reserve_or_choose_ip(&self, subnet: Option<&Subnet>, call: &GuardedCall<'_>) -> Result<bool, Outcome> {
-        let Some(subnet) = subnet else { return Ok(false) };
+    /// True if Kit chooses a free IP address of the subnet, because EC2 might assign a member's. A
+    /// member gets its own in any case.
+    async fn reserve_or_choose_ip(
+        &self,
+        subnet: Option<&Subnet>,
+        call: &GuardedCall<'_>,
+    ) -> Result<bool, Outcome> {
+        let Some(subnet) = subnet else {
+            return Ok(false);
+        };
         let reserved = self.reserve_member_ips(subnet, call).await;
         Ok(self.request.ip.is_none() && !reserved?)
     }
@@ -350,7 +468,9 @@ impl InstanceLaunch<'_> {
         }
         let image = text(machine, "image").unwrap_or_default();
         let device = self.known.root_device(self.connection, image).await?;
-        let size = text(machine, "disk").and_then(|size| parse_bytes(size).ok()).map(volumes::gib_of);
+        let size = text(machine, "disk")
+            .and_then(|size| parse_bytes(size).ok())
+            .map(volumes::gib_of);
         let key = text(machine, "disk_key");
         let disk = EbsBlockDevice::builder()
             .set_volume_size(size.and_then(|gib| i32::try_from(gib).ok()))
@@ -358,18 +478,31 @@ impl InstanceLaunch<'_> {
             .set_encrypted(key.map(|_| true))
             .set_kms_key_id(key.map(str::to_owned))
             .delete_on_termination(true);
-        Ok(Some(BlockDeviceMapping::builder().device_name(device).ebs(disk.build()).build()))
+        Ok(Some(
+            BlockDeviceMapping::builder()
+                .device_name(device)
+                .ebs(disk.build())
+                .build(),
+        ))
     }
 
-    /// True if another manager created the machine, with any option. With `waits`, waits until EC2 would show it. If another manager had to use
-    /// another zone in the last minute, the cluster gets a machine too many, which its leader terminates.
+    /// True if another manager created the machine, with any option. With `waits`, waits until EC2
+    /// would show it. If another manager had to use another zone in the last minute, the cluster
+    /// gets a machine too many, which its leader terminates.
     async fn created_by_another_manager(&self, waits: bool) -> Result<bool, Outcome> {
         if let Some(by_this) = self.was_created().await.map_err(Failure::before_sending)? {
             return Ok(by_this);
         }
-        // Only one machine can have a member's IP address. And an operation that began under this lease was sent by no other manager.
-        let alone = self.request.ip.is_some() || self.authority == Authority::Lease(Epoch(self.request.generation.0));
-        if !waits || alone || self.known.is_past_listing_delay(&self.request.token, Instant::now()) {
+        // Only one machine can have a member's IP address. And an operation that began under this
+        // lease was sent by no other manager.
+        let alone = self.request.ip.is_some()
+            || self.authority == Authority::Lease(Epoch(self.request.generation.0));
+        if !waits
+            || alone
+            || self
+                .known
+                .is_past_listing_delay(&self.request.token, Instant::now())
+        {
             return Ok(false);
         }
         Err(refused(
@@ -379,21 +512,43 @@ impl InstanceLaunch<'_> {
         ))
     }
 
-    /// True if the machine with this token was created by the same request. None if EC2 shows no such machine.
+    /// True if the machine with this token was created by the same request. None if EC2 shows no
+    /// such machine.
     async fn was_created(&self) -> Result<Option<bool>, Failure> {
-        let by_token = filter(&format!("tag:{}", tags::TOKEN), [self.request.token.as_str().to_owned()]);
-        let response = self.connection.reader.describe_instances().filters(by_token).send().await;
+        let by_token = filter(
+            &format!("tag:{}", tags::TOKEN),
+            [self.request.token.as_str().to_owned()],
+        );
+        let response = self
+            .connection
+            .reader
+            .describe_instances()
+            .filters(by_token)
+            .send()
+            .await;
         let answer = response.map_err(|error| Failure::of(&error))?;
-        let mut machines = answer.reservations().iter().flat_map(|reservation| reservation.instances());
-        let tags = machines.next().map(|instance| tags::by_name(instance.tags()));
-        Ok(tags
-            .map(|tags| tags.get(tags::REQUEST).is_some_and(|tagged_hash| tagged_hash == self.request.hash.as_str())))
+        let mut machines = answer
+            .reservations()
+            .iter()
+            .flat_map(|reservation| reservation.instances());
+        let tags = machines
+            .next()
+            .map(|instance| tags::by_name(instance.tags()));
+        Ok(tags.map(|tags| {
+            tags.get(tags::REQUEST)
+                .is_some_and(|tagged_hash| tagged_hash == self.request.hash.as_str())
+        }))
     }
 
-    /// Outcome if EC2 refuses the token because another request used it: success if that request was the same.
+    /// Outcome if EC2 refuses the token because another request used it: success if that request
+    /// was the same.
     async fn check_same_request(&self, failure: Failure) -> Result<(), Outcome> {
         // This request was refused. Only the result of the earlier one is unknown.
-        match self.was_created().await.map_err(|error| Outcome::Unknown(format!("{error:?}")))? {
+        match self
+            .was_created()
+            .await
+            .map_err(|error| Outcome::Unknown(format!("{error:?}")))?
+        {
             Some(true) => Ok(()),
             Some(false) => Err(failure.into_outcome()),
             None => Err(refused(
@@ -404,21 +559,35 @@ impl InstanceLaunch<'_> {
         }
     }
 
-    /// Outcome if the IP address is in use. Names the interface of the file that has it, if the machine does not refer to that.
+    /// Outcome if the IP address is in use. Names the interface of the file that has it, if the
+    /// machine does not refer to that.
     async fn explain_ip_conflict(&self, failure: Failure) -> Outcome {
         let refusal = failure.into_outcome();
-        let Some(ip) = self.request.ip else { return refusal };
+        let Some(ip) = self.request.ip else {
+            return refusal;
+        };
         let at_ip = filter("addresses.private-ip-address", [ip.to_string()]);
-        let Ok(answer) = self.connection.reader.describe_network_interfaces().filters(at_ip).send().await else {
+        let Ok(answer) = self
+            .connection
+            .reader
+            .describe_network_interfaces()
+            .filters(at_ip)
+            .send()
+            .await
+        else {
             return refusal;
         };
         let mark = |interface: &NetworkInterface| {
-            tags::by_name(interface.tag_set()).get(tags::RESOURCE).and_then(|mark| ResourceTag::read(mark, self.uid))
+            tags::by_name(interface.tag_set())
+                .get(tags::RESOURCE)
+                .and_then(|mark| ResourceTag::read(mark, self.uid))
         };
         match answer.network_interfaces().iter().find_map(mark) {
             Some(mark) => {
                 let own = mark.address;
-                let why = format!("IP address {ip} belongs to {own}: set `interface = {own}` of the machine");
+                let why = format!(
+                    "IP address {ip} belongs to {own}: set `interface = {own}` of the machine"
+                );
                 refused(ErrorClass::Conflict, "InvalidIPAddress.InUse", why)
             }
             None => refusal,
@@ -426,48 +595,87 @@ impl InstanceLaunch<'_> {
     }
 
     async fn user_data(&self, volume: Option<MemberVolume>) -> Result<Vec<u8>, Outcome> {
-        let data = data_mount(&self.request.machine.properties).map(|_| self.request.address.data_volume());
+        let data = data_mount(&self.request.machine.properties)
+            .map(|_| self.request.address.data_volume());
         let boot = boot_document(self.request, volume, self.volume(data).await?);
         let setup = match self.request.machine.properties.get("setup") {
             None | Some(Value::Null) => None,
             Some(Value::Script(script)) => Some(self.setup(script).await?),
-            Some(_) => return Err(refused(ErrorClass::Fatal, "InvalidScript", "`setup`: expected a script")),
+            Some(_) => {
+                return Err(refused(
+                    ErrorClass::Fatal,
+                    "InvalidScript",
+                    "`setup`: expected a script",
+                ));
+            }
         };
         let program = Program::of(&self.request.machine, self.release);
         let program = program.map_err(|why| refused(ErrorClass::Fatal, "InvalidProgram", why))?;
         let managers = self.managers_kitc();
         let (program, setup) = (program.as_ref(), setup.as_ref());
-        UserData { boot: &boot, program, managers: &managers, setup, revision: self.revision }
-            .render()
-            .map_err(|why| refused(ErrorClass::Fatal, "UserDataTooLong", why))
+        UserData {
+            boot: &boot,
+            program,
+            managers: &managers,
+            setup,
+            revision: self.revision,
+        }
+        .render()
+        .map_err(|why| refused(ErrorClass::Fatal, "UserDataTooLong", why))
     }
 
-    /// Returns the URLs of the managers' `kitc`. Empty for the first machine, and for one that an operator creates.
+    /// Returns the URLs of the managers' `kitc`. Empty for the first machine, and for one that an
+    /// operator creates.
     fn managers_kitc(&self) -> Vec<String> {
         let boot = &self.request.boot;
-        let Some((port, path)) = self.kitc.filter(|_| !boot.seed) else { return Vec::new() };
-        let others = boot.manager_ips.iter().filter(|ip| Some(**ip) != self.request.ip);
-        others.map(|ip| format!("http://{}{path}", SocketAddr::new(*ip, *port))).collect()
+        let Some((port, path)) = self.kitc.filter(|_| !boot.seed) else {
+            return Vec::new();
+        };
+        let others = boot
+            .manager_ips
+            .iter()
+            .filter(|ip| Some(**ip) != self.request.ip);
+        others
+            .map(|ip| format!("http://{}{path}", SocketAddr::new(*ip, *port)))
+            .collect()
     }
 
     async fn setup(&self, script: &Script) -> Result<Script, Outcome> {
         let resources: BTreeMap<String, String> = if script.variables.is_empty() {
             BTreeMap::new()
         } else {
-            let live = self.connection.resources(self.uid).await.map_err(Failure::before_sending)?;
-            live.into_iter().map(|live| (format!("{}.id", live.mark.address), live.id)).collect()
+            let live = self
+                .connection
+                .resources(self.uid)
+                .await
+                .map_err(Failure::before_sending)?;
+            live.into_iter()
+                .map(|live| (format!("{}.id", live.mark.address), live.id))
+                .collect()
         };
         script
             .resolve(&|address| resources.get(address).cloned())
-            .map_err(|why| refused(ErrorClass::Fatal, "InvalidScript", format!("the setup script cannot run: {why}")))
+            .map_err(|why| {
+                refused(
+                    ErrorClass::Fatal,
+                    "InvalidScript",
+                    format!("the setup script cannot run: {why}"),
+                )
+            })
     }
 
     /// Returns the volume with this address, which must exist.
     async fn volume(&self, address: Option<Address>) -> Result<Option<MemberVolume>, Outcome> {
-        let Some(address) = &address else { return Ok(None) };
+        let Some(address) = &address else {
+            return Ok(None);
+        };
         let volume = volumes::of_member(self.connection, self.uid, address).await?;
         volume.map(Some).ok_or_else(|| {
-            refused(ErrorClass::NotYet, "NoSuchVolume", format!("the volume of {address} does not exist yet"))
+            refused(
+                ErrorClass::NotYet,
+                "NoSuchVolume",
+                format!("the volume of {address} does not exist yet"),
+            )
         })
     }
 
@@ -475,75 +683,142 @@ impl InstanceLaunch<'_> {
     fn no_key_pair(&self, failure: Failure) -> Outcome {
         let key = text(&self.request.machine.properties, "key").unwrap_or_default();
         match failure.into_outcome() {
-            Outcome::Refused(error) => {
-                Outcome::Refused(CallError { message: self.connection.missing_key_pair(key), ..error })
-            }
+            Outcome::Refused(error) => Outcome::Refused(CallError {
+                message: self.connection.missing_key_pair(key),
+                ..error
+            }),
             other => other,
         }
     }
 }
 
-/// Outcome if the managers' role does not allow the launch. The role lists the instance types, and only an administrator can change it.
+/// Outcome if the managers' role does not allow the launch. The role lists the instance types, and
+/// only an administrator can change it.
 fn not_allowed(failure: Failure, kind: &str) -> Outcome {
     match failure.into_outcome() {
         Outcome::Refused(error) => {
-            let help = format!("if the managers' role does not allow {kind} yet, run `kitc aws iam FILE --apply`");
-            Outcome::Refused(CallError { message: format!("{}; {help}", error.message), ..error })
+            let help = format!(
+                "if the managers' role does not allow {kind} yet, run `kitc aws iam FILE --apply`"
+            );
+            Outcome::Refused(CallError {
+                message: format!("{}; {help}", error.message),
+                ..error
+            })
         }
         other => other,
     }
 }
 
 impl Connection {
-    /// Returns the last 64 KiB of a machine's console output. Only Nitro instances have the latest output; that of others is some minutes
-    /// old. Source: `GetConsoleOutput` in the EC2 API Reference.
+    /// Returns the last 64 KiB of a machine's console output. Only Nitro instances have the latest
+    /// output; that of others is some minutes old. Source: `GetConsoleOutput` in the EC2 API
+    /// Reference.
     pub(crate) async fn console_output(&self, machine: &MachineId) -> Result<String, Failure> {
-        let request = self.reader.get_console_output().instance_id(machine.as_str());
-        let answer = match request.clone().latest(true).send().await.map_err(|error| Failure::of(&error)) {
+        let request = self
+            .reader
+            .get_console_output()
+            .instance_id(machine.as_str());
+        let answer = match request
+            .clone()
+            .latest(true)
+            .send()
+            .await
+            .map_err(|error| Failure::of(&error))
+        {
             Err(failure) if failure.is("UnsupportedOperation") => {
                 request.send().await.map_err(|error| Failure::of(&error))?
             }
             answer => answer?,
         };
-        let output = STANDARD.decode(answer.output().unwrap_or_default().trim()).unwrap_or_default();
+        let output = STANDARD
+            .decode(answer.output().unwrap_or_default().trim())
+            .unwrap_or_default();
         Ok(String::from_utf8_lossy(&output).into_owned())
     }
 
-    pub(crate) async fn start(&self, machine: &MachineId, call: &mut GuardedCall<'_>) -> Result<(), Outcome> {
-        done(call, self.writer.start_instances().instance_ids(machine.as_str()).send()).await
+    pub(crate) async fn start(
+        &self,
+        machine: &MachineId,
+        call: &mut GuardedCall<'_>,
+    ) -> Result<(), Outcome> {
+        done(
+            call,
+            self.writer
+                .start_instances()
+                .instance_ids(machine.as_str())
+                .send(),
+        )
+        .await
     }
 
-    /// Reboots a machine. If its host fails, stops the machine instead: the controller starts it again, and EC2 then runs it on another host,
-    /// with the same IP address and volumes.
-    pub(crate) async fn reboot(&self, machine: &MachineId, call: &mut GuardedCall<'_>) -> Result<(), Outcome> {
-        // If the state of the host is unknown, or the role of an older cluster does not allow a stop, the machine is rebooted.
+    /// Reboots a machine. If its host fails, stops the machine instead: the controller starts it
+    /// again, and EC2 then runs it on another host, with the same IP address and volumes.
+    pub(crate) async fn reboot(
+        &self,
+        machine: &MachineId,
+        call: &mut GuardedCall<'_>,
+    ) -> Result<(), Outcome> {
+        // If the state of the host is unknown, or the role of an older cluster does not allow a
+        // stop, the machine is rebooted.
         if self.is_on_failing_host(machine).await.unwrap_or(false) {
-            match send_request(call, self.writer.stop_instances().instance_ids(machine.as_str()).send()).await? {
+            match send_request(
+                call,
+                self.writer
+                    .stop_instances()
+                    .instance_ids(machine.as_str())
+                    .send(),
+            )
+            .await?
+            {
                 // A one-time spot instance cannot be stopped.
-                Err(failure) if failure.is("UnsupportedOperation") || failure.is("UnauthorizedOperation") => {}
+                Err(failure)
+                    if failure.is("UnsupportedOperation")
+                        || failure.is("UnauthorizedOperation") => {}
                 Ok(_) => return Ok(()),
                 Err(failure) => return Err(failure.into_outcome()),
             }
         }
-        done(call, self.writer.reboot_instances().instance_ids(machine.as_str()).send()).await
+        done(
+            call,
+            self.writer
+                .reboot_instances()
+                .instance_ids(machine.as_str())
+                .send(),
+        )
+        .await
     }
 
     /// True if the host of a machine fails EC2's status checks, or EC2 retires it.
     async fn is_on_failing_host(&self, machine: &MachineId) -> Result<bool, Failure> {
-        let response = self.reader.describe_instance_status().instance_ids(machine.as_str()).send().await;
+        let response = self
+            .reader
+            .describe_instance_status()
+            .instance_ids(machine.as_str())
+            .send()
+            .await;
         let answer = response.map_err(|error| Failure::of(&error))?;
         Ok(answer.instance_statuses().iter().any(|instance_status| {
-            let checks = instance_status.system_status().and_then(|checks| checks.status());
-            // EC2 shows a completed event for a week. Only its description says that it is completed.
+            let checks = instance_status
+                .system_status()
+                .and_then(|checks| checks.status());
+            // EC2 shows a completed event for a week. Only its description says that it is
+            // completed.
             let leaves = instance_status.events().iter().any(|event| {
-                let over = event.description().is_some_and(|text| text.starts_with("[Completed]"));
-                !over && matches!(event.code(), Some(EventCode::InstanceRetirement | EventCode::InstanceStop))
+                let over = event
+                    .description()
+                    .is_some_and(|text| text.starts_with("[Completed]"));
+                !over
+                    && matches!(
+                        event.code(),
+                        Some(EventCode::InstanceRetirement | EventCode::InstanceStop)
+                    )
             });
             checks == Some(&SummaryStatus::Impaired) || leaves
         }))
     }
 
-    /// Removes the tags without a value, then sets the others. In this order, the machines never have too many.
+    /// Removes the tags without a value, then sets the others. In this order, the machines never
+    /// have too many.
     pub(crate) async fn change_tags(
         &self,
         machines: &[MachineId],
@@ -551,21 +826,51 @@ impl Connection {
         call: &mut GuardedCall<'_>,
     ) -> Result<(), Outcome> {
         let ids = || Some(machines.iter().map(ToString::to_string).collect());
-        let tags = tags.iter().map(|(name, value)| Tag::builder().key(name).set_value(value.clone()).build());
+        let tags = tags
+            .iter()
+            .map(|(name, value)| Tag::builder().key(name).set_value(value.clone()).build());
         let (set, removed): (Vec<Tag>, Vec<Tag>) = tags.partition(|tag| tag.value.is_some());
         // Without any tag, DeleteTags deletes all.
         if !removed.is_empty() {
-            done(call, self.writer.delete_tags().set_resources(ids()).set_tags(Some(removed)).send()).await?;
+            done(
+                call,
+                self.writer
+                    .delete_tags()
+                    .set_resources(ids())
+                    .set_tags(Some(removed))
+                    .send(),
+            )
+            .await?;
         }
         if !set.is_empty() {
-            done(call, self.writer.create_tags().set_resources(ids()).set_tags(Some(set)).send()).await?;
+            done(
+                call,
+                self.writer
+                    .create_tags()
+                    .set_resources(ids())
+                    .set_tags(Some(set))
+                    .send(),
+            )
+            .await?;
         }
         Ok(())
     }
 
-    /// Terminates one machine. A batch would fail for all machines of a zone if one of them has termination protection.
-    pub(crate) async fn terminate(&self, machine: &MachineId, call: &mut GuardedCall<'_>) -> Result<(), Outcome> {
-        done(call, self.writer.terminate_instances().instance_ids(machine.as_str()).send()).await
+    /// Terminates one machine. A batch would fail for all machines of a zone if one of them has
+    /// termination protection.
+    pub(crate) async fn terminate(
+        &self,
+        machine: &MachineId,
+        call: &mut GuardedCall<'_>,
+    ) -> Result<(), Outcome> {
+        done(
+            call,
+            self.writer
+                .terminate_instances()
+                .instance_ids(machine.as_str())
+                .send(),
+        )
+        .await
     }
 }
 
@@ -575,7 +880,13 @@ mod tests {
 
     #[test]
     fn placeholder_id_has_the_length_of_an_ec2_id() {
-        assert_eq!(any_id("subnet-", "net.lan.id").len(), "subnet-0123456789abcdef0".len());
-        assert_ne!(any_id("subnet-", "net.lan.id"), any_id("subnet-", "net.vpc.id"));
+        assert_eq!(
+            any_id("subnet-", "net.lan.id").len(),
+            "subnet-0123456789abcdef0".len()
+        );
+        assert_ne!(
+            any_id("subnet-", "net.lan.id"),
+            any_id("subnet-", "net.vpc.id")
+        );
     }
 }

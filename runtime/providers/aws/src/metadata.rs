@@ -1,4 +1,5 @@
-//! The data source `meta.aws`: region, images, CloudFormation stacks, and the EC2 instance on which kitc runs.
+//! The data source `meta.aws`: region, images, CloudFormation stacks, and the EC2 instance on which
+//! kitc runs.
 
 use std::collections::BTreeSet;
 
@@ -39,7 +40,9 @@ impl MetadataSource for AwsSource {
                 other if other.starts_with("stack.") => {
                     stacks::look_up(other.trim_start_matches("stack."), question).await
                 }
-                other => Err(MetadataError::new(format!("unknown data source `meta.aws.{other}`"))),
+                other => Err(MetadataError::new(format!(
+                    "unknown data source `meta.aws.{other}`"
+                ))),
             }
         })
     }
@@ -47,14 +50,25 @@ impl MetadataSource for AwsSource {
 
 /// Returns an argument of the question.
 pub(crate) fn argument(question: &MetadataQuery, wanted: &str) -> Result<String, MetadataError> {
-    let found = question.arguments.iter().find(|(name, _)| name == wanted).and_then(|(_, value)| value.as_str());
-    found.map(str::to_owned).ok_or_else(|| MetadataError::new(format!("missing argument `{wanted}`")))
+    let found = question
+        .arguments
+        .iter()
+        .find(|(name, _)| name == wanted)
+        .and_then(|(_, value)| value.as_str());
+    found
+        .map(str::to_owned)
+        .ok_or_else(|| MetadataError::new(format!("missing argument `{wanted}`")))
 }
 
 /// Returns the region of the cluster.
 pub(crate) fn region_of(question: &MetadataQuery) -> Result<&str, MetadataError> {
-    let region = question.provider.as_ref().and_then(|provider| provider.properties.get("region"));
-    region.and_then(Value::as_str).ok_or_else(|| MetadataError::new("the provider has no region"))
+    let region = question
+        .provider
+        .as_ref()
+        .and_then(|provider| provider.properties.get("region"));
+    region
+        .and_then(Value::as_str)
+        .ok_or_else(|| MetadataError::new("the provider has no region"))
 }
 
 async fn region() -> Result<MetadataAnswer, MetadataError> {
@@ -69,57 +83,97 @@ async fn region() -> Result<MetadataAnswer, MetadataError> {
     Ok(MetadataAnswer::data(Value::String(region), by))
 }
 
-/// Finds parts of an existing network by a tag. Subnets are returned with their addresses, other parts by ID.
+/// Finds parts of an existing network by a tag. Subnets are returned with their addresses, other
+/// parts by ID.
 async fn network(question: &MetadataQuery) -> Result<MetadataAnswer, MetadataError> {
     let (name, tag) = (argument(question, "name")?, argument(question, "tag")?);
     let region = region_of(question)?;
     let ec2 = Connection::to(region).await.reader;
     let by_tag = filter(&format!("tag:{tag}"), [name.clone()]);
     let failed = |failure: Failure| {
-        MetadataError::new(format!("cannot search {region}: {}", failure.into_provider()))
-            .with_help("to see the credentials that are used, run `aws sts get-caller-identity`")
+        MetadataError::new(format!(
+            "cannot search {region}: {}",
+            failure.into_provider()
+        ))
+        .with_help("to see the credentials that are used, run `aws sts get-caller-identity`")
     };
     let found: Vec<(String, String)> = match question.path.as_str() {
         "vpc" => {
-            let description =
-                ec2.describe_vpcs().filters(by_tag).send().await.map_err(|error| failed(Failure::of(&error)))?;
+            let description = ec2
+                .describe_vpcs()
+                .filters(by_tag)
+                .send()
+                .await
+                .map_err(|error| failed(Failure::of(&error)))?;
             let vpcs = description.vpcs.unwrap_or_default();
-            vpcs.into_iter().filter_map(|one| Some((one.vpc_id?, one.cidr_block?))).collect()
+            vpcs.into_iter()
+                .filter_map(|one| Some((one.vpc_id?, one.cidr_block?)))
+                .collect()
         }
         "subnets" => {
             let vpc = argument(question, "vpc").ok().filter(|vpc| vpc != ANY_VPC);
-            let filters = [by_tag].into_iter().chain(vpc.map(|vpc| filter("vpc-id", [vpc])));
-            let answer = ec2.describe_subnets().set_filters(Some(filters.collect())).send().await;
-            let subnets = answer.map_err(|error| failed(Failure::of(&error)))?.subnets.unwrap_or_default();
-            let vpcs: BTreeSet<&str> = subnets.iter().filter_map(|subnet| subnet.vpc_id()).collect();
+            let filters = [by_tag]
+                .into_iter()
+                .chain(vpc.map(|vpc| filter("vpc-id", [vpc])));
+            let answer = ec2
+                .describe_subnets()
+                .set_filters(Some(filters.collect()))
+                .send()
+                .await;
+            let subnets = answer
+                .map_err(|error| failed(Failure::of(&error)))?
+                .subnets
+                .unwrap_or_default();
+            let vpcs: BTreeSet<&str> = subnets
+                .iter()
+                .filter_map(|subnet| subnet.vpc_id())
+                .collect();
             if let [first, _, ..] = Vec::from_iter(vpcs.iter().copied())[..] {
                 let vpcs = Vec::from_iter(vpcs).join(", ");
                 return Err(MetadataError::new(format!(
                     "subnets with the tag {tag} = {name} are in several VPCs: {vpcs}"
                 ))
-                .with_help(format!("name one of them: meta.aws.subnets({name:?}, {tag:?}, {first:?})")));
+                .with_help(format!(
+                    "name one of them: meta.aws.subnets({name:?}, {tag:?}, {first:?})"
+                )));
             }
-            subnets.into_iter().filter_map(|one| Some((one.subnet_id?, one.cidr_block?))).collect()
+            subnets
+                .into_iter()
+                .filter_map(|one| Some((one.subnet_id?, one.cidr_block?)))
+                .collect()
         }
         _ => {
             let description = ec2.describe_security_groups().filters(by_tag).send().await;
-            let groups = description.map_err(|error| failed(Failure::of(&error)))?.security_groups.unwrap_or_default();
-            groups.into_iter().filter_map(|one| Some((one.group_id?, one.group_name.unwrap_or_default()))).collect()
+            let groups = description
+                .map_err(|error| failed(Failure::of(&error)))?
+                .security_groups
+                .unwrap_or_default();
+            groups
+                .into_iter()
+                .filter_map(|one| Some((one.group_id?, one.group_name.unwrap_or_default())))
+                .collect()
         }
     };
     let by = format!("EC2 in {region}, with the tag {tag} = {name}");
     let what = question.path.as_str();
     match found.as_slice() {
-        [] => Ok(MetadataAnswer::absent(format!("no {what} with the tag {tag} = {name} in {region}"))),
+        [] => Ok(MetadataAnswer::absent(format!(
+            "no {what} with the tag {tag} = {name} in {region}"
+        ))),
         subnets if what == "subnets" => {
-            let subnets = subnets.iter().map(|(id, cidr)| (id.clone(), Value::String(cidr.clone())));
+            let subnets = subnets
+                .iter()
+                .map(|(id, cidr)| (id.clone(), Value::String(cidr.clone())));
             Ok(MetadataAnswer::data(Value::Map(subnets.collect()), by))
         }
         [(id, _)] => Ok(MetadataAnswer::data(Value::String(id.clone()), by)),
         several => {
             let ids: Vec<&str> = several.iter().map(|(id, _)| id.as_str()).collect();
-            Err(MetadataError::new(format!("{} have the tag {tag} = {name} in {region}", ids.join(", ")))
-                .with_help(format!("write the ID instead of `meta.aws.{what}(…)`")))
+            Err(MetadataError::new(format!(
+                "{} have the tag {tag} = {name} in {region}",
+                ids.join(", ")
+            ))
+            .with_help(format!("write the ID instead of `meta.aws.{what}(…)`")))
         }
     }
 }
@@ -129,18 +183,23 @@ async fn image(question: &MetadataQuery) -> Result<MetadataAnswer, MetadataError
     let region = region_of(question)?;
     let connection = Connection::to(region).await;
     let request = connection.reader.describe_images().owners(&owner);
-    let request = request.filters(filter("name", [name.clone()])).filters(filter("state", ["available".to_owned()]));
+    let request = request
+        .filters(filter("name", [name.clone()]))
+        .filters(filter("state", ["available".to_owned()]));
     let mut pages = request.into_paginator().send();
     let mut newest: Option<(String, String, String)> = None;
     while let Some(page) = pages.next().await {
         let page = page.map_err(|error| {
             let reply = Failure::of(&error).into_provider();
-            MetadataError::new(format!("cannot list images in {region}: {reply}"))
-                .with_help("to see the credentials that are used, run `aws sts get-caller-identity`")
+            MetadataError::new(format!("cannot list images in {region}: {reply}")).with_help(
+                "to see the credentials that are used, run `aws sts get-caller-identity`",
+            )
         })?;
         for image in page.images.unwrap_or_default() {
             let available = image.state == Some(ImageState::Available);
-            let (Some(id), Some(created)) = (image.image_id, image.creation_date) else { continue };
+            let (Some(id), Some(created)) = (image.image_id, image.creation_date) else {
+                continue;
+            };
             // The ID decides between two images of the same time.
             let candidate = (created, image.name.unwrap_or_default(), id);
             if available && newest.as_ref().is_none_or(|newest| *newest < candidate) {
@@ -149,7 +208,9 @@ async fn image(question: &MetadataQuery) -> Result<MetadataAnswer, MetadataError
         }
     }
     Ok(match newest {
-        Some((_, found, id)) => MetadataAnswer::data(Value::String(id), format!("EC2 in {region}, as {found}")),
+        Some((_, found, id)) => {
+            MetadataAnswer::data(Value::String(id), format!("EC2 in {region}, as {found}"))
+        }
         None => MetadataAnswer::absent(format!("no image {name} of owner {owner} in {region}")),
     })
 }

@@ -15,17 +15,38 @@ use crate::subnets::{Declared, declared};
 use crate::volumes::gib_of;
 
 impl Connection {
-    /// Checks that images and instance types exist and fit together, as `RunInstances` does. Returns the first machine that EC2 would refuse, and the
-    /// reason. If EC2 does not answer, or the operator may not ask, nothing is checked: the launch reports the reason.
-    pub(crate) async fn check_offers(&self, machines: &[MachineRequest]) -> Result<(), (Address, String)> {
-        let kinds: BTreeSet<&str> = machines.iter().flat_map(|one| types_of(&one.machine.properties)).collect();
+    /// Checks that images and instance types exist and fit together, as `RunInstances` does.
+    /// Returns the first machine that EC2 would refuse, and the reason. If EC2 does not answer, or
+    /// the operator may not ask, nothing is checked: the launch reports the reason.
+    pub(crate) async fn check_offers(
+        &self,
+        machines: &[MachineRequest],
+    ) -> Result<(), (Address, String)> {
+        let kinds: BTreeSet<&str> = machines
+            .iter()
+            .flat_map(|one| types_of(&one.machine.properties))
+            .collect();
         let by_name = filter("instance-type", kinds.into_iter().map(str::to_owned));
-        let offered = self.reader.describe_instance_types().filters(by_name).into_paginator().items().send();
-        let Ok(offered) = offered.collect::<Result<Vec<_>, _>>().await else { return Ok(()) };
+        let offered = self
+            .reader
+            .describe_instance_types()
+            .filters(by_name)
+            .into_paginator()
+            .items()
+            .send();
+        let Ok(offered) = offered.collect::<Result<Vec<_>, _>>().await else {
+            return Ok(());
+        };
         let mut architectures = BTreeMap::new();
         for kind in &offered {
-            let supported = kind.processor_info().map(|processor| processor.supported_architectures());
-            let supported: Vec<&str> = supported.unwrap_or_default().iter().map(|one| one.as_str()).collect();
+            let supported = kind
+                .processor_info()
+                .map(|processor| processor.supported_architectures());
+            let supported: Vec<&str> = supported
+                .unwrap_or_default()
+                .iter()
+                .map(|one| one.as_str())
+                .collect();
             architectures.extend(kind.instance_type().map(|name| (name.as_str(), supported)));
         }
         let mut images = BTreeMap::new();
@@ -45,41 +66,69 @@ impl Connection {
                     && !supported.contains(&of_image)
                 {
                     let supported = supported.join(" or ");
-                    return Err(refused(format!("image {id} is for {of_image}, and {kind} is {supported}")));
+                    return Err(refused(format!(
+                        "image {id} is for {of_image}, and {kind} is {supported}"
+                    )));
                 }
             }
-            let disk = text(machine, "disk").and_then(|size| parse_bytes(size).ok()).map(gib_of);
+            let disk = text(machine, "disk")
+                .and_then(|size| parse_bytes(size).ok())
+                .map(gib_of);
             if let (Some(disk), Some(least)) = (disk, image.and_then(root_gib))
                 && disk < least
             {
-                return Err(refused(format!("its disk has {disk} GiB, and image {id} needs {least} GiB")));
+                return Err(refused(format!(
+                    "its disk has {disk} GiB, and image {id} needs {least} GiB"
+                )));
             }
         }
         Ok(())
     }
 
-    /// Checks that the zone of each member in the groups of `machines` offers one of its instance types. Other machines can use any zone of their
-    /// network. If EC2 does not answer, nothing is checked.
-    pub(crate) async fn check_zones(&self, spec: &Spec, machines: &[MachineRequest]) -> Result<(), (Address, String)> {
-        let is_new = |group: &str| machines.iter().any(|machine| machine.address.group() == group);
-        let members: Vec<_> = spec.members.values().filter(|member| is_new(&member.group)).collect();
+    /// Checks that the zone of each member in the groups of `machines` offers one of its instance
+    /// types. Other machines can use any zone of their network. If EC2 does not answer, nothing is
+    /// checked.
+    pub(crate) async fn check_zones(
+        &self,
+        spec: &Spec,
+        machines: &[MachineRequest],
+    ) -> Result<(), (Address, String)> {
+        let is_new = |group: &str| {
+            machines
+                .iter()
+                .any(|machine| machine.address.group() == group)
+        };
+        let members: Vec<_> = spec
+            .members
+            .values()
+            .filter(|member| is_new(&member.group))
+            .collect();
         if members.is_empty() {
             return Ok(());
         }
-        let Ok(offers) = self.types_by_zone(&types_in(spec)).await else { return Ok(()) };
+        let Ok(offers) = self.types_by_zone(&types_in(spec)).await else {
+            return Ok(());
+        };
         for member in members {
             let machine = &member.machine.properties;
             let zone = match declared(spec, machine, member.ip) {
-                Some(Declared::Created(subnet)) => text(&subnet.instance.properties, "zone").map(str::to_owned),
+                Some(Declared::Created(subnet)) => {
+                    text(&subnet.instance.properties, "zone").map(str::to_owned)
+                }
                 Some(Declared::Existing(subnet)) => self.zone_of(subnet).await,
                 None => None,
             };
             let Some(zone) = zone else { continue };
-            let fitting = offers.iter().filter(|(_, offered)| types_of(machine).any(|kind| offered.contains(kind)));
+            let fitting = offers
+                .iter()
+                .filter(|(_, offered)| types_of(machine).any(|kind| offered.contains(kind)));
             let fitting: Vec<&str> = fitting.map(|(zone, _)| zone.as_str()).collect();
             if !fitting.contains(&zone.as_str()) {
                 let kinds = types_of(machine).collect::<Vec<_>>().join(" or ");
-                let why = format!("zone {zone} does not offer {kinds}; these zones do: {}", fitting.join(", "));
+                let why = format!(
+                    "zone {zone} does not offer {kinds}; these zones do: {}",
+                    fitting.join(", ")
+                );
                 return Err((member.address.clone(), why));
             }
         }
@@ -88,38 +137,76 @@ impl Connection {
 
     /// Returns the zone of an existing subnet, or nothing if EC2 does not answer.
     async fn zone_of(&self, subnet: &str) -> Option<String> {
-        let answer = self.reader.describe_subnets().subnet_ids(subnet).send().await.ok()?;
+        let answer = self
+            .reader
+            .describe_subnets()
+            .subnet_ids(subnet)
+            .send()
+            .await
+            .ok()?;
         answer.subnets?.pop()?.availability_zone
     }
 
-    /// Returns the first zone that offers the most of these instance types. None without types, or if the operator may not ask. Left to
-    /// itself, EC2 may choose a zone that lacks them: one of us-east-1 has no t3.
-    pub(crate) async fn best_zone(&self, types: &BTreeSet<String>) -> Result<Option<String>, Failure> {
+    /// Returns the first zone that offers the most of these instance types. None without types, or
+    /// if the operator may not ask. Left to itself, EC2 may choose a zone that lacks them: one of
+    /// us-east-1 has no t3.
+    pub(crate) async fn best_zone(
+        &self,
+        types: &BTreeSet<String>,
+    ) -> Result<Option<String>, Failure> {
         if types.is_empty() {
             return Ok(None);
         }
         match self.types_by_zone(types).await {
-            Ok(offers) => Ok(offers.into_iter().rev().max_by_key(|(_, offered)| offered.len()).map(|(zone, _)| zone)),
+            Ok(offers) => Ok(offers
+                .into_iter()
+                .rev()
+                .max_by_key(|(_, offered)| offered.len())
+                .map(|(zone, _)| zone)),
             Err(failure) if failure.is("UnauthorizedOperation") => Ok(None),
             Err(failure) => Err(failure),
         }
     }
 
     /// Returns those of `types` that each zone offers.
-    async fn types_by_zone(&self, types: &BTreeSet<String>) -> Result<BTreeMap<String, BTreeSet<String>>, Failure> {
-        let request = self.reader.describe_instance_type_offerings().location_type(LocationType::AvailabilityZone);
-        let pages = request.filters(filter("instance-type", types.iter().cloned())).into_paginator().items().send();
-        let offers = pages.collect::<Result<Vec<_>, _>>().await.map_err(|error| Failure::of(&error))?;
+    async fn types_by_zone(
+        &self,
+        types: &BTreeSet<String>,
+    ) -> Result<BTreeMap<String, BTreeSet<String>>, Failure> {
+        let request = self
+            .reader
+            .describe_instance_type_offerings()
+            .location_type(LocationType::AvailabilityZone);
+        let pages = request
+            .filters(filter("instance-type", types.iter().cloned()))
+            .into_paginator()
+            .items()
+            .send();
+        let offers = pages
+            .collect::<Result<Vec<_>, _>>()
+            .await
+            .map_err(|error| Failure::of(&error))?;
         let mut zones: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
-        for (zone, kind) in offers.into_iter().filter_map(|offer| offer.location.zip(offer.instance_type)) {
-            zones.entry(zone).or_default().insert(kind.as_str().to_owned());
+        for (zone, kind) in offers
+            .into_iter()
+            .filter_map(|offer| offer.location.zip(offer.instance_type))
+        {
+            zones
+                .entry(zone)
+                .or_default()
+                .insert(kind.as_str().to_owned());
         }
         Ok(zones)
     }
 
     /// Checks that the key pairs of machines exist. If EC2 does not answer, nothing is checked.
-    pub(crate) async fn check_key_pairs(&self, machines: &[MachineRequest]) -> Result<(), (Address, String)> {
-        let keys = machines.iter().filter_map(|one| Some((text(&one.machine.properties, "key")?, &one.address)));
+    pub(crate) async fn check_key_pairs(
+        &self,
+        machines: &[MachineRequest],
+    ) -> Result<(), (Address, String)> {
+        let keys = machines
+            .iter()
+            .filter_map(|one| Some((text(&one.machine.properties, "key")?, &one.address)));
         for (key, address) in keys.rev().collect::<BTreeMap<_, _>>() {
             let answer = self.reader.describe_key_pairs().key_names(key).send().await;
             if answer.is_err_and(|error| Failure::of(&error).is_not_found()) {
@@ -131,7 +218,10 @@ impl Connection {
 
     /// Returns the message for a key pair that does not exist.
     pub(crate) fn missing_key_pair(&self, key: &str) -> String {
-        format!("EC2 key pair `{key}` does not exist in {}. Create it, or name another one in the file", self.region)
+        format!(
+            "EC2 key pair `{key}` does not exist in {}. Create it, or name another one in the file",
+            self.region
+        )
     }
 
     /// Returns an image, or nothing if EC2 does not answer.
@@ -141,7 +231,11 @@ impl Connection {
             Err(error) => {
                 let failure = Failure::of(&error);
                 let is_missing = failure.is_not_found() || failure.is("InvalidAMIID.Malformed");
-                if is_missing { Err(failure.into_provider().message) } else { Ok(None) }
+                if is_missing {
+                    Err(failure.into_provider().message)
+                } else {
+                    Ok(None)
+                }
             }
         }
     }
@@ -150,6 +244,9 @@ impl Connection {
 /// Size of an image's root disk in GiB.
 fn root_gib(image: &Image) -> Option<u32> {
     let root = image.root_device_name()?;
-    let disk = image.block_device_mappings().iter().find(|disk| disk.device_name() == Some(root))?;
+    let disk = image
+        .block_device_mappings()
+        .iter()
+        .find(|disk| disk.device_name() == Some(root))?;
     u32::try_from(disk.ebs()?.volume_size()?).ok()
 }

@@ -1,8 +1,10 @@
-//! IAM policies: what the managers of a cluster, its operator, its administrator and an importer may do. Each allows the calls
-//! that Kit makes, on resources with the cluster's tag, and nothing else. Only the operator may delete a volume.
+//! IAM policies: what the managers of a cluster, its operator, its administrator and an importer
+//! may do. Each allows the calls that Kit makes, on resources with the cluster's tag, and nothing
+//! else. Only the operator may delete a volume.
 //!
-//! The operator creates no role and changes no policy. A user who may do that, pass the role and launch machines is an administrator of
-//! the account, unless a permissions boundary limits the role.
+//! The operator creates no role and changes no policy. A user who may do that, pass the role and
+//! launch machines is an administrator of the account, unless a permissions boundary limits the
+//! role.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,13 +23,17 @@ use crate::tags::CLUSTER;
 /// Trust policy of the managers' role: EC2 assumes it for machines with its instance profile.
 pub(crate) const TRUST: &str = r#"{"Version":"2012-10-17","Statement":[{"Effect":"Allow","Principal":{"Service":"ec2.amazonaws.com"},"Action":"sts:AssumeRole"}]}"#;
 
-/// Resource types in which a machine is launched. The Service Authorization Reference does not list the tags of an interface for
-/// `RunInstances`, but AWS's own `AmazonRDSCustomServiceRolePolicy` uses them.
+/// Resource types in which a machine is launched. The Service Authorization Reference does not list
+/// the tags of an interface for `RunInstances`, but AWS's own `AmazonRDSCustomServiceRolePolicy`
+/// uses them.
 const NETWORK: [&str; 3] = ["subnet", "security-group", "network-interface"];
 
 /// Returns the ARNs of all resources of these kinds in a region.
 fn arns(region: &str, kinds: &[&str]) -> Vec<String> {
-    kinds.iter().map(|kind| format!("arn:aws:ec2:{region}:*:{kind}/*")).collect()
+    kinds
+        .iter()
+        .map(|kind| format!("arn:aws:ec2:{region}:*:{kind}/*"))
+        .collect()
 }
 
 /// Returns the region of a provider.
@@ -41,14 +47,21 @@ pub(crate) fn types_of(machine: &Properties) -> impl Iterator<Item = &str> {
         Some(Field::List(others)) => others.as_slice(),
         _ => &[],
     };
-    machine.get("type").into_iter().chain(others).filter_map(Field::as_str)
+    machine
+        .get("type")
+        .into_iter()
+        .chain(others)
+        .filter_map(Field::as_str)
 }
 
 /// Returns the instance types of all machines of a cluster.
 pub(crate) fn types_in(spec: &Spec) -> BTreeSet<String> {
     let machines = spec.groups.values().map(|group| &group.machine);
     let machines = machines.chain(spec.members.values().map(|member| &member.machine));
-    machines.flat_map(|machine| types_of(&machine.properties)).map(str::to_owned).collect()
+    machines
+        .flat_map(|machine| types_of(&machine.properties))
+        .map(str::to_owned)
+        .collect()
 }
 
 /// Returns the policy of the managers of a cluster.
@@ -61,22 +74,45 @@ pub fn of_managers(spec: &Spec) -> Value {
 pub(crate) fn managers(spec: &Spec, region: &str, types: &BTreeSet<String>) -> Value {
     let mut policy = managers_of(&spec.cluster, region, types);
     let machines = spec.groups.values().map(|group| &group.machine);
-    let machines = machines.chain(spec.members.values().map(|member| &member.machine)).map(|one| &one.properties);
-    let volumes = spec.members.values().filter_map(|member| member.volume.as_deref());
+    let machines = machines
+        .chain(spec.members.values().map(|member| &member.machine))
+        .map(|one| &one.properties);
+    let volumes = spec
+        .members
+        .values()
+        .filter_map(|member| member.volume.as_deref());
     let used = ExternalResources::by(machines, volumes);
     if let Some(read_actions) = policy["Statement"][0]["Action"].as_array_mut() {
-        read_actions.extend(used.read_actions.iter().map(|look| format!("ec2:{look}").into()));
+        read_actions.extend(
+            used.read_actions
+                .iter()
+                .map(|look| format!("ec2:{look}").into()),
+        );
     }
-    let Some(statements) = policy["Statement"].as_array_mut() else { return policy };
+    let Some(statements) = policy["Statement"].as_array_mut() else {
+        return policy;
+    };
     statements.extend(used.statements(region, &["ec2:RunInstances"]));
     if used.spot {
-        statements.push(of_service_linked_role("CreateRoleOfSpot", "spot.amazonaws.com"));
+        statements.push(of_service_linked_role(
+            "CreateRoleOfSpot",
+            "spot.amazonaws.com",
+        ));
     }
     if used.snapshots {
         statements.extend(of_snapshots(&spec.cluster, region));
     }
-    if spec.resources.iter().any(|resource| resource.instance.kind == LOAD_BALANCER) {
-        statements.extend(of_load_balancers(&spec.cluster, region, &[], &["DeregisterTargets", "RegisterTargets"]));
+    if spec
+        .resources
+        .iter()
+        .any(|resource| resource.instance.kind == LOAD_BALANCER)
+    {
+        statements.extend(of_load_balancers(
+            &spec.cluster,
+            region,
+            &[],
+            &["DeregisterTargets", "RegisterTargets"],
+        ));
     }
     if !spec.fingerprints.is_empty() {
         // For the first manager. Later machines get their secrets from the Swarm.
@@ -207,8 +243,9 @@ fn managers_of(cluster: &str, region: &str, types: &BTreeSet<String>) -> Value {
     })
 }
 
-/// Returns the statements for taking snapshots, and for creating volumes from them. Since January 2025, `CreateVolume` needs permission for the
-/// snapshot too: "Enhancing resource-level permission for creating an Amazon EBS volume from a snapshot" in the AWS Storage Blog.
+/// Returns the statements for taking snapshots, and for creating volumes from them. Since January
+/// 2025, `CreateVolume` needs permission for the snapshot too: "Enhancing resource-level permission
+/// for creating an Amazon EBS volume from a snapshot" in the AWS Storage Blog.
 fn of_snapshots(cluster: &str, region: &str) -> [Value; 6] {
     let ours = json!({ "StringEquals": { format!("aws:ResourceTag/{CLUSTER}"): cluster } });
     let becomes_ours = json!({ "StringEquals": { format!("aws:RequestTag/{CLUSTER}"): cluster } });
@@ -265,9 +302,18 @@ fn of_snapshots(cluster: &str, region: &str) -> [Value; 6] {
     ]
 }
 
-/// Returns the statements for listing load balancers with these additional `reads`, and for `changes` of those of the cluster.
+/// Returns the statements for listing load balancers with these additional `reads`, and for
+/// `changes` of those of the cluster.
 fn of_load_balancers(cluster: &str, region: &str, reads: &[&str], changes: &[&str]) -> [Value; 2] {
-    let reads = [reads, &["DescribeLoadBalancers", "DescribeTargetGroups", "DescribeTargetHealth"]].concat();
+    let reads = [
+        reads,
+        &[
+            "DescribeLoadBalancers",
+            "DescribeTargetGroups",
+            "DescribeTargetHealth",
+        ],
+    ]
+    .concat();
     [
         json!({ "Sid": "ReadLoadBalancers", "Effect": "Allow", "Action": elb(&reads), "Resource": "*" }),
         json!({
@@ -293,7 +339,12 @@ fn of_load_balancer_operator(cluster: &str) -> Vec<Value> {
         "SetSubnets",
     ];
     let tagged = ["CreateListener", "CreateLoadBalancer", "CreateTargetGroup"];
-    let mut statements = Vec::from(of_load_balancers(cluster, "*", &["DescribeListeners"], &changes));
+    let mut statements = Vec::from(of_load_balancers(
+        cluster,
+        "*",
+        &["DescribeListeners"],
+        &changes,
+    ));
     statements.extend([
         json!({
             "Sid": "CreateLoadBalancers",
@@ -309,13 +360,17 @@ fn of_load_balancer_operator(cluster: &str) -> Vec<Value> {
             "Resource": "*",
             "Condition": { "StringEquals": { "elasticloadbalancing:CreateAction": tagged } },
         }),
-        of_service_linked_role("CreateRoleOfLoadBalancers", "elasticloadbalancing.amazonaws.com"),
+        of_service_linked_role(
+            "CreateRoleOfLoadBalancers",
+            "elasticloadbalancing.amazonaws.com",
+        ),
     ]);
     statements
 }
 
-/// Returns the statement for the service-linked role of `service`. The first request of an account that needs the role creates it, with the
-/// permissions of the caller. Source: "Using service-linked roles" in the User Guide of each service.
+/// Returns the statement for the service-linked role of `service`. The first request of an account
+/// that needs the role creates it, with the permissions of the caller. Source: "Using
+/// service-linked roles" in the User Guide of each service.
 fn of_service_linked_role(sid: &str, service: &str) -> Value {
     json!({
         "Sid": sid,
@@ -327,7 +382,10 @@ fn of_service_linked_role(sid: &str, service: &str) -> Value {
 }
 
 fn elb(actions: &[&str]) -> Vec<String> {
-    actions.iter().map(|action| format!("elasticloadbalancing:{action}")).collect()
+    actions
+        .iter()
+        .map(|action| format!("elasticloadbalancing:{action}"))
+        .collect()
 }
 
 /// Resources outside the cluster that the machines of a file use.
@@ -350,7 +408,10 @@ struct ExternalResources {
 }
 
 impl ExternalResources {
-    fn by<'p>(machines: impl Iterator<Item = &'p Properties>, volumes: impl Iterator<Item = &'p Properties>) -> Self {
+    fn by<'p>(
+        machines: impl Iterator<Item = &'p Properties>,
+        volumes: impl Iterator<Item = &'p Properties>,
+    ) -> Self {
         let mut used = Self::default();
         let owned = |fields: &Properties, name: &str| text(fields, name).map(str::to_owned);
         let mut volumes: Vec<&Properties> = volumes.collect();
@@ -358,26 +419,39 @@ impl ExternalResources {
             volumes.extend(machine.get("data_volume").and_then(Field::as_map));
             used.spot |= is_spot(machine);
             used.tags |= machine.contains_key("tags");
-            used.read_actions.extend(has_root_disk(machine).then_some("DescribeImages"));
-            used.read_actions.extend(is_spot(machine).then_some("DescribeSpotInstanceRequests"));
+            used.read_actions
+                .extend(has_root_disk(machine).then_some("DescribeImages"));
+            used.read_actions
+                .extend(is_spot(machine).then_some("DescribeSpotInstanceRequests"));
             used.roles.extend(owned(machine, "role"));
             used.keys.extend(owned(machine, "disk_key"));
-            used.existing_resources
-                .extend(text(machine, "placement_group").map(|group| format!("placement-group/{group}")));
+            used.existing_resources.extend(
+                text(machine, "placement_group").map(|group| format!("placement-group/{group}")),
+            );
             if let Some(Field::Map(subnets)) = of_network(machine, "subnets") {
-                used.existing_resources.extend(subnets.iter().map(|(subnet, _)| format!("subnet/{subnet}")));
                 used.existing_resources
-                    .extend(of_network(machine, "id").and_then(Field::as_str).map(|vpc| format!("vpc/{vpc}")));
+                    .extend(subnets.iter().map(|(subnet, _)| format!("subnet/{subnet}")));
+                used.existing_resources.extend(
+                    of_network(machine, "id")
+                        .and_then(Field::as_str)
+                        .map(|vpc| format!("vpc/{vpc}")),
+                );
             }
             let groups = security_groups(machine);
-            used.existing_resources
-                .extend(groups.filter_map(Field::as_str).map(|group| format!("security-group/{group}")));
+            used.existing_resources.extend(
+                groups
+                    .filter_map(Field::as_str)
+                    .map(|group| format!("security-group/{group}")),
+            );
         }
         for volume in volumes {
             used.keys.extend(owned(volume, "kms_key"));
-            used.snapshots |= volume.get("snapshots").is_some_and(|snapshots| *snapshots != Field::Null);
+            used.snapshots |= volume
+                .get("snapshots")
+                .is_some_and(|snapshots| *snapshots != Field::Null);
         }
-        used.read_actions.extend(used.snapshots.then_some("DescribeSnapshots"));
+        used.read_actions
+            .extend(used.snapshots.then_some("DescribeSnapshots"));
         used
     }
 
@@ -385,8 +459,10 @@ impl ExternalResources {
     fn statements(&self, region: &str, actions: &[&str]) -> Vec<Value> {
         let mut statements = Vec::new();
         if !self.existing_resources.is_empty() {
-            let existing_resources =
-                self.existing_resources.iter().map(|place| format!("arn:aws:ec2:{region}:*:{place}"));
+            let existing_resources = self
+                .existing_resources
+                .iter()
+                .map(|place| format!("arn:aws:ec2:{region}:*:{place}"));
             statements.push(json!({
                 "Sid": "UseWhatExists",
                 "Effect": "Allow",
@@ -395,7 +471,10 @@ impl ExternalResources {
             }));
         }
         if !self.roles.is_empty() {
-            let roles = self.roles.iter().map(|role| format!("arn:aws:iam::*:role/{role}"));
+            let roles = self
+                .roles
+                .iter()
+                .map(|role| format!("arn:aws:iam::*:role/{role}"));
             statements.push(json!({
                 "Sid": "GiveMachinesTheirRoles",
                 "Effect": "Allow",
@@ -413,7 +492,9 @@ impl ExternalResources {
             };
             let by_ec2 = match region {
                 "*" => json!({ "StringLike": { "kms:ViaService": "ec2.*.amazonaws.com" } }),
-                region => json!({ "StringEquals": { "kms:ViaService": format!("ec2.{region}.amazonaws.com") } }),
+                region => {
+                    json!({ "StringEquals": { "kms:ViaService": format!("ec2.{region}.amazonaws.com") } })
+                }
             };
             // The actions of "How Amazon EBS encryption works" in the EBS User Guide, December 2026.
             statements.push(json!({
@@ -438,9 +519,14 @@ impl ExternalResources {
 /// Returns the instance types that a managers' policy allows.
 pub(crate) fn types_allowed(policy: &Value) -> BTreeSet<String> {
     let statements = policy["Statement"].as_array().into_iter().flatten();
-    let types =
-        statements.filter_map(|statement| statement["Condition"]["StringEquals"]["ec2:InstanceType"].as_array());
-    types.flatten().filter_map(Value::as_str).map(str::to_owned).collect()
+    let types = statements.filter_map(|statement| {
+        statement["Condition"]["StringEquals"]["ec2:InstanceType"].as_array()
+    });
+    types
+        .flatten()
+        .filter_map(Value::as_str)
+        .map(str::to_owned)
+        .collect()
 }
 
 /// Parses a policy as IAM returns it, percent-encoded.
@@ -448,39 +534,60 @@ pub(crate) fn read(document: &str) -> Option<Value> {
     serde_json::from_slice(&percent_decode_str(document).collect::<Vec<u8>>()).ok()
 }
 
-/// True if `policy` allows everything that `wanted` allows, for the same resources and conditions. It may allow more, for example for a later
-/// version of Kit.
+/// True if `policy` allows everything that `wanted` allows, for the same resources and conditions.
+/// It may allow more, for example for a later version of Kit.
 pub(crate) fn allows_all(policy: &Value, wanted: &Value) -> bool {
     match (policy, wanted) {
         (Value::Object(policy), Value::Object(wanted)) => {
-            let is_allowed = |(name, wanted)| policy.get(name).is_some_and(|granted| allows_all(granted, wanted));
+            let is_allowed = |(name, wanted)| {
+                policy
+                    .get(name)
+                    .is_some_and(|granted| allows_all(granted, wanted))
+            };
             policy.len() == wanted.len() && wanted.iter().all(is_allowed)
         }
-        (Value::Array(granted), Value::Array(wanted)) => {
-            wanted.iter().all(|wanted| granted.iter().any(|granted| allows_all(granted, wanted)))
-        }
+        (Value::Array(granted), Value::Array(wanted)) => wanted
+            .iter()
+            .all(|wanted| granted.iter().any(|granted| allows_all(granted, wanted))),
         _ => policy == wanted,
     }
 }
 
-/// Merges `wanted` into `policy`. Everything else that `policy` allows stays, in the same statements and in others.
+/// Merges `wanted` into `policy`. Everything else that `policy` allows stays, in the same
+/// statements and in others.
 pub(crate) fn completed(policy: Option<Value>, wanted: Value) -> Value {
     const STATEMENTS: &str = "Statement";
-    let Some(existing) = policy.as_ref().and_then(|policy| policy[STATEMENTS].as_array()) else { return wanted };
+    let Some(existing) = policy
+        .as_ref()
+        .and_then(|policy| policy[STATEMENTS].as_array())
+    else {
+        return wanted;
+    };
     let mut whole = wanted;
-    let Some(statements) = whole[STATEMENTS].as_array_mut() else { return whole };
+    let Some(statements) = whole[STATEMENTS].as_array_mut() else {
+        return whole;
+    };
     for former in existing {
-        match statements.iter_mut().find(|statement| statement["Sid"] == former["Sid"]) {
+        match statements
+            .iter_mut()
+            .find(|statement| statement["Sid"] == former["Sid"])
+        {
             None => statements.push(former.clone()),
             Some(statement) => {
                 let mut with_our_actions = former.clone();
                 with_our_actions["Action"] = statement["Action"].clone();
                 // With other resources or conditions, the statement is replaced.
                 let is_of_the_same = with_our_actions == *statement;
-                if let (true, Some(ours), Some(theirs)) =
-                    (is_of_the_same, statement["Action"].as_array_mut(), former["Action"].as_array())
-                {
-                    let more: Vec<Value> = theirs.iter().filter(|action| !ours.contains(action)).cloned().collect();
+                if let (true, Some(ours), Some(theirs)) = (
+                    is_of_the_same,
+                    statement["Action"].as_array_mut(),
+                    former["Action"].as_array(),
+                ) {
+                    let more: Vec<Value> = theirs
+                        .iter()
+                        .filter(|action| !ours.contains(action))
+                        .cloned()
+                        .collect();
                     ours.extend(more);
                 }
             }
@@ -489,41 +596,72 @@ pub(crate) fn completed(policy: Option<Value>, wanted: Value) -> Value {
     whole
 }
 
-/// Kinds of resources, the action that creates each, and the actions on existing ones with the cluster's tag.
+/// Kinds of resources, the action that creates each, and the actions on existing ones with the
+/// cluster's tag.
 const KINDS: &[(&str, &str, &[&str])] = &[
     ("aws.Vpc", "CreateVpc", &["DeleteVpc"]),
     ("aws.Subnet", "CreateSubnet", &["DeleteSubnet"]),
     (
         "aws.InternetGateway",
         "CreateInternetGateway",
-        &["AttachInternetGateway", "DetachInternetGateway", "DeleteInternetGateway"],
+        &[
+            "AttachInternetGateway",
+            "DetachInternetGateway",
+            "DeleteInternetGateway",
+        ],
     ),
     (
         "aws.RouteTable",
         "CreateRouteTable",
-        &["CreateRoute", "AssociateRouteTable", "DisassociateRouteTable", "DeleteRouteTable"],
+        &[
+            "CreateRoute",
+            "AssociateRouteTable",
+            "DisassociateRouteTable",
+            "DeleteRouteTable",
+        ],
     ),
     (
         "aws.SecurityGroup",
         "CreateSecurityGroup",
-        &["AuthorizeSecurityGroupIngress", "RevokeSecurityGroupIngress", "DeleteSecurityGroup"],
+        &[
+            "AuthorizeSecurityGroupIngress",
+            "RevokeSecurityGroupIngress",
+            "DeleteSecurityGroup",
+        ],
     ),
     ("aws.NatGateway", "CreateNatGateway", &["DeleteNatGateway"]),
-    ("aws.Interface", "CreateNetworkInterface", &["AssociateAddress", "DisassociateAddress", "DeleteNetworkInterface"]),
+    (
+        "aws.Interface",
+        "CreateNetworkInterface",
+        &[
+            "AssociateAddress",
+            "DisassociateAddress",
+            "DeleteNetworkInterface",
+        ],
+    ),
 ];
 
 /// Returns the policy of the operator, who creates and destroys the cluster of `graph`.
 #[must_use]
 pub fn of_operator(graph: &Graph) -> Value {
     let cluster = graph.cluster.name.as_str();
-    let mut kinds: BTreeSet<&str> = graph.resources.iter().map(|resource| resource.kind.as_str()).collect();
+    let mut kinds: BTreeSet<&str> = graph
+        .resources
+        .iter()
+        .map(|resource| resource.kind.as_str())
+        .collect();
     if kinds.contains(LOAD_BALANCER) {
         kinds.insert("aws.SecurityGroup");
     }
     let here = || KINDS.iter().filter(|(kind, ..)| kinds.contains(kind));
     let ours = json!({ "StringEquals": { format!("aws:ResourceTag/{CLUSTER}"): cluster } });
     let becomes_ours = json!({ "StringEquals": { format!("aws:RequestTag/{CLUSTER}"): cluster } });
-    let ec2 = |names: BTreeSet<&str>| names.into_iter().map(|name| format!("ec2:{name}")).collect::<Vec<_>>();
+    let ec2 = |names: BTreeSet<&str>| {
+        names
+            .into_iter()
+            .map(|name| format!("ec2:{name}"))
+            .collect::<Vec<_>>()
+    };
     let mut read_actions = BTreeSet::from([
         "DescribeImages",
         "DescribeInstanceTypeOfferings",
@@ -553,7 +691,10 @@ pub fn of_operator(graph: &Graph) -> Value {
     let machines = graph.groups.iter().map(|group| &group.machine.properties);
     let members = || graph.groups.iter().flat_map(|group| group.members());
     let volumes = members().filter_map(|member| member.volume.as_deref());
-    let used = ExternalResources::by(machines.chain(members().map(|member| &member.machine)), volumes);
+    let used = ExternalResources::by(
+        machines.chain(members().map(|member| &member.machine)),
+        volumes,
+    );
     read_actions.extend(&used.read_actions);
     if kinds.contains("aws.Interface") {
         read_actions.insert("DescribeAddresses");
@@ -561,8 +702,10 @@ pub fn of_operator(graph: &Graph) -> Value {
     if kinds.contains("aws.Subnet") {
         read_actions.insert("GetSubnetCidrReservations");
     }
-    let creates: BTreeSet<&str> =
-        here().map(|(_, creates, _)| *creates).chain(["CreateVolume", "RunInstances"]).collect();
+    let creates: BTreeSet<&str> = here()
+        .map(|(_, creates, _)| *creates)
+        .chain(["CreateVolume", "RunInstances"])
+        .collect();
     let changes: BTreeSet<&str> = here()
         .flat_map(|(_, _, changes)| changes.iter().copied())
         // A subnet and other resources of a VPC are created in an existing resource.
@@ -572,22 +715,40 @@ pub fn of_operator(graph: &Graph) -> Value {
                 .filter(|creates| !["CreateVpc", "CreateInternetGateway"].contains(creates)),
         )
         // `kitc recover` and `kitc destroy` do this without a manager.
-        .chain(["AttachVolume", "DetachVolume", "ModifyVolume", "StartInstances", "TerminateInstances"])
+        .chain([
+            "AttachVolume",
+            "DetachVolume",
+            "ModifyVolume",
+            "StartInstances",
+            "TerminateInstances",
+        ])
         .collect();
     // Only if the file needs them.
-    let in_existing = ["ec2:CreateNetworkInterface", "ec2:CreateSecurityGroup", "ec2:RunInstances"];
+    let in_existing = [
+        "ec2:CreateNetworkInterface",
+        "ec2:CreateSecurityGroup",
+        "ec2:RunInstances",
+    ];
     let mut optional = used.statements("*", &in_existing);
     optional.extend(reads_stacks(&graph.lookups));
     if kinds.contains(LOAD_BALANCER) {
         // Elastic Load Balancing makes these calls with the permissions of its caller.
-        read_actions.extend(["DescribeAccountAttributes", "DescribeInternetGateways", "DescribeVpcs"]);
+        read_actions.extend([
+            "DescribeAccountAttributes",
+            "DescribeInternetGateways",
+            "DescribeVpcs",
+        ]);
         optional.extend(of_load_balancer_operator(cluster));
     }
     if kinds.contains("aws.NatGateway") {
-        optional.push(of_service_linked_role("CreateRoleOfNatGateways", "ec2-nat-gateway.amazonaws.com"));
+        optional.push(of_service_linked_role(
+            "CreateRoleOfNatGateways",
+            "ec2-nat-gateway.amazonaws.com",
+        ));
     }
     if kinds.contains("aws.Subnet") {
-        // The Service Authorization Reference gives this action no resource type, so no tag can limit it.
+        // The Service Authorization Reference gives this action no resource type, so no tag can
+        // limit it.
         optional.push(json!({
             "Sid": "ReleaseIpsOfMembers",
             "Effect": "Allow",
@@ -620,7 +781,10 @@ pub fn of_operator(graph: &Graph) -> Value {
             "Resource": format!("arn:aws:secretsmanager:*:*:secret:{}-*", crate::secrets::name(cluster)),
         }));
     }
-    let interfaces = graph.resources.iter().filter(|resource| resource.kind == "aws.Interface");
+    let interfaces = graph
+        .resources
+        .iter()
+        .filter(|resource| resource.kind == "aws.Interface");
     let elastic_ips: Vec<String> = interfaces
         .filter_map(|interface| text(&interface.properties, "elastic_ip"))
         .map(|elastic_ip| format!("arn:aws:ec2:*:*:elastic-ip/{elastic_ip}"))
@@ -744,8 +908,9 @@ pub(crate) fn boundary_of(provider: &Properties) -> Option<&str> {
     text(provider, "permissions_boundary")
 }
 
-/// Returns the policy of the administrator, who creates the managers' role, and changes its rights when the file has new instance types.
-/// With a permissions boundary, it allows no role without that boundary. The command compiles the file, so it also allows the graph's `lookups`.
+/// Returns the policy of the administrator, who creates the managers' role, and changes its rights
+/// when the file has new instance types. With a permissions boundary, it allows no role without
+/// that boundary. The command compiles the file, so it also allows the graph's `lookups`.
 #[must_use]
 pub fn of_administrator(spec: &Spec, lookups: &BTreeMap<String, kit_graph::Value>) -> Value {
     let name = cluster_claim::name(&spec.cluster);
@@ -786,32 +951,46 @@ pub fn of_administrator(spec: &Spec, lookups: &BTreeMap<String, kit_graph::Value
 }
 
 /// Returns the EC2 actions that answer the data sources of a graph.
-fn actions_of_lookups(lookups: &BTreeMap<String, kit_graph::Value>) -> impl Iterator<Item = &'static str> {
+fn actions_of_lookups(
+    lookups: &BTreeMap<String, kit_graph::Value>,
+) -> impl Iterator<Item = &'static str> {
     let actions = [
         ("image", "DescribeImages"),
         ("vpc", "DescribeVpcs"),
         ("subnets", "DescribeSubnets"),
         ("security_group", "DescribeSecurityGroups"),
     ];
-    let is_used = |name: &str| lookups.keys().any(|key| key.starts_with(&format!("aws.{name}(")));
-    actions.into_iter().filter(move |(name, _)| is_used(name)).map(|(_, action)| action)
+    let is_used = |name: &str| {
+        lookups
+            .keys()
+            .any(|key| key.starts_with(&format!("aws.{name}(")))
+    };
+    actions
+        .into_iter()
+        .filter(move |(name, _)| is_used(name))
+        .map(|(_, action)| action)
 }
 
 /// Returns the statement for `meta.aws.stack`, if a graph uses that.
 fn reads_stacks(lookups: &BTreeMap<String, kit_graph::Value>) -> Option<Value> {
-    lookups.keys().any(|key| key.starts_with("aws.stack.")).then(|| {
-        json!({
-            "Sid": "ReadStacks",
-            "Effect": "Allow",
-            "Action": "cloudformation:DescribeStacks",
-            "Resource": "arn:aws:cloudformation:*:*:stack/*",
+    lookups
+        .keys()
+        .any(|key| key.starts_with("aws.stack."))
+        .then(|| {
+            json!({
+                "Sid": "ReadStacks",
+                "Effect": "Allow",
+                "Action": "cloudformation:DescribeStacks",
+                "Resource": "arn:aws:cloudformation:*:*:stack/*",
+            })
         })
-    })
 }
 
-/// Returns a statement that allows actions on a role, if the role has or gets the permissions boundary of the file.
+/// Returns a statement that allows actions on a role, if the role has or gets the permissions
+/// boundary of the file.
 fn within_boundary(sid: &str, actions: &[&str], role: &str, provider: &Properties) -> Value {
-    let mut statement = json!({ "Sid": sid, "Effect": "Allow", "Action": actions, "Resource": role });
+    let mut statement =
+        json!({ "Sid": sid, "Effect": "Allow", "Action": actions, "Resource": role });
     if let Some(boundary) = boundary_of(provider) {
         let set = ["iam:PutRolePermissionsBoundary"];
         statement["Action"] = json!([actions, set.as_slice()].concat());
@@ -821,8 +1000,13 @@ fn within_boundary(sid: &str, actions: &[&str], role: &str, provider: &Propertie
 }
 
 /// Kinds of EC2 resources that can be adopted, by the prefix of their IDs.
-const ADOPTED: [(&str, &str); 5] =
-    [("i-", "instance"), ("igw-", "internet-gateway"), ("subnet-", "subnet"), ("vol-", "volume"), ("vpc-", "vpc")];
+const ADOPTED: [(&str, &str); 5] = [
+    ("i-", "instance"),
+    ("igw-", "internet-gateway"),
+    ("subnet-", "subnet"),
+    ("vol-", "volume"),
+    ("vpc-", "vpc"),
+];
 
 /// Returns the policy of an importer, who may adopt the resources in `adoptions` and no others.
 ///
@@ -837,10 +1021,19 @@ pub fn of_importer(spec: &Spec, adoptions: &[(Address, String)]) -> Result<Value
                 "cannot adopt {id}: expected the ID of a VPC, subnet, internet gateway, volume or instance"
             ));
         };
-        let has_volume = spec.members.get(address).is_some_and(|member| member.volume.is_some());
-        let named = || adoptions.iter().any(|(other, id)| other == address && id.starts_with("vol-"));
+        let has_volume = spec
+            .members
+            .get(address)
+            .is_some_and(|member| member.volume.is_some());
+        let named = || {
+            adoptions
+                .iter()
+                .any(|(other, id)| other == address && id.starts_with("vol-"))
+        };
         if *kind == "instance" && has_volume && !named() {
-            return Err(format!("{address} has a volume: add its ID, too, as {address}=vol-…"));
+            return Err(format!(
+                "{address} has a volume: add its ID, too, as {address}=vol-…"
+            ));
         }
         resources.push(format!("arn:aws:ec2:{region}:*:{kind}/{id}"));
     }
@@ -892,7 +1085,14 @@ mod tests {
     #[test]
     fn managers_delete_no_volume_and_make_no_network() {
         let policy = demo().to_string();
-        for never in ["ec2:Delete", "Vpc", "CreateSubnet\"", "CreateRole", "RolePolicy", "\"*\"]"] {
+        for never in [
+            "ec2:Delete",
+            "Vpc",
+            "CreateSubnet\"",
+            "CreateRole",
+            "RolePolicy",
+            "\"*\"]",
+        ] {
             assert!(!policy.contains(never), "{never}");
         }
         // The limit of a managed policy, which a permissions boundary is.
@@ -906,20 +1106,42 @@ mod tests {
         assert!(allows_all(&now, &now));
         let before = without("\"ec2:StopInstances\",");
         assert!(!allows_all(&before, &now));
-        assert!(allows_all(&now, &before), "what a later version allows is not taken away");
-        assert!(!allows_all(&managers_of("other", "eu-west-1", &types_allowed(&now)), &now));
+        assert!(
+            allows_all(&now, &before),
+            "what a later version allows is not taken away"
+        );
+        assert!(!allows_all(
+            &managers_of("other", "eu-west-1", &types_allowed(&now)),
+            &now
+        ));
         let mut other = before.clone();
         other["Statement"][0]["Sid"] = json!("ByHand");
         let whole = completed(Some(other.clone()), now.clone());
-        assert!(allows_all(&whole, &now) && allows_all(&whole, &other), "what was allowed by hand stays");
+        assert!(
+            allows_all(&whole, &now) && allows_all(&whole, &other),
+            "what was allowed by hand stays"
+        );
         assert_eq!(completed(None, now.clone()), now);
     }
 
     #[test]
     fn only_administrator_writes_iam_within_boundary() {
-        let fields = |boundary: &str| Properties::from_iter([("permissions_boundary".to_owned(), boundary.into())]);
-        let statement = within_boundary("A", &["iam:PutRolePolicy"], "role", &fields("arn:aws:iam::1:policy/kit"));
-        assert_eq!(statement["Condition"]["StringEquals"]["iam:PermissionsBoundary"], "arn:aws:iam::1:policy/kit");
-        assert!(within_boundary("A", &["iam:PutRolePolicy"], "role", &Properties::new())["Condition"].is_null());
+        let fields = |boundary: &str| {
+            Properties::from_iter([("permissions_boundary".to_owned(), boundary.into())])
+        };
+        let statement = within_boundary(
+            "A",
+            &["iam:PutRolePolicy"],
+            "role",
+            &fields("arn:aws:iam::1:policy/kit"),
+        );
+        assert_eq!(
+            statement["Condition"]["StringEquals"]["iam:PermissionsBoundary"],
+            "arn:aws:iam::1:policy/kit"
+        );
+        assert!(
+            within_boundary("A", &["iam:PutRolePolicy"], "role", &Properties::new())["Condition"]
+                .is_null()
+        );
     }
 }

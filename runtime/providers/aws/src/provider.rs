@@ -9,16 +9,17 @@ use std::time::{Duration, Instant};
 use async_trait::async_trait;
 use aws_sdk_ec2::error::{ProvideErrorMetadata, SdkError};
 use aws_smithy_runtime_api::client::http::{
-    HttpClient, HttpConnector, HttpConnectorFuture, HttpConnectorSettings, SharedHttpClient, SharedHttpConnector,
+    HttpClient, HttpConnector, HttpConnectorFuture, HttpConnectorSettings, SharedHttpClient,
+    SharedHttpConnector,
 };
 use aws_smithy_runtime_api::client::orchestrator::{HttpRequest, HttpResponse};
 use aws_smithy_runtime_api::client::result::ConnectorError;
 use aws_smithy_runtime_api::client::runtime_components::RuntimeComponents;
 use kit_graph::{Instance, Secrets, Value};
 use kit_model::{
-    Action, Address, Admission, BootDocument, Call, ClusterClaim, ClusterUid, Console, ErrorClass, GuardedCall,
-    Inventory, MachineId, MachineRequest, Outcome, Permissions, Provider, ProviderError, RevisionId, SecretStore,
-    Snapshot, Snapshots, Spec, VolumeId,
+    Action, Address, Admission, BootDocument, Call, ClusterClaim, ClusterUid, Console, ErrorClass,
+    GuardedCall, Inventory, MachineId, MachineRequest, Outcome, Permissions, Provider,
+    ProviderError, RevisionId, SecretStore, Snapshot, Snapshots, Spec, VolumeId,
 };
 use kit_system::clock::{Clock as _, SystemClock};
 use parking_lot::Mutex;
@@ -35,8 +36,8 @@ use crate::{account, machines, resources, snapshots, tags, volumes};
 /// The provider type of this crate.
 pub const PROVIDER: &str = "aws.Provider";
 
-/// Time for which the cluster's claim is cached. It never changes while the cluster exists, and IAM allows an account only a few calls a
-/// second.
+/// Time for which the cluster's claim is cached. It never changes while the cluster exists, and IAM
+/// allows an account only a few calls a second.
 const CLAIM_CACHE_TIME: Duration = Duration::from_secs(60);
 
 /// The AWS account of one cluster, in one region.
@@ -63,16 +64,23 @@ pub struct AwsProvider {
 }
 
 impl AwsProvider {
-    /// Creates the provider of `cluster` from its description in the file. Credentials and endpoint come from the same sources as those of
-    /// the AWS CLI. Sends nothing.
+    /// Creates the provider of `cluster` from its description in the file. Credentials and endpoint
+    /// come from the same sources as those of the AWS CLI. Sends nothing.
     ///
     /// # Errors
     /// If a field of the provider is wrong.
     pub fn of(cluster: &str, provider: &Instance) -> Result<Self, String> {
         if provider.kind != PROVIDER {
-            return Err(format!("expected provider {PROVIDER}, found {}", provider.kind));
+            return Err(format!(
+                "expected provider {PROVIDER}, found {}",
+                provider.kind
+            ));
         }
-        let region = provider.properties.get("region").and_then(Value::as_str).unwrap_or_default();
+        let region = provider
+            .properties
+            .get("region")
+            .and_then(Value::as_str)
+            .unwrap_or_default();
         if region.is_empty() {
             return Err("the provider has no region".to_owned());
         }
@@ -97,7 +105,8 @@ impl AwsProvider {
         Self { release, ..self }
     }
 
-    /// New machines fetch `kitc` from the managers, at this port and path. The path ends with the SHA-256 of the program.
+    /// New machines fetch `kitc` from the managers, at this port and path. The path ends with the
+    /// SHA-256 of the program.
     #[must_use]
     pub fn with_kitc(mut self, port: u16, path: String) -> Self {
         self.kitc = Some((port, path));
@@ -109,7 +118,8 @@ impl AwsProvider {
         *self.revision.lock() = Some((revision, bytes));
     }
 
-    /// Sets all secrets of the cluster, by fingerprint, for the first manager. See [`AwsProvider::ensure_manager_role`].
+    /// Sets all secrets of the cluster, by fingerprint, for the first manager. See
+    /// [`AwsProvider::ensure_manager_role`].
     pub fn set_first_secrets(&self, secrets: Secrets) {
         *self.secrets.lock() = secrets;
     }
@@ -118,11 +128,16 @@ impl AwsProvider {
     ///
     /// # Errors
     /// If it does not fit; the reason.
-    pub fn check_user_data_size(&self, request: &MachineRequest, revision: &[u8]) -> Result<(), String> {
+    pub fn check_user_data_size(
+        &self,
+        request: &MachineRequest,
+        revision: &[u8],
+    ) -> Result<(), String> {
         machines::check_user_data_size(request, Some(revision), self.release.as_ref())
     }
 
-    /// Checks that existing resources match the file, and describes each for the operator. Changes nothing.
+    /// Checks that existing resources match the file, and describes each for the operator. Changes
+    /// nothing.
     ///
     /// # Errors
     /// If one differs from the file or belongs to a cluster, or EC2 does not answer.
@@ -144,7 +159,12 @@ impl AwsProvider {
     ///
     /// # Errors
     /// Those of [`AwsProvider::check_adoptions`], before anything is changed.
-    pub async fn adopt(&self, uid: &ClusterUid, spec: &Spec, wanted: &Adoptions) -> Result<(), ProviderError> {
+    pub async fn adopt(
+        &self,
+        uid: &ClusterUid,
+        spec: &Spec,
+        wanted: &Adoptions,
+    ) -> Result<(), ProviderError> {
         self.check_adoptions(Some(uid), spec, wanted).await?;
         let adopting = self.adopting(Some(uid), spec, wanted).await?;
         for (address, id) in wanted {
@@ -161,12 +181,19 @@ impl AwsProvider {
     ) -> Result<AdoptionInput<'a>, ProviderError> {
         let connection = self.connection().await;
         let resources = match uid {
-            Some(uid) => connection.resources(uid).await.map_err(Failure::into_provider)?,
+            Some(uid) => connection
+                .resources(uid)
+                .await
+                .map_err(Failure::into_provider)?,
             None => Vec::new(),
         };
-        let known: BTreeMap<Address, String> =
-            resources.into_iter().map(|resource| (resource.mark.address, resource.id)).collect();
-        if let Some((address, id)) = wanted.iter().find(|(address, id)| known.get(*address).is_some_and(|is| is != *id))
+        let known: BTreeMap<Address, String> = resources
+            .into_iter()
+            .map(|resource| (resource.mark.address, resource.id))
+            .collect();
+        if let Some((address, id)) = wanted
+            .iter()
+            .find(|(address, id)| known.get(*address).is_some_and(|is| is != *id))
         {
             let is = &known[address];
             return Err(failed(
@@ -174,15 +201,24 @@ impl AwsProvider {
                 format!("{address} already exists as {is}, so {id} cannot be adopted for it"),
             ));
         }
-        Ok(AdoptionInput { connection, uid, cluster: &self.cluster, spec, wanted, known })
+        Ok(AdoptionInput {
+            connection,
+            uid,
+            cluster: &self.cluster,
+            spec,
+            wanted,
+            known,
+        })
     }
 
-    /// Sets the specification of a new cluster. A subnet without a `zone` is then created in a zone that offers its instance types.
+    /// Sets the specification of a new cluster. A subnet without a `zone` is then created in a zone
+    /// that offers its instance types.
     pub fn set_first_spec(&self, spec: &Spec) {
         *self.instance_types.lock() = types_in(spec);
     }
 
-    /// Creates the policy and the instance profile of the managers' role, and stores the secrets for the first manager. May be repeated.
+    /// Creates the policy and the instance profile of the managers' role, and stores the secrets
+    /// for the first manager. May be repeated.
     ///
     /// # Errors
     /// If AWS refuses a request, or does not answer.
@@ -190,23 +226,31 @@ impl AwsProvider {
         let connection = self.connection().await;
         connection.ensure_manager_role(spec).await?;
         let secrets = self.secrets.lock().clone();
-        if secrets.is_empty() { Ok(()) } else { connection.put_secrets(&self.cluster, &secrets).await }
+        if secrets.is_empty() {
+            Ok(())
+        } else {
+            connection.put_secrets(&self.cluster, &secrets).await
+        }
     }
 
     fn remember(&self, cluster: &str, cluster_claim: Option<&ClusterClaim>) {
-        let known = cluster_claim.map(|cluster_claim| (cluster.to_owned(), cluster_claim.clone(), Instant::now()));
+        let known = cluster_claim
+            .map(|cluster_claim| (cluster.to_owned(), cluster_claim.clone(), Instant::now()));
         *self.cluster_claim.lock() = known;
     }
 
     fn remembered(&self, cluster: &str) -> Option<ClusterClaim> {
         let known = self.cluster_claim.lock();
-        let (_, cluster_claim, _) =
-            known.as_ref().filter(|(of, _, at)| of == cluster && at.elapsed() < CLAIM_CACHE_TIME)?;
+        let (_, cluster_claim, _) = known
+            .as_ref()
+            .filter(|(of, _, at)| of == cluster && at.elapsed() < CLAIM_CACHE_TIME)?;
         Some(cluster_claim.clone())
     }
 
     async fn connection(&self) -> &Connection {
-        self.connection.get_or_init(|| Connection::to(&self.region)).await
+        self.connection
+            .get_or_init(|| Connection::to(&self.region))
+            .await
     }
 
     fn revision_for(&self, boot: &BootDocument) -> Option<Arc<[u8]>> {
@@ -217,11 +261,22 @@ impl AwsProvider {
             .map(|(_, bytes)| Arc::clone(bytes))
     }
 
-    async fn execute(&self, uid: &ClusterUid, provider_call: &Call, call: &mut GuardedCall<'_>) -> Result<(), Outcome> {
+    async fn execute(
+        &self,
+        uid: &ClusterUid,
+        provider_call: &Call,
+        call: &mut GuardedCall<'_>,
+    ) -> Result<(), Outcome> {
         let connection = self.connection().await;
         let (known, cluster) = (&self.known, self.cluster.as_str());
         match &provider_call.action {
-            Action::CreateResource { address, instance, content, changes, token } => {
+            Action::CreateResource {
+                address,
+                instance,
+                content,
+                changes,
+                token,
+            } => {
                 let changes = *changes;
                 let instance_types = &self.instance_types.lock().clone();
                 let creation = resources::ResourceCreation {
@@ -238,7 +293,15 @@ impl AwsProvider {
                 };
                 creation.run(call).await
             }
-            Action::CreateVolume { address, generation, properties, machine, ip, snapshot, token } => {
+            Action::CreateVolume {
+                address,
+                generation,
+                properties,
+                machine,
+                ip,
+                snapshot,
+                token,
+            } => {
                 let (generation, ip) = (*generation, *ip);
                 let creation = volumes::VolumeCreation {
                     connection,
@@ -255,9 +318,18 @@ impl AwsProvider {
                 };
                 creation.run(call).await
             }
-            Action::TakeSnapshot { volume, since_wall_ms, keep } => {
-                let taking =
-                    snapshots::SnapshotRequest { connection, cluster, uid, address: &provider_call.address, volume };
+            Action::TakeSnapshot {
+                volume,
+                since_wall_ms,
+                keep,
+            } => {
+                let taking = snapshots::SnapshotRequest {
+                    connection,
+                    cluster,
+                    uid,
+                    address: &provider_call.address,
+                    volume,
+                };
                 taking.take(*since_wall_ms, *keep as usize, call).await
             }
             Action::CreateMachine(request) => {
@@ -282,28 +354,54 @@ impl AwsProvider {
             Action::RebootMachine { machine } => connection.reboot(machine, call).await,
             Action::TerminateMachine { machine } => connection.terminate(machine, call).await,
             Action::AttachVolume { volume, machine } => {
-                connection.attach(&provider_call.address, volume, machine, call).await
+                connection
+                    .attach(&provider_call.address, volume, machine, call)
+                    .await
             }
-            Action::ForceDetach { volume, machine } => connection.force_detach(volume, machine, call).await,
-            Action::MarkFormed { volume } => connection.note(volume, tags::FORMED, "true", call).await,
-            Action::ChangeVolume { volume, properties } => connection.change_volume(volume, properties, call).await,
-            Action::RetireVolume { volume } => connection.note(volume, tags::RETIRED, "true", call).await,
+            Action::ForceDetach { volume, machine } => {
+                connection.force_detach(volume, machine, call).await
+            }
+            Action::MarkFormed { volume } => {
+                connection.note(volume, tags::FORMED, "true", call).await
+            }
+            Action::ChangeVolume { volume, properties } => {
+                connection.change_volume(volume, properties, call).await
+            }
+            Action::RetireVolume { volume } => {
+                connection.note(volume, tags::RETIRED, "true", call).await
+            }
             // Managers may set this tag, but may not delete tags.
-            Action::ReturnVolume { volume } => connection.note(volume, tags::RETIRED, "false", call).await,
-            Action::ChangeTags { machines, tags } => connection.change_tags(machines, tags, call).await,
-            Action::RegisterTargets { load_balancer, machines } => {
-                connection.set_targets(load_balancer, machines, true, call).await
+            Action::ReturnVolume { volume } => {
+                connection.note(volume, tags::RETIRED, "false", call).await
             }
-            Action::DeregisterTargets { load_balancer, machines } => {
-                connection.set_targets(load_balancer, machines, false, call).await
+            Action::ChangeTags { machines, tags } => {
+                connection.change_tags(machines, tags, call).await
+            }
+            Action::RegisterTargets {
+                load_balancer,
+                machines,
+            } => {
+                connection
+                    .set_targets(load_balancer, machines, true, call)
+                    .await
+            }
+            Action::DeregisterTargets {
+                load_balancer,
+                machines,
+            } => {
+                connection
+                    .set_targets(load_balancer, machines, false, call)
+                    .await
             }
             Action::SetAvailability { .. }
             | Action::SetRole { .. }
             | Action::SetLabels { .. }
             | Action::RemoveNode { .. }
             | Action::ChangeService { .. } => {
-                let why =
-                    format!("\"{}\" is a request for the Swarm, not for the provider", provider_call.action.verb());
+                let why = format!(
+                    "\"{}\" is a request for the Swarm, not for the provider",
+                    provider_call.action.verb()
+                );
                 Err(refused(ErrorClass::Fatal, "NotTheProviders", why))
             }
         }
@@ -321,8 +419,16 @@ impl Provider for AwsProvider {
         Ok(cluster_claim)
     }
 
-    async fn claim_cluster(&self, cluster: &str, uid: ClusterUid) -> Result<ClusterClaim, ProviderError> {
-        let cluster_claim = self.connection().await.claim_cluster(cluster, &uid, self.boundary.as_deref()).await?;
+    async fn claim_cluster(
+        &self,
+        cluster: &str,
+        uid: ClusterUid,
+    ) -> Result<ClusterClaim, ProviderError> {
+        let cluster_claim = self
+            .connection()
+            .await
+            .claim_cluster(cluster, &uid, self.boundary.as_deref())
+            .await?;
         // IAM may not show a new role for some seconds.
         self.remember(cluster, Some(&cluster_claim));
         Ok(cluster_claim)
@@ -331,12 +437,17 @@ impl Provider for AwsProvider {
     async fn release_cluster(&self, cluster: &str, uid: &ClusterUid) -> Result<(), ProviderError> {
         self.remember(cluster, None);
         let connection = self.connection().await;
-        // They exist only if the Swarm was never initialized. The operator of a cluster without secrets has no right to delete them.
+        // They exist only if the Swarm was never initialized. The operator of a cluster without
+        // secrets has no right to delete them.
         let _ = connection.forget_secrets(cluster).await;
         connection.release_cluster(cluster, uid).await
     }
 
-    async fn check_machines(&self, spec: &Spec, machines: &[MachineRequest]) -> Result<(), (Address, String)> {
+    async fn check_machines(
+        &self,
+        spec: &Spec,
+        machines: &[MachineRequest],
+    ) -> Result<(), (Address, String)> {
         for request in machines {
             machines::check_user_data_size(request, None, self.release.as_ref())
                 .map_err(|why| (request.address.clone(), why))?;
@@ -345,12 +456,19 @@ impl Provider for AwsProvider {
         connection.check_offers(machines).await?;
         connection.check_zones(spec, machines).await?;
         connection.check_key_pairs(machines).await?;
-        if machines.is_empty() { Ok(()) } else { connection.check_quota(spec).await }
+        if machines.is_empty() {
+            Ok(())
+        } else {
+            connection.check_quota(spec).await
+        }
     }
 
     async fn warnings(&self, spec: &Spec, committed: Option<&Spec>) -> Vec<String> {
         if let Some(committed) = committed {
-            return Vec::from_iter(account::lockout_warning(&committed.resources, &spec.resources));
+            return Vec::from_iter(account::lockout_warning(
+                &committed.resources,
+                &spec.resources,
+            ));
         }
         let connection = self.connection().await;
         let mut warnings = Vec::from_iter(connection.permission_warning(spec).await);
@@ -358,7 +476,11 @@ impl Provider for AwsProvider {
         if let Some(seed) = spec.seed()
             && Program::of(&seed.machine, self.release.as_ref()) == Ok(None)
         {
-            warnings.push(connection.program_warning(&seed.address, &seed.machine.properties).await);
+            warnings.push(
+                connection
+                    .program_warning(&seed.address, &seed.machine.properties)
+                    .await,
+            );
         }
         warnings
     }
@@ -389,7 +511,12 @@ impl Provider for AwsProvider {
 
     async fn list(&self, uid: &ClusterUid, ips: &[IpAddr]) -> Result<Inventory, ProviderError> {
         let at = SystemClock.now();
-        let inventory = self.connection().await.list(uid, ips, at).await.map_err(Failure::into_provider)?;
+        let inventory = self
+            .connection()
+            .await
+            .list(uid, ips, at)
+            .await
+            .map_err(Failure::into_provider)?;
         self.known.learn(uid, &inventory);
         Ok(inventory)
     }
@@ -402,27 +529,50 @@ impl Provider for AwsProvider {
         }
     }
 
-    async fn remove_resource(&self, uid: &ClusterUid, address: &Address) -> Result<(), ProviderError> {
+    async fn remove_resource(
+        &self,
+        uid: &ClusterUid,
+        address: &Address,
+    ) -> Result<(), ProviderError> {
         self.connection().await.remove(uid, address).await
     }
 
-    async fn remove_volume(&self, uid: &ClusterUid, volume: &VolumeId) -> Result<(), ProviderError> {
+    async fn remove_volume(
+        &self,
+        uid: &ClusterUid,
+        volume: &VolumeId,
+    ) -> Result<(), ProviderError> {
         let mut operators = GuardedCall::by(&|| Ok(()));
-        self.connection().await.delete_volume(uid, volume, &mut operators).await
+        self.connection()
+            .await
+            .delete_volume(uid, volume, &mut operators)
+            .await
     }
 }
 
 #[async_trait]
 impl Console for AwsProvider {
     async fn output(&self, machine: &MachineId) -> Result<String, ProviderError> {
-        self.connection().await.console_output(machine).await.map_err(Failure::into_provider)
+        self.connection()
+            .await
+            .console_output(machine)
+            .await
+            .map_err(Failure::into_provider)
     }
 }
 
 #[async_trait]
 impl Snapshots for AwsProvider {
-    async fn snapshots_of(&self, uid: &ClusterUid, address: &Address) -> Result<Vec<Snapshot>, ProviderError> {
-        self.connection().await.snapshots(uid, address).await.map_err(Failure::into_provider)
+    async fn snapshots_of(
+        &self,
+        uid: &ClusterUid,
+        address: &Address,
+    ) -> Result<Vec<Snapshot>, ProviderError> {
+        self.connection()
+            .await
+            .snapshots(uid, address)
+            .await
+            .map_err(Failure::into_provider)
     }
 }
 
@@ -460,9 +610,14 @@ pub(crate) fn sent<T, E>(
 where
     E: ProvideErrorMetadata + std::error::Error + 'static,
 {
-    // The SDK's futures are large, and each `async fn` that took one would add a copy of it to the stack.
+    // The SDK's futures are large, and each `async fn` that took one would add a copy of it to the
+    // stack.
     let sending = Box::pin(sending);
-    async move { send_request(call, sending).await?.map_err(Failure::into_outcome) }
+    async move {
+        send_request(call, sending)
+            .await?
+            .map_err(Failure::into_outcome)
+    }
 }
 
 /// Sends a request once, and returns the error of AWS.
@@ -482,7 +637,9 @@ where
             Attempt::Sent(answer) => Ok(answer.map_err(|error| Failure::of(&error))),
             // For example without credentials: nothing was sent.
             Attempt::NotSent(answer) => match answer {
-                Ok(_) => Err(Outcome::Unknown("got an answer to a request that was not sent".to_owned())),
+                Ok(_) => Err(Outcome::Unknown(
+                    "got an answer to a request that was not sent".to_owned(),
+                )),
                 Err(error) => Err(call.unsent(Failure::of(&error).before_sending())),
             },
         }
@@ -522,7 +679,10 @@ enum Attempt<T> {
 ///
 /// # Errors
 /// If the guard refuses it.
-async fn send_guarded<T>(call: &mut GuardedCall<'_>, sending: impl Future<Output = T>) -> Result<Attempt<T>, Outcome> {
+async fn send_guarded<T>(
+    call: &mut GuardedCall<'_>,
+    sending: impl Future<Output = T>,
+) -> Result<Attempt<T>, Outcome> {
     let (sender, mut requests) = mpsc::unbounded_channel::<oneshot::Sender<bool>>();
     let mut sending = pin!(ADMISSION.scope(sender, sending));
     let mut left = false;
@@ -557,8 +717,14 @@ async fn send_guarded<T>(call: &mut GuardedCall<'_>, sending: impl Future<Output
 pub(crate) struct GuardedClient(pub(crate) SharedHttpClient);
 
 impl HttpClient for GuardedClient {
-    fn http_connector(&self, settings: &HttpConnectorSettings, components: &RuntimeComponents) -> SharedHttpConnector {
-        SharedHttpConnector::new(GuardedConnector(self.0.http_connector(settings, components)))
+    fn http_connector(
+        &self,
+        settings: &HttpConnectorSettings,
+        components: &RuntimeComponents,
+    ) -> SharedHttpConnector {
+        SharedHttpConnector::new(GuardedConnector(
+            self.0.http_connector(settings, components),
+        ))
     }
 }
 
@@ -592,8 +758,12 @@ impl HttpConnector for GuardedConnector {
 
 /// True if a request to EC2 or IAM only reads, or is a dry run. Its body begins with the action.
 fn only_reads(body: &[u8]) -> bool {
-    ["Describe", "Get", "List"].iter().any(|verb| body.starts_with(format!("Action={verb}").as_bytes()))
-        || body.split(|byte| *byte == b'&').any(|parameter| parameter == b"DryRun=true")
+    ["Describe", "Get", "List"]
+        .iter()
+        .any(|verb| body.starts_with(format!("Action={verb}").as_bytes()))
+        || body
+            .split(|byte| *byte == b'&')
+            .any(|parameter| parameter == b"DryRun=true")
 }
 
 #[cfg(test)]
@@ -605,7 +775,11 @@ mod tests {
         assert!(only_reads(b"Action=DescribeInstances&Version=2016-11-15"));
         assert!(only_reads(b"Action=GetRole&Version=2010-05-08"));
         assert!(only_reads(b"Action=CreateVpc&DryRun=true"));
-        for body in ["Action=RunInstances&X=Action=Describe&Y=DryRun=true", "Version=1&Action=DescribeInstances", ""] {
+        for body in [
+            "Action=RunInstances&X=Action=Describe&Y=DryRun=true",
+            "Version=1&Action=DescribeInstances",
+            "",
+        ] {
             assert!(!only_reads(body.as_bytes()), "{body}");
         }
     }

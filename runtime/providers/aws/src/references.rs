@@ -1,4 +1,5 @@
-//! Resolves references to resources into EC2 IDs. The ID of a resource never changes while the cluster exists, so each is requested once.
+//! Resolves references to resources into EC2 IDs. The ID of a resource never changes while the
+//! cluster exists, so each is requested once.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -29,9 +30,14 @@ pub(crate) struct Attempt {
 }
 
 impl Attempt {
-    /// Returns the client token of this attempt. EC2 also remembers the tokens of requests that it refused.
+    /// Returns the client token of this attempt. EC2 also remembers the tokens of requests that it
+    /// refused.
     pub(crate) fn token(&self, token: &Token) -> String {
-        let option = if self.option == 0 { String::new() } else { format!("-{}", self.option) };
+        let option = if self.option == 0 {
+            String::new()
+        } else {
+            format!("-{}", self.option)
+        };
         let ip = self.ip.map(|ip| format!("-{ip}")).unwrap_or_default();
         format!("{token}{option}{ip}")
     }
@@ -46,8 +52,8 @@ enum Launch {
     NotListed(Instant),
 }
 
-/// Cached answers of EC2: IDs of resources by uid and address, subnets by network, their reserved ranges, root devices of images, and launches
-/// that have several options.
+/// Cached answers of EC2: IDs of resources by uid and address, subnets by network, their reserved
+/// ranges, root devices of images, and launches that have several options.
 #[derive(Debug, Default)]
 pub(crate) struct IdCache {
     resources: Mutex<BTreeMap<(ClusterUid, Address), String>>,
@@ -60,35 +66,57 @@ pub(crate) struct IdCache {
 impl IdCache {
     /// Updates the cache from a listing.
     pub(crate) fn learn(&self, uid: &ClusterUid, inventory: &Inventory) {
-        let mut known = self.resources.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self
+            .resources
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
         known.retain(|(of, _), _| of != uid);
-        known.extend(
-            inventory.resources.iter().map(|live| ((uid.clone(), live.address.clone()), live.id.as_str().to_owned())),
-        );
+        known.extend(inventory.resources.iter().map(|live| {
+            (
+                (uid.clone(), live.address.clone()),
+                live.id.as_str().to_owned(),
+            )
+        }));
         let mut launches = self.launches.lock().unwrap_or_else(PoisonError::into_inner);
         if !launches.is_empty() {
-            let listed: BTreeSet<&Token> = inventory.machines.iter().map(|machine| &machine.ownership.token).collect();
+            let listed: BTreeSet<&Token> = inventory
+                .machines
+                .iter()
+                .map(|machine| &machine.ownership.token)
+                .collect();
             launches.retain(|token, _| !listed.contains(token));
         }
     }
 
     /// Stores the current or next attempt of a launch.
     pub(crate) fn record_attempt(&self, token: &Token, attempt: Attempt) {
-        self.launches.lock().unwrap_or_else(PoisonError::into_inner).insert(token.clone(), Launch::Sent(attempt));
+        self.launches
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .insert(token.clone(), Launch::Sent(attempt));
     }
 
     /// Returns the next attempt of a launch that this process sent.
     pub(crate) fn next_attempt(&self, token: &Token) -> Option<Attempt> {
-        match self.launches.lock().unwrap_or_else(PoisonError::into_inner).get(token) {
+        match self
+            .launches
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .get(token)
+        {
             Some(Launch::Sent(attempt)) => Some(*attempt),
             _ => None,
         }
     }
 
-    /// Stores that EC2 shows no machine of a launch at `now`. Returns true if it would show one that another process created.
+    /// Stores that EC2 shows no machine of a launch at `now`. Returns true if it would show one
+    /// that another process created.
     pub(crate) fn is_past_listing_delay(&self, token: &Token, now: Instant) -> bool {
         let mut launches = self.launches.lock().unwrap_or_else(PoisonError::into_inner);
-        match launches.entry(token.clone()).or_insert(Launch::NotListed(now)) {
+        match launches
+            .entry(token.clone())
+            .or_insert(Launch::NotListed(now))
+        {
             Launch::Sent(_) => true,
             Launch::NotListed(since) => now.duration_since(*since) >= LISTING_DELAY,
         }
@@ -104,22 +132,46 @@ impl IdCache {
     ) -> Result<String, Outcome> {
         let address = match value {
             Some(Value::String(id)) => return Ok(id.clone()),
-            Some(Value::Ref(reference)) => Address::from(reference.strip_suffix(ID).unwrap_or(reference)),
+            Some(Value::Ref(reference)) => {
+                Address::from(reference.strip_suffix(ID).unwrap_or(reference))
+            }
             _ => {
-                return Err(refused(ErrorClass::Fatal, "MissingReference", format!("`{what}` is missing")));
+                return Err(refused(
+                    ErrorClass::Fatal,
+                    "MissingReference",
+                    format!("`{what}` is missing"),
+                ));
             }
         };
         let key = (uid.clone(), address);
-        let known = self.resources.lock().unwrap_or_else(PoisonError::into_inner).get(&key).cloned();
+        let known = self
+            .resources
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .get(&key)
+            .cloned();
         if let Some(id) = known {
             return Ok(id);
         }
-        let resources = connection.resources(uid).await.map_err(Failure::before_sending)?;
-        let found = resources.into_iter().find(|resource| resource.mark.address == key.1).map(|resource| resource.id);
+        let resources = connection
+            .resources(uid)
+            .await
+            .map_err(Failure::before_sending)?;
+        let found = resources
+            .into_iter()
+            .find(|resource| resource.mark.address == key.1)
+            .map(|resource| resource.id);
         let id = found.ok_or_else(|| {
-            refused(ErrorClass::NotYet, "NoSuchResource", format!("{} does not exist yet (needed for `{what}`)", key.1))
+            refused(
+                ErrorClass::NotYet,
+                "NoSuchResource",
+                format!("{} does not exist yet (needed for `{what}`)", key.1),
+            )
         })?;
-        self.resources.lock().unwrap_or_else(PoisonError::into_inner).insert(key, id.clone());
+        self.resources
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .insert(key, id.clone());
         Ok(id)
     }
 
@@ -132,50 +184,89 @@ impl IdCache {
     ) -> Result<Vec<String>, Outcome> {
         let mut ids = Vec::new();
         for group in security_groups(described) {
-            ids.push(self.id(connection, uid, Some(group), "security_groups").await?);
+            ids.push(
+                self.id(connection, uid, Some(group), "security_groups")
+                    .await?,
+            );
         }
         Ok(ids)
     }
 
     /// Returns the device name of an image's root disk.
-    pub(crate) async fn root_device(&self, connection: &Connection, image: &str) -> Result<String, Outcome> {
-        let known = self.root_devices.lock().unwrap_or_else(PoisonError::into_inner).get(image).cloned();
+    pub(crate) async fn root_device(
+        &self,
+        connection: &Connection,
+        image: &str,
+    ) -> Result<String, Outcome> {
+        let known = self
+            .root_devices
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .get(image)
+            .cloned();
         if let Some(device) = known {
             return Ok(device);
         }
-        let response = connection.reader.describe_images().image_ids(image).send().await;
+        let response = connection
+            .reader
+            .describe_images()
+            .image_ids(image)
+            .send()
+            .await;
         let answer = response.map_err(|error| Failure::of(&error).before_sending())?;
-        let device = answer.images().first().and_then(|image| image.root_device_name()).ok_or_else(|| {
-            refused(
-                ErrorClass::Fatal,
-                "InvalidAMIID.NotFound",
-                format!("image {image} does not exist, or has no root disk"),
-            )
-        })?;
-        let mut known = self.root_devices.lock().unwrap_or_else(PoisonError::into_inner);
-        Ok(known.entry(image.to_owned()).or_insert_with(|| device.to_owned()).clone())
+        let device = answer
+            .images()
+            .first()
+            .and_then(|image| image.root_device_name())
+            .ok_or_else(|| {
+                refused(
+                    ErrorClass::Fatal,
+                    "InvalidAMIID.NotFound",
+                    format!("image {image} does not exist, or has no root disk"),
+                )
+            })?;
+        let mut known = self
+            .root_devices
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        Ok(known
+            .entry(image.to_owned())
+            .or_insert_with(|| device.to_owned())
+            .clone())
     }
 
     /// Returns the ranges of a subnet that are known to be reserved.
     pub(crate) fn reserved(&self, subnet: &str) -> Vec<IpNet> {
-        self.reserved.lock().unwrap_or_else(PoisonError::into_inner).get(subnet).cloned().unwrap_or_default()
+        self.reserved
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .get(subnet)
+            .cloned()
+            .unwrap_or_default()
     }
 
     /// Stores the reserved ranges of a subnet.
     pub(crate) fn learn_reserved(&self, subnet: &str, ranges: Vec<IpNet>) {
-        self.reserved.lock().unwrap_or_else(PoisonError::into_inner).insert(subnet.to_owned(), ranges);
+        self.reserved
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .insert(subnet.to_owned(), ranges);
     }
 }
 
 /// Returns a field of the `network` of a machine or interface.
 pub(crate) fn of_network<'p>(described: &'p Properties, field: &str) -> Option<&'p Value> {
-    described.get("network").and_then(|network| network.get(field))
+    described
+        .get("network")
+        .and_then(|network| network.get(field))
 }
 
 /// Returns the security groups of a machine or interface: those of its network, then its own.
 pub(crate) fn security_groups(described: &Properties) -> impl Iterator<Item = &Value> {
     let created = of_network(described, "security_group").into_iter();
-    created.chain(list(of_network(described, "security_groups"))).chain(list(described.get("security_groups")))
+    created
+        .chain(list(of_network(described, "security_groups")))
+        .chain(list(described.get("security_groups")))
 }
 
 /// Returns the elements of a list in a field. Empty without one.
@@ -188,7 +279,10 @@ pub(crate) fn list(value: Option<&Value>) -> &[Value] {
 
 /// Returns the number in a field.
 pub(crate) fn int(properties: &Properties, field: &str) -> Option<i32> {
-    properties.get(field).and_then(Value::as_int).and_then(|number| i32::try_from(number).ok())
+    properties
+        .get(field)
+        .and_then(Value::as_int)
+        .and_then(|number| i32::try_from(number).ok())
 }
 
 /// Returns the string in a field.
@@ -205,11 +299,20 @@ mod tests {
         let (known, token, now) = (IdCache::default(), Token::from("t"), Instant::now());
         assert!(!known.is_past_listing_delay(&token, now));
         assert!(!known.is_past_listing_delay(&token, now + LISTING_DELAY / 2));
-        assert!(known.is_past_listing_delay(&token, now + LISTING_DELAY), "from the first look on");
+        assert!(
+            known.is_past_listing_delay(&token, now + LISTING_DELAY),
+            "from the first look on"
+        );
         assert_eq!(known.next_attempt(&token), None);
-        let attempt = Attempt { option: 1, ip: Some([10, 0, 0, 4].into()) };
+        let attempt = Attempt {
+            option: 1,
+            ip: Some([10, 0, 0, 4].into()),
+        };
         known.record_attempt(&token, attempt);
         assert_eq!(known.next_attempt(&token), Some(attempt));
-        assert_eq!([attempt, Attempt::default()].map(|it| it.token(&token)), ["t-1-10.0.0.4", "t"]);
+        assert_eq!(
+            [attempt, Attempt::default()].map(|it| it.token(&token)),
+            ["t-1-10.0.0.4", "t"]
+        );
     }
 }

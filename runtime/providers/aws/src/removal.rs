@@ -1,5 +1,5 @@
-//! Deletion of the declared resources when a cluster is destroyed: in reverse order of their creation, and only those with the tags of the
-//! cluster.
+//! Deletion of the declared resources when a cluster is destroyed: in reverse order of their
+//! creation, and only those with the tags of the cluster.
 
 use kit_model::{Address, ClusterUid, GuardedCall, Outcome, ProviderError};
 
@@ -11,7 +11,10 @@ use crate::provider::send_request;
 /// Sends a request of the operator. A resource that is already gone is no error.
 macro_rules! call {
     ($request:expr) => {
-        match send_request(&mut GuardedCall::by(&|| Ok(())), $request.send()).await.map_err(unsent)? {
+        match send_request(&mut GuardedCall::by(&|| Ok(())), $request.send())
+            .await
+            .map_err(unsent)?
+        {
             Ok(_) => Ok(()),
             Err(failure) if failure.is_not_found() || failure.is("Gateway.NotAttached") => Ok(()),
             Err(failure) => Err(failure.into_provider()),
@@ -24,9 +27,16 @@ fn unsent(outcome: Outcome) -> ProviderError {
 }
 
 impl Connection {
-    pub(crate) async fn remove(&self, uid: &ClusterUid, address: &Address) -> Result<(), ProviderError> {
+    pub(crate) async fn remove(
+        &self,
+        uid: &ClusterUid,
+        address: &Address,
+    ) -> Result<(), ProviderError> {
         let resources = self.resources(uid).await.map_err(Failure::into_provider)?;
-        for resource in resources.iter().filter(|resource| resource.mark.address == *address) {
+        for resource in resources
+            .iter()
+            .filter(|resource| resource.mark.address == *address)
+        {
             if resource.is_load_balancer {
                 self.remove_load_balancer(&resource.id).await?;
             }
@@ -40,11 +50,27 @@ impl Connection {
 
     /// Deletes the load balancer of a security group, with its listeners and target groups.
     async fn remove_load_balancer(&self, group: &str) -> Result<(), ProviderError> {
-        if let Some(balancer) = self.load_balancer(group).await.map_err(Failure::into_provider)? {
-            call!(self.elb.delete_load_balancer().set_load_balancer_arn(balancer.load_balancer_arn))?;
+        if let Some(balancer) = self
+            .load_balancer(group)
+            .await
+            .map_err(Failure::into_provider)?
+        {
+            call!(
+                self.elb
+                    .delete_load_balancer()
+                    .set_load_balancer_arn(balancer.load_balancer_arn)
+            )?;
         }
-        for targets in self.target_groups_named(group).await.map_err(Failure::into_provider)? {
-            call!(self.elb.delete_target_group().set_target_group_arn(targets.target_group_arn))?;
+        for targets in self
+            .target_groups_named(group)
+            .await
+            .map_err(Failure::into_provider)?
+        {
+            call!(
+                self.elb
+                    .delete_target_group()
+                    .set_target_group_arn(targets.target_group_arn)
+            )?;
         }
         Ok(())
     }
@@ -54,14 +80,18 @@ impl Connection {
         match id.split('-').next().unwrap_or_default() {
             "vpc" => call!(ec2.delete_vpc().vpc_id(id)),
             "subnet" => {
-                // EC2's documentation does not say whether a subnet with reservations can be deleted.
+                // EC2's documentation does not say whether a subnet with reservations can be
+                // deleted.
                 let reserved = match self.reservations(id).await {
                     Ok(reserved) => reserved,
                     Err(failure) if failure.is_not_found() => return Ok(()),
                     Err(failure) => return Err(failure.into_provider()),
                 };
                 for (reservation, _) in reserved {
-                    call!(ec2.delete_subnet_cidr_reservation().subnet_cidr_reservation_id(reservation))?;
+                    call!(
+                        ec2.delete_subnet_cidr_reservation()
+                            .subnet_cidr_reservation_id(reservation)
+                    )?;
                 }
                 call!(ec2.delete_subnet().subnet_id(id))
             }
@@ -72,26 +102,46 @@ impl Connection {
             }
             "sg" => call!(ec2.delete_security_group().group_id(id)),
             "igw" => {
-                let response = self.reader.describe_internet_gateways().internet_gateway_ids(id).send().await;
+                let response = self
+                    .reader
+                    .describe_internet_gateways()
+                    .internet_gateway_ids(id)
+                    .send()
+                    .await;
                 let attached = match response.map_err(|error| Failure::of(&error)) {
                     Ok(answer) => answer.internet_gateways.unwrap_or_default(),
                     Err(failure) if failure.is_not_found() => return Ok(()),
                     Err(failure) => return Err(failure.into_provider()),
                 };
-                for vpc in attached.iter().flat_map(|gateway| gateway.attachments()).filter_map(|to| to.vpc_id()) {
-                    call!(ec2.detach_internet_gateway().internet_gateway_id(id).vpc_id(vpc))?;
+                for vpc in attached
+                    .iter()
+                    .flat_map(|gateway| gateway.attachments())
+                    .filter_map(|to| to.vpc_id())
+                {
+                    call!(
+                        ec2.detach_internet_gateway()
+                            .internet_gateway_id(id)
+                            .vpc_id(vpc)
+                    )?;
                 }
                 call!(ec2.delete_internet_gateway().internet_gateway_id(id))
             }
             "rtb" => {
-                let response = self.reader.describe_route_tables().route_table_ids(id).send().await;
+                let response = self
+                    .reader
+                    .describe_route_tables()
+                    .route_table_ids(id)
+                    .send()
+                    .await;
                 let tables = match response.map_err(|error| Failure::of(&error)) {
                     Ok(answer) => answer.route_tables.unwrap_or_default(),
                     Err(failure) if failure.is_not_found() => return Ok(()),
                     Err(failure) => return Err(failure.into_provider()),
                 };
                 let associations = tables.iter().flat_map(|table| table.associations());
-                for association in associations.filter_map(|association| association.route_table_association_id()) {
+                for association in
+                    associations.filter_map(|association| association.route_table_association_id())
+                {
                     call!(ec2.disassociate_route_table().association_id(association))?;
                 }
                 call!(ec2.delete_route_table().route_table_id(id))
@@ -99,14 +149,27 @@ impl Connection {
             "eni" => {
                 // The Elastic IP existed before the cluster, and stays in the account.
                 let by_interface = filter("network-interface-id", [id.to_owned()]);
-                let response = self.reader.describe_addresses().filters(by_interface).send().await;
+                let response = self
+                    .reader
+                    .describe_addresses()
+                    .filters(by_interface)
+                    .send()
+                    .await;
                 let answer = response.map_err(|error| Failure::of(&error).into_provider())?;
-                for association in answer.addresses().iter().filter_map(|address| address.association_id()) {
+                for association in answer
+                    .addresses()
+                    .iter()
+                    .filter_map(|address| address.association_id())
+                {
                     call!(ec2.disassociate_address().association_id(association))?;
                 }
                 call!(ec2.delete_network_interface().network_interface_id(id))
             }
-            _ => Err(failed("UnknownKind", format!("this version of kitc cannot delete {id}")).permanent()),
+            _ => Err(failed(
+                "UnknownKind",
+                format!("this version of kitc cannot delete {id}"),
+            )
+            .permanent()),
         }
     }
 }

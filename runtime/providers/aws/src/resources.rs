@@ -1,14 +1,18 @@
-//! Declared resources: networks and everything that belongs to them. The operator creates them before the machines. Most of these calls
-//! have no idempotency token in EC2, so each one first looks for the result of an earlier attempt by its tag. If a resource needs several
-//! calls, the last one tags it as ready.
+//! Declared resources: networks and everything that belongs to them. The operator creates them
+//! before the machines. Most of these calls have no idempotency token in EC2, so each one first
+//! looks for the result of an earlier attempt by its tag. If a resource needs several calls, the
+//! last one tags it as ready.
 
 use std::collections::BTreeSet;
 
 use aws_sdk_ec2::types::{
-    AvailabilityMode, IpPermission, IpRange, Ipv6Range, NatGatewayState, ResourceType, Tag, UserIdGroupPair,
+    AvailabilityMode, IpPermission, IpRange, Ipv6Range, NatGatewayState, ResourceType, Tag,
+    UserIdGroupPair,
 };
 use kit_graph::{Instance, Value, parse_bytes};
-use kit_model::{Address, ClusterUid, ContentHash, ErrorClass, GuardedCall, Outcome, Token, VOLUME};
+use kit_model::{
+    Address, ClusterUid, ContentHash, ErrorClass, GuardedCall, Outcome, Token, VOLUME,
+};
 
 use crate::connection::Connection;
 use crate::errors::{Failure, refused};
@@ -38,12 +42,18 @@ const CHANGEABLE: [(&str, &[&str]); 4] = [
     (LOAD_BALANCER, &["from", "listeners", "network", "subnets"]),
     ("aws.RouteTable", &["subnets"]),
     ("aws.SecurityGroup", &["allow", "inside"]),
-    (VOLUME, &["iops", "mount", "size", "snapshots", "throughput", "type"]),
+    (
+        VOLUME,
+        &["iops", "mount", "size", "snapshots", "throughput", "type"],
+    ),
 ];
 
 /// True if a resource can change from one configuration to another while the cluster uses it.
 pub(crate) fn can_change(from: &Instance, to: &Instance) -> bool {
-    let fields = CHANGEABLE.iter().find(|(kind, _)| *kind == from.kind).map_or(&[][..], |(_, fields)| fields);
+    let fields = CHANGEABLE
+        .iter()
+        .find(|(kind, _)| *kind == from.kind)
+        .map_or(&[][..], |(_, fields)| fields);
     let mut names = from.properties.keys().chain(to.properties.keys());
     let size = |of: &Instance| text(&of.properties, "size").and_then(|size| parse_bytes(size).ok());
     from.kind == to.kind
@@ -56,15 +66,27 @@ pub(crate) fn can_change(from: &Instance, to: &Instance) -> bool {
 impl ResourceCreation<'_> {
     /// Creates the resource, finishes an earlier attempt, or changes an existing one.
     pub(crate) async fn run(&self, call: &mut GuardedCall<'_>) -> Result<(), Outcome> {
-        let resources = self.connection.resources(self.uid).await.map_err(Failure::before_sending)?;
-        let id = match resources.into_iter().find(|existing| existing.mark.address == *self.address) {
-            // The operator corrected the file after AWS refused a part of it, such as a certificate.
+        let resources = self
+            .connection
+            .resources(self.uid)
+            .await
+            .map_err(Failure::before_sending)?;
+        let id = match resources
+            .into_iter()
+            .find(|existing| existing.mark.address == *self.address)
+        {
+            // The operator corrected the file after AWS refused a part of it, such as a
+            // certificate.
             Some(existing) if existing.mark.content != *self.content && !existing.ready => {
                 self.change(&existing.id, call).await?;
                 return self.mark_ready(&existing.id, call).await;
             }
-            Some(existing) if self.changes && existing.ready => return self.change(&existing.id, call).await,
-            Some(existing) if existing.mark.content != *self.content => return Err(self.is_fixed(&existing.id)),
+            Some(existing) if self.changes && existing.ready => {
+                return self.change(&existing.id, call).await;
+            }
+            Some(existing) if existing.mark.content != *self.content => {
+                return Err(self.is_fixed(&existing.id));
+            }
             Some(existing) if existing.ready => return Ok(()),
             Some(existing) => existing.id,
             None => self.create(call).await?,
@@ -74,17 +96,35 @@ impl ResourceCreation<'_> {
     }
 
     fn is_fixed(&self, id: &str) -> Outcome {
-        let why = format!("{} already exists as {id}, with another configuration", self.address);
+        let why = format!(
+            "{} already exists as {id}, with another configuration",
+            self.address
+        );
         refused(ErrorClass::Conflict, "AlreadyExists", why)
     }
 
-    /// Changes an existing resource. Its tag is changed last, so that an interrupted change is repeated.
+    /// Changes an existing resource. Its tag is changed last, so that an interrupted change is
+    /// repeated.
     async fn change(&self, id: &str, call: &mut GuardedCall<'_>) -> Result<(), Outcome> {
         match self.instance.kind.as_str() {
             "aws.SecurityGroup" | LOAD_BALANCER => {
-                // Until the end, it has neither configuration, so that the former one can be applied again.
-                let mark = ResourceCreation { content: &"changing".into(), ..*self }.mark()?;
-                done(call, self.connection.writer.create_tags().resources(id).tags(mark).send()).await?;
+                // Until the end, it has neither configuration, so that the former one can be
+                // applied again.
+                let mark = ResourceCreation {
+                    content: &"changing".into(),
+                    ..*self
+                }
+                .mark()?;
+                done(
+                    call,
+                    self.connection
+                        .writer
+                        .create_tags()
+                        .resources(id)
+                        .tags(mark)
+                        .send(),
+                )
+                .await?;
                 // In this order, a port with another range of addresses is never closed.
                 self.finish(id, call).await?;
                 self.close_ports(id, call).await?;
@@ -92,7 +132,16 @@ impl ResourceCreation<'_> {
             "aws.RouteTable" => self.finish_routes(id, call).await?,
             _ => return Err(self.is_fixed(id)),
         }
-        done(call, self.connection.writer.create_tags().resources(id).tags(self.mark()?).send()).await
+        done(
+            call,
+            self.connection
+                .writer
+                .create_tags()
+                .resources(id)
+                .tags(self.mark()?)
+                .send(),
+        )
+        .await
     }
 
     async fn create(&self, call: &mut GuardedCall<'_>) -> Result<String, Outcome> {
@@ -101,7 +150,8 @@ impl ResourceCreation<'_> {
         match self.instance.kind.as_str() {
             "aws.Vpc" => {
                 let request = ec2.create_vpc().cidr_block(field("cidr"));
-                let request = request.tag_specifications(tags::specification(ResourceType::Vpc, self.tags()?));
+                let request = request
+                    .tag_specifications(tags::specification(ResourceType::Vpc, self.tags()?));
                 let created = sent(call, request.send()).await?;
                 let id = id_of(created.vpc.and_then(|vpc| vpc.vpc_id))?;
                 self.only_one(id, call).await
@@ -116,15 +166,25 @@ impl ResourceCreation<'_> {
                 id_of(created.subnet.and_then(|subnet| subnet.subnet_id))
             }
             "aws.InternetGateway" => {
-                let specification = tags::specification(ResourceType::InternetGateway, self.tags()?);
-                let request = ec2.create_internet_gateway().tag_specifications(specification);
+                let specification =
+                    tags::specification(ResourceType::InternetGateway, self.tags()?);
+                let request = ec2
+                    .create_internet_gateway()
+                    .tag_specifications(specification);
                 let created = sent(call, request.send()).await?;
-                let id = id_of(created.internet_gateway.and_then(|gateway| gateway.internet_gateway_id))?;
+                let id = id_of(
+                    created
+                        .internet_gateway
+                        .and_then(|gateway| gateway.internet_gateway_id),
+                )?;
                 self.only_one(id, call).await
             }
             "aws.RouteTable" => {
                 let vpc = self.reference("vpc").await?;
-                let request = ec2.create_route_table().client_token(self.token_in(&vpc)).vpc_id(vpc);
+                let request = ec2
+                    .create_route_table()
+                    .client_token(self.token_in(&vpc))
+                    .vpc_id(vpc);
                 let specification = tags::specification(ResourceType::RouteTable, self.tags()?);
                 let created = sent(call, request.tag_specifications(specification).send()).await?;
                 let id = id_of(created.route_table.and_then(|table| table.route_table_id))?;
@@ -138,37 +198,72 @@ impl ResourceCreation<'_> {
                     .availability_mode(AvailabilityMode::Regional)
                     .client_token(self.token_in(&vpc))
                     .vpc_id(vpc)
-                    .tag_specifications(tags::specification(ResourceType::Natgateway, self.tags()?));
+                    .tag_specifications(tags::specification(
+                        ResourceType::Natgateway,
+                        self.tags()?,
+                    ));
                 let created = sent(call, request.send()).await?;
-                id_of(created.nat_gateway.and_then(|gateway| gateway.nat_gateway_id))
+                id_of(
+                    created
+                        .nat_gateway
+                        .and_then(|gateway| gateway.nat_gateway_id),
+                )
             }
             "aws.SecurityGroup" | LOAD_BALANCER => {
                 let fields = &self.instance.properties;
-                let vpc = fields.get("vpc_id").or_else(|| fields.get("vpc")).or_else(|| of_network(fields, "id"));
+                let vpc = fields
+                    .get("vpc_id")
+                    .or_else(|| fields.get("vpc"))
+                    .or_else(|| of_network(fields, "id"));
                 let vpc = self.known.id(self.connection, self.uid, vpc, "vpc").await?;
                 let request = ec2
                     .create_security_group()
                     .group_name(format!("kit-{}-{}", self.cluster, self.address))
-                    .description(format!("{} of the cluster {}, by Kit", self.address, self.cluster))
+                    .description(format!(
+                        "{} of the cluster {}, by Kit",
+                        self.address, self.cluster
+                    ))
                     .vpc_id(vpc)
-                    .tag_specifications(tags::specification(ResourceType::SecurityGroup, self.tags()?));
+                    .tag_specifications(tags::specification(
+                        ResourceType::SecurityGroup,
+                        self.tags()?,
+                    ));
                 id_of(sent(call, request.send()).await?.group_id)
             }
             "aws.Interface" => {
                 let (of, ip) = ((self.cluster, self.uid), field("ip").parse().ok());
-                let subnets = self.known.subnets_for(self.connection, of, &self.instance.properties, ip).await?;
-                let subnet = subnets.first().map(|subnet| subnet.id.clone()).unwrap_or_default();
-                let groups = self.known.groups_of(self.connection, self.uid, &self.instance.properties).await?;
+                let subnets = self
+                    .known
+                    .subnets_for(self.connection, of, &self.instance.properties, ip)
+                    .await?;
+                let subnet = subnets
+                    .first()
+                    .map(|subnet| subnet.id.clone())
+                    .unwrap_or_default();
+                let groups = self
+                    .known
+                    .groups_of(self.connection, self.uid, &self.instance.properties)
+                    .await?;
                 let request = ec2
                     .create_network_interface()
-                    .description(format!("{} of the cluster {}, by Kit", self.address, self.cluster))
+                    .description(format!(
+                        "{} of the cluster {}, by Kit",
+                        self.address, self.cluster
+                    ))
                     .client_token(self.token_in(&subnet))
                     .subnet_id(subnet)
                     .set_groups(Some(groups))
                     .private_ip_address(field("ip"))
-                    .tag_specifications(tags::specification(ResourceType::NetworkInterface, self.tags()?));
+                    .tag_specifications(tags::specification(
+                        ResourceType::NetworkInterface,
+                        self.tags()?,
+                    ));
                 let created = sent(call, request.send()).await?;
-                id_of(created.network_interface.and_then(|interface| interface.network_interface_id))
+                id_of(
+                    created
+                        .network_interface
+                        .and_then(|interface| interface.network_interface_id),
+                )
             }
             other => {
                 let why = format!("this version of kitc cannot create a resource of type {other}");
@@ -177,37 +272,58 @@ impl ResourceCreation<'_> {
         }
     }
 
-    /// Returns the client token for a creation in a VPC or subnet. After `kitc destroy`, the same resource is created in another one, and EC2
-    /// refuses a token that it knows with other parameters.
+    /// Returns the client token for a creation in a VPC or subnet. After `kitc destroy`, the same
+    /// resource is created in another one, and EC2 refuses a token that it knows with other
+    /// parameters.
     fn token_in(&self, parent: &str) -> String {
         format!("{}-{parent}", self.token)
     }
 
-    /// Returns the availability zone of a subnet: the one in the file, or that of the cluster's existing volumes, or one that offers its instance
-    /// types. None if EC2 must choose.
+    /// Returns the availability zone of a subnet: the one in the file, or that of the cluster's
+    /// existing volumes, or one that offers its instance types. None if EC2 must choose.
     async fn zone(&self) -> Result<Option<String>, Outcome> {
         if let Some(zone) = text(&self.instance.properties, "zone") {
             return Ok(Some(zone.to_owned()));
         }
-        let volumes = self.connection.volumes(self.uid).await.map_err(Failure::before_sending)?;
-        let zones: BTreeSet<&str> = volumes.iter().filter_map(|volume| volume.availability_zone()).collect();
+        let volumes = self
+            .connection
+            .volumes(self.uid)
+            .await
+            .map_err(Failure::before_sending)?;
+        let zones: BTreeSet<&str> = volumes
+            .iter()
+            .filter_map(|volume| volume.availability_zone())
+            .collect();
         let mut zones = zones.into_iter();
         match (zones.next(), zones.next()) {
-            (None, _) => self.connection.best_zone(self.instance_types).await.map_err(Failure::before_sending),
+            (None, _) => self
+                .connection
+                .best_zone(self.instance_types)
+                .await
+                .map_err(Failure::before_sending),
             (Some(zone), None) => Ok(Some(zone.to_owned())),
             (Some(one), Some(other)) => {
-                let why = format!("the cluster has volumes in {one} and {other}: set `zone` of {}", self.address);
+                let why = format!(
+                    "the cluster has volumes in {one} and {other}: set `zone` of {}",
+                    self.address
+                );
                 Err(refused(ErrorClass::Fatal, "SeveralZones", why))
             }
         }
     }
 
-    /// Resolves duplicates, which two operators or a repeated request can create: the first one stays, and the new one, which is still empty,
-    /// is deleted. Returns the ID that stays.
+    /// Resolves duplicates, which two operators or a repeated request can create: the first one
+    /// stays, and the new one, which is still empty, is deleted. Returns the ID that stays.
     async fn only_one(&self, id: String, call: &mut GuardedCall<'_>) -> Result<String, Outcome> {
-        let existing = self.connection.resources(self.uid).await.map_err(Failure::before_sending)?;
-        let first =
-            existing.into_iter().find(|existing| existing.mark.address == *self.address).map(|existing| existing.id);
+        let existing = self
+            .connection
+            .resources(self.uid)
+            .await
+            .map_err(Failure::before_sending)?;
+        let first = existing
+            .into_iter()
+            .find(|existing| existing.mark.address == *self.address)
+            .map(|existing| existing.id);
         match first.filter(|first| *first < id) {
             None => Ok(id),
             Some(first) => {
@@ -215,7 +331,11 @@ impl ResourceCreation<'_> {
                 match self.instance.kind.as_str() {
                     "aws.Vpc" => done(call, ec2.delete_vpc().vpc_id(id).send()).await?,
                     "aws.InternetGateway" => {
-                        done(call, ec2.delete_internet_gateway().internet_gateway_id(id).send()).await?;
+                        done(
+                            call,
+                            ec2.delete_internet_gateway().internet_gateway_id(id).send(),
+                        )
+                        .await?;
                     }
                     _ => done(call, ec2.delete_route_table().route_table_id(id).send()).await?,
                 }
@@ -230,7 +350,14 @@ impl ResourceCreation<'_> {
         match self.instance.kind.as_str() {
             "aws.InternetGateway" => {
                 let vpc = self.reference("vpc").await?;
-                done(call, ec2.attach_internet_gateway().internet_gateway_id(id).vpc_id(vpc).send()).await
+                done(
+                    call,
+                    ec2.attach_internet_gateway()
+                        .internet_gateway_id(id)
+                        .vpc_id(vpc)
+                        .send(),
+                )
+                .await
             }
             "aws.NatGateway" => self.is_available(id).await,
             "aws.RouteTable" => self.finish_routes(id, call).await,
@@ -248,19 +375,31 @@ impl ResourceCreation<'_> {
         let ec2 = &self.connection.writer;
         for route in list(self.instance.properties.get("routes")) {
             let to = route.get("to").and_then(Value::as_str).unwrap_or_default();
-            let request = ec2.create_route().route_table_id(id).destination_cidr_block(to);
+            let request = ec2
+                .create_route()
+                .route_table_id(id)
+                .destination_cidr_block(to);
             let request = match route.get("nat") {
-                nat @ Some(Value::Ref(_)) => {
-                    request.nat_gateway_id(self.known.id(self.connection, self.uid, nat, "nat").await?)
-                }
+                nat @ Some(Value::Ref(_)) => request
+                    .nat_gateway_id(self.known.id(self.connection, self.uid, nat, "nat").await?),
                 _ => {
                     let through = route.get("through");
-                    request.gateway_id(self.known.id(self.connection, self.uid, through, "through").await?)
+                    request.gateway_id(
+                        self.known
+                            .id(self.connection, self.uid, through, "through")
+                            .await?,
+                    )
                 }
             };
             done(call, request.send()).await?;
         }
-        let response = self.connection.reader.describe_route_tables().route_table_ids(id).send().await;
+        let response = self
+            .connection
+            .reader
+            .describe_route_tables()
+            .route_table_ids(id)
+            .send()
+            .await;
         let tables = response.map_err(|error| Failure::of(&error).before_sending())?;
         let associated: Vec<&str> = tables
             .route_tables()
@@ -269,9 +408,19 @@ impl ResourceCreation<'_> {
             .filter_map(|association| association.subnet_id())
             .collect();
         for subnet in list(self.instance.properties.get("subnets")) {
-            let subnet = self.known.id(self.connection, self.uid, Some(subnet), "subnet").await?;
+            let subnet = self
+                .known
+                .id(self.connection, self.uid, Some(subnet), "subnet")
+                .await?;
             if !associated.contains(&subnet.as_str()) {
-                done(call, ec2.associate_route_table().route_table_id(id).subnet_id(subnet).send()).await?;
+                done(
+                    call,
+                    ec2.associate_route_table()
+                        .route_table_id(id)
+                        .subnet_id(subnet)
+                        .send(),
+                )
+                .await?;
             }
         }
         Ok(())
@@ -284,12 +433,17 @@ impl ResourceCreation<'_> {
             let from = rule.get("from").and_then(Value::as_str).unwrap_or_default();
             IngressRule::of(rule, Source::Addresses(from.to_owned()))
         });
-        let inside =
-            list(properties.get("inside")).iter().map(|rule| IngressRule::of(rule, Source::Group(id.to_owned())));
-        let clients = list(properties.get("from")).iter().filter_map(Value::as_str).flat_map(|from| {
-            let listeners = list(properties.get("listeners")).iter();
-            listeners.map(|listener| IngressRule::of(listener, Source::Addresses(from.to_owned())))
-        });
+        let inside = list(properties.get("inside"))
+            .iter()
+            .map(|rule| IngressRule::of(rule, Source::Group(id.to_owned())));
+        let clients = list(properties.get("from"))
+            .iter()
+            .filter_map(Value::as_str)
+            .flat_map(|from| {
+                let listeners = list(properties.get("listeners")).iter();
+                listeners
+                    .map(|listener| IngressRule::of(listener, Source::Addresses(from.to_owned())))
+            });
         outside.chain(inside).chain(clients).collect()
     }
 
@@ -299,13 +453,23 @@ impl ResourceCreation<'_> {
         if rules.is_empty() {
             return Ok(());
         }
-        let all = ec2.authorize_security_group_ingress().group_id(id).set_ip_permissions(Some(rules.clone()));
+        let all = ec2
+            .authorize_security_group_ingress()
+            .group_id(id)
+            .set_ip_permissions(Some(rules.clone()));
         match sent(call, all.send()).await {
             Ok(_) => Ok(()),
             // If one rule exists already, EC2 refuses all of them.
             Err(Outcome::Done) => {
                 for rule in rules {
-                    done(call, ec2.authorize_security_group_ingress().group_id(id).ip_permissions(rule).send()).await?;
+                    done(
+                        call,
+                        ec2.authorize_security_group_ingress()
+                            .group_id(id)
+                            .ip_permissions(rule)
+                            .send(),
+                    )
+                    .await?;
                 }
                 Ok(())
             }
@@ -315,30 +479,62 @@ impl ResourceCreation<'_> {
 
     /// Closes all ports that the file does not open.
     async fn close_ports(&self, id: &str, call: &mut GuardedCall<'_>) -> Result<(), Outcome> {
-        let response = self.connection.reader.describe_security_groups().group_ids(id).send().await;
+        let response = self
+            .connection
+            .reader
+            .describe_security_groups()
+            .group_ids(id)
+            .send()
+            .await;
         let answer = response.map_err(|error| Failure::of(&error).before_sending())?;
-        let open =
-            answer.security_groups().iter().flat_map(|group| group.ip_permissions()).flat_map(IngressRule::all_of);
+        let open = answer
+            .security_groups()
+            .iter()
+            .flat_map(|group| group.ip_permissions())
+            .flat_map(IngressRule::all_of);
         let wanted = self.ports(id);
-        let extra: Vec<IpPermission> =
-            open.filter(|port| !wanted.contains(port)).map(|port| port.permission()).collect();
+        let extra: Vec<IpPermission> = open
+            .filter(|port| !wanted.contains(port))
+            .map(|port| port.permission())
+            .collect();
         if extra.is_empty() {
             return Ok(());
         }
         let ec2 = &self.connection.writer;
-        done(call, ec2.revoke_security_group_ingress().group_id(id).set_ip_permissions(Some(extra)).send()).await
+        done(
+            call,
+            ec2.revoke_security_group_ingress()
+                .group_id(id)
+                .set_ip_permissions(Some(extra))
+                .send(),
+        )
+        .await
     }
 
     /// Associates the Elastic IP of an interface, unless something else uses it.
     async fn finish_address(&self, id: &str, call: &mut GuardedCall<'_>) -> Result<(), Outcome> {
         let elastic_ip = text(&self.instance.properties, "elastic_ip").unwrap_or_default();
-        let associate = self.connection.writer.associate_address().allocation_id(elastic_ip).network_interface_id(id);
+        let associate = self
+            .connection
+            .writer
+            .associate_address()
+            .allocation_id(elastic_ip)
+            .network_interface_id(id);
         match send_request(call, associate.allow_reassociation(false).send()).await? {
             Ok(_) => Ok(()),
             Err(failure) if failure.is("Resource.AlreadyAssociated") => {
-                let response = self.connection.reader.describe_addresses().allocation_ids(elastic_ip).send().await;
+                let response = self
+                    .connection
+                    .reader
+                    .describe_addresses()
+                    .allocation_ids(elastic_ip)
+                    .send()
+                    .await;
                 let answer = response.map_err(|error| Failure::of(&error).before_sending())?;
-                let holder = answer.addresses().iter().find_map(|address| address.network_interface_id());
+                let holder = answer
+                    .addresses()
+                    .iter()
+                    .find_map(|address| address.network_interface_id());
                 if holder == Some(id) {
                     return Ok(());
                 }
@@ -358,7 +554,16 @@ impl ResourceCreation<'_> {
             return Ok(());
         }
         let ready = tags::tag(tags::READY, self.uid.as_str());
-        done(call, self.connection.writer.create_tags().resources(id).tags(ready).send()).await
+        done(
+            call,
+            self.connection
+                .writer
+                .create_tags()
+                .resources(id)
+                .tags(ready)
+                .send(),
+        )
+        .await
     }
 
     fn is_created_atomically(&self) -> bool {
@@ -367,10 +572,17 @@ impl ResourceCreation<'_> {
 
     /// Returns the tag with the address and the configuration.
     fn mark(&self) -> Result<Tag, Outcome> {
-        let mark =
-            ResourceTag { address: self.address.clone(), content: self.content.clone(), token: self.token.clone() };
+        let mark = ResourceTag {
+            address: self.address.clone(),
+            content: self.content.clone(),
+            token: self.token.clone(),
+        };
         let value = mark.value(self.uid).ok_or_else(|| {
-            refused(ErrorClass::Fatal, "AddressTooLong", format!("address {} is too long for an EC2 tag", self.address))
+            refused(
+                ErrorClass::Fatal,
+                "AddressTooLong",
+                format!("address {} is too long for an EC2 tag", self.address),
+            )
         })?;
         Ok(tags::tag(tags::RESOURCE, value))
     }
@@ -388,23 +600,43 @@ impl ResourceCreation<'_> {
     }
 
     async fn reference(&self, field: &str) -> Result<String, Outcome> {
-        self.known.id(self.connection, self.uid, self.instance.properties.get(field), field).await
+        self.known
+            .id(
+                self.connection,
+                self.uid,
+                self.instance.properties.get(field),
+                field,
+            )
+            .await
     }
 
     /// Waits until a NAT gateway can be used, which takes two minutes.
     async fn is_available(&self, id: &str) -> Result<(), Outcome> {
-        let response = self.connection.reader.describe_nat_gateways().nat_gateway_ids(id).send().await;
+        let response = self
+            .connection
+            .reader
+            .describe_nat_gateways()
+            .nat_gateway_ids(id)
+            .send()
+            .await;
         let answer = response.map_err(|error| Failure::of(&error).before_sending())?;
         let nat_gateway = answer.nat_gateways().first();
         match nat_gateway.and_then(|gateway| gateway.state()) {
             Some(NatGatewayState::Available) => Ok(()),
             Some(NatGatewayState::Failed) => {
-                let why = nat_gateway.and_then(|gateway| gateway.failure_message()).unwrap_or("EC2 gives no reason");
-                let why =
-                    format!("NAT gateway {id} cannot be created: {why}. Delete it, and run the same command again");
+                let why = nat_gateway
+                    .and_then(|gateway| gateway.failure_message())
+                    .unwrap_or("EC2 gives no reason");
+                let why = format!(
+                    "NAT gateway {id} cannot be created: {why}. Delete it, and run the same command again"
+                );
                 Err(refused(ErrorClass::Conflict, "NatGatewayFailed", why))
             }
-            _ => Err(refused(ErrorClass::NotYet, "NatGatewayPending", format!("NAT gateway {id} is being created"))),
+            _ => Err(refused(
+                ErrorClass::NotYet,
+                "NatGatewayPending",
+                format!("NAT gateway {id} is being created"),
+            )),
         }
     }
 }
@@ -432,7 +664,11 @@ pub(crate) const ESP: &str = "50";
 
 impl IngressRule {
     fn of(rule: &Value, from: Source) -> Self {
-        let protocol = match rule.get("protocol").and_then(Value::as_str).unwrap_or("tcp") {
+        let protocol = match rule
+            .get("protocol")
+            .and_then(Value::as_str)
+            .unwrap_or("tcp")
+        {
             "esp" => ESP,
             other => other,
         };
@@ -440,7 +676,11 @@ impl IngressRule {
             Some(Value::Int(port)) if protocol != ESP => i32::try_from(*port).ok(),
             _ => None,
         };
-        Self { protocol: protocol.to_owned(), ports: port.map(|port| (port, port)), from }
+        Self {
+            protocol: protocol.to_owned(),
+            ports: port.map(|port| (port, port)),
+            from,
+        }
     }
 
     /// Returns the openings of a rule, as EC2 shows it: one for each source.
@@ -448,23 +688,48 @@ impl IngressRule {
         let protocol = rule.ip_protocol().unwrap_or_default();
         let has_ports = ["tcp", "udp"].contains(&protocol);
         let ports = rule.from_port().zip(rule.to_port()).filter(|_| has_ports);
-        let ipv6 = rule.ipv6_ranges().iter().filter_map(|range| range.cidr_ipv6());
-        let addresses = rule.ip_ranges().iter().filter_map(|range| range.cidr_ip()).chain(ipv6).map(str::to_owned);
-        let groups = rule.user_id_group_pairs().iter().filter_map(|pair| pair.group_id()).map(str::to_owned);
-        let sources = addresses.map(Source::Addresses).chain(groups.map(Source::Group));
-        sources.map(|from| Self { protocol: protocol.to_owned(), ports, from }).collect()
+        let ipv6 = rule
+            .ipv6_ranges()
+            .iter()
+            .filter_map(|range| range.cidr_ipv6());
+        let addresses = rule
+            .ip_ranges()
+            .iter()
+            .filter_map(|range| range.cidr_ip())
+            .chain(ipv6)
+            .map(str::to_owned);
+        let groups = rule
+            .user_id_group_pairs()
+            .iter()
+            .filter_map(|pair| pair.group_id())
+            .map(str::to_owned);
+        let sources = addresses
+            .map(Source::Addresses)
+            .chain(groups.map(Source::Group));
+        sources
+            .map(|from| Self {
+                protocol: protocol.to_owned(),
+                ports,
+                from,
+            })
+            .collect()
     }
 
     fn permission(&self) -> IpPermission {
         // EC2 ignores the ports of other protocols.
         let (first, last) = self.ports.unwrap_or_default();
-        let rule = IpPermission::builder().ip_protocol(&self.protocol).from_port(first).to_port(last);
+        let rule = IpPermission::builder()
+            .ip_protocol(&self.protocol)
+            .from_port(first)
+            .to_port(last);
         match &self.from {
             Source::Addresses(range) if range.contains(':') => {
                 rule.ipv6_ranges(Ipv6Range::builder().cidr_ipv6(range).build())
             }
             Source::Addresses(range) => rule.ip_ranges(IpRange::builder().cidr_ip(range).build()),
-            Source::Group(id) => rule.user_id_group_pairs(UserIdGroupPair::builder().group_id(id).build()),
+            Source::Group(id) => {
+                rule.user_id_group_pairs(UserIdGroupPair::builder().group_id(id).build())
+            }
         }
         .build()
     }

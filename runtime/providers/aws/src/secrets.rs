@@ -1,4 +1,5 @@
-//! Transfer of the cluster's secrets to the first manager through AWS Secrets Manager. They are deleted once the Swarm has them.
+//! Transfer of the cluster's secrets to the first manager through AWS Secrets Manager. They are
+//! deleted once the Swarm has them.
 //!
 //! The managers' policy allows them to read and delete the secret.
 
@@ -25,11 +26,17 @@ fn is_missing(failure: &Failure) -> bool {
 
 impl Connection {
     /// Stores `secrets` for the first manager. May be repeated.
-    pub(crate) async fn put_secrets(&self, cluster: &str, secrets: &Secrets) -> Result<(), ProviderError> {
+    pub(crate) async fn put_secrets(
+        &self,
+        cluster: &str,
+        secrets: &Secrets,
+    ) -> Result<(), ProviderError> {
         let json = secrets.to_json();
         if json.len() > MAX_BYTES {
-            let why =
-                format!("the secrets of the cluster have {} bytes; AWS Secrets Manager allows {MAX_BYTES}", json.len());
+            let why = format!(
+                "the secrets of the cluster have {} bytes; AWS Secrets Manager allows {MAX_BYTES}",
+                json.len()
+            );
             return Err(failed("SecretsTooLong", why));
         }
         let name = name(cluster);
@@ -44,8 +51,15 @@ impl Connection {
         match created.send().await.map_err(|error| Failure::of(&error)) {
             Ok(_) => Ok(()),
             Err(failure) if failure.is("ResourceExistsException") => {
-                let put = self.secrets.put_secret_value().secret_id(&name).secret_binary(Blob::new(json.to_vec()));
-                put.send().await.map(|_| ()).map_err(|error| Failure::of(&error).into_provider())
+                let put = self
+                    .secrets
+                    .put_secret_value()
+                    .secret_id(&name)
+                    .secret_binary(Blob::new(json.to_vec()));
+                put.send()
+                    .await
+                    .map(|_| ())
+                    .map_err(|error| Failure::of(&error).into_provider())
             }
             Err(failure) => Err(failure.into_provider()),
         }
@@ -53,11 +67,18 @@ impl Connection {
 
     /// Returns the stored secrets of `cluster`.
     pub(crate) async fn secrets(&self, cluster: &str) -> Result<Option<Secrets>, ProviderError> {
-        let got = self.secrets.get_secret_value().secret_id(name(cluster)).send().await;
+        let got = self
+            .secrets
+            .get_secret_value()
+            .secret_id(name(cluster))
+            .send()
+            .await;
         match got.map_err(|error| Failure::of(&error)) {
             Ok(got) => {
                 let bytes = got.secret_binary().map(AsRef::as_ref).unwrap_or_default();
-                Secrets::from_json(bytes).map(Some).map_err(|why| failed("InvalidSecrets", why))
+                Secrets::from_json(bytes)
+                    .map(Some)
+                    .map_err(|why| failed("InvalidSecrets", why))
             }
             Err(failure) if is_missing(&failure) => Ok(None),
             Err(failure) => Err(failure.into_provider()),
@@ -66,7 +87,11 @@ impl Connection {
 
     /// Deletes the stored secrets at once. May be repeated.
     pub(crate) async fn forget_secrets(&self, cluster: &str) -> Result<(), ProviderError> {
-        let delete = self.secrets.delete_secret().secret_id(name(cluster)).force_delete_without_recovery(true);
+        let delete = self
+            .secrets
+            .delete_secret()
+            .secret_id(name(cluster))
+            .force_delete_without_recovery(true);
         match delete.send().await.map_err(|error| Failure::of(&error)) {
             Err(failure) if !is_missing(&failure) => Err(failure.into_provider()),
             _ => Ok(()),

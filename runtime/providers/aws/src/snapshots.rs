@@ -1,5 +1,5 @@
-//! Snapshots of members' volumes. A volume that is deleted or replaced keeps its last ones: only a newer snapshot of the same volume replaces
-//! an older one.
+//! Snapshots of members' volumes. A volume that is deleted or replaced keeps its last ones: only a
+//! newer snapshot of the same volume replaces an older one.
 
 use std::cmp::Reverse;
 
@@ -23,8 +23,9 @@ pub(crate) struct SnapshotRequest<'a> {
 }
 
 impl SnapshotRequest<'_> {
-    /// Takes a snapshot, unless the volume has one that is later than `since_wall_ms`. Then deletes the oldest complete ones, so that `keep` are left.
-    /// Snapshots of other tools have the volume's token if they copied its tags, and do not count.
+    /// Takes a snapshot, unless the volume has one that is later than `since_wall_ms`. Then deletes
+    /// the oldest complete ones, so that `keep` are left. Snapshots of other tools have the
+    /// volume's token if they copied its tags, and do not count.
     pub(crate) async fn take(
         &self,
         since_wall_ms: u64,
@@ -32,14 +33,27 @@ impl SnapshotRequest<'_> {
         call: &mut GuardedCall<'_>,
     ) -> Result<(), Outcome> {
         let acts = &self.connection.writer;
-        let existing =
-            self.connection.tagged_snapshots(self.uid, self.address).await.map_err(Failure::before_sending)?;
+        let existing = self
+            .connection
+            .tagged_snapshots(self.uid, self.address)
+            .await
+            .map_err(Failure::before_sending)?;
         let is_own = |existing: &&ec2::Snapshot| {
             existing.volume_id() == Some(self.volume.as_str())
-                && !existing.tags().iter().any(|tag| tag.key() == Some(tags::TOKEN))
+                && !existing
+                    .tags()
+                    .iter()
+                    .any(|tag| tag.key() == Some(tags::TOKEN))
         };
-        let snapshots: Vec<Snapshot> = existing.iter().filter(is_own).filter_map(snapshot).collect();
-        let recent = snapshots.first().map(|last| last.at_wall_ms).filter(|at| *at > since_wall_ms);
+        let snapshots: Vec<Snapshot> = existing
+            .iter()
+            .filter(is_own)
+            .filter_map(snapshot)
+            .collect();
+        let recent = snapshots
+            .first()
+            .map(|last| last.at_wall_ms)
+            .filter(|at| *at > since_wall_ms);
         let at_wall_ms = match recent {
             Some(at_wall_ms) => Some(at_wall_ms),
             None => {
@@ -48,19 +62,37 @@ impl SnapshotRequest<'_> {
                 let request = acts
                     .create_snapshot()
                     .volume_id(self.volume.as_str())
-                    .description(format!("{} of the cluster {}, by Kit", self.address, self.cluster))
+                    .description(format!(
+                        "{} of the cluster {}, by Kit",
+                        self.address, self.cluster
+                    ))
                     .tag_specifications(tags::specification(ResourceType::Snapshot, ownership));
-                sent(call, request.send()).await?.start_time().and_then(wall_ms)
+                sent(call, request.send())
+                    .await?
+                    .start_time()
+                    .and_then(wall_ms)
             }
         };
-        let at = at_wall_ms.and_then(|at| i64::try_from(at / 1000).ok()).map(DateTime::from_secs);
+        let at = at_wall_ms
+            .and_then(|at| i64::try_from(at / 1000).ok())
+            .map(DateTime::from_secs);
         let Some(at) = at.and_then(|at| at.fmt(DateTimeFormat::DateTime).ok()) else {
             return Err(Outcome::Unknown("the answer of EC2 has no time".to_owned()));
         };
-        self.connection.note(self.volume, tags::SNAPSHOT, &at, call).await?;
-        for old in snapshots.iter().filter(|snapshot| snapshot.complete).skip(keep) {
+        self.connection
+            .note(self.volume, tags::SNAPSHOT, &at, call)
+            .await?;
+        for old in snapshots
+            .iter()
+            .filter(|snapshot| snapshot.complete)
+            .skip(keep)
+        {
             // One that an image uses cannot be deleted. The next round tries again.
-            let _ = done(call, acts.delete_snapshot().snapshot_id(old.id.as_str()).send()).await;
+            let _ = done(
+                call,
+                acts.delete_snapshot().snapshot_id(old.id.as_str()).send(),
+            )
+            .await;
         }
         Ok(())
     }
@@ -68,21 +100,52 @@ impl SnapshotRequest<'_> {
 
 impl Connection {
     /// Returns the snapshots of a member's volumes, the newest first.
-    pub(crate) async fn snapshots(&self, uid: &ClusterUid, address: &Address) -> Result<Vec<Snapshot>, Failure> {
-        Ok(self.tagged_snapshots(uid, address).await?.iter().filter_map(snapshot).collect())
+    pub(crate) async fn snapshots(
+        &self,
+        uid: &ClusterUid,
+        address: &Address,
+    ) -> Result<Vec<Snapshot>, Failure> {
+        Ok(self
+            .tagged_snapshots(uid, address)
+            .await?
+            .iter()
+            .filter_map(snapshot)
+            .collect())
     }
 
-    /// Returns the snapshots with the tags of a member, the newest first. Those of other tools have them if they copy the tags of the volume.
-    async fn tagged_snapshots(&self, uid: &ClusterUid, address: &Address) -> Result<Vec<ec2::Snapshot>, Failure> {
+    /// Returns the snapshots with the tags of a member, the newest first. Those of other tools have
+    /// them if they copy the tags of the volume.
+    async fn tagged_snapshots(
+        &self,
+        uid: &ClusterUid,
+        address: &Address,
+    ) -> Result<Vec<ec2::Snapshot>, Failure> {
         let filters = [
             filter(&format!("tag:{}", tags::UID), [uid.as_str().to_owned()]),
-            filter(&format!("tag:{}", tags::ADDRESS), [address.as_str().to_owned()]),
+            filter(
+                &format!("tag:{}", tags::ADDRESS),
+                [address.as_str().to_owned()],
+            ),
             filter("status", ["pending", "completed"].map(str::to_owned)),
         ];
-        let request = self.reader.describe_snapshots().owner_ids("self").set_filters(Some(filters.into()));
-        let found = request.into_paginator().items().send().collect::<Result<Vec<_>, _>>().await;
+        let request = self
+            .reader
+            .describe_snapshots()
+            .owner_ids("self")
+            .set_filters(Some(filters.into()));
+        let found = request
+            .into_paginator()
+            .items()
+            .send()
+            .collect::<Result<Vec<_>, _>>()
+            .await;
         let mut found = found.map_err(|error| Failure::of(&error))?;
-        found.sort_by_key(|snapshot| (Reverse(snapshot.start_time().and_then(wall_ms)), snapshot.snapshot_id.clone()));
+        found.sort_by_key(|snapshot| {
+            (
+                Reverse(snapshot.start_time().and_then(wall_ms)),
+                snapshot.snapshot_id.clone(),
+            )
+        });
         Ok(found)
     }
 }

@@ -12,43 +12,64 @@ use crate::metadata::{argument, region_of};
 const INVALID: &str = "ValidationError";
 
 /// Answers a question below `meta.aws.stack`.
-pub(crate) async fn look_up(path: &str, question: &MetadataQuery) -> Result<MetadataAnswer, MetadataError> {
+pub(crate) async fn look_up(
+    path: &str,
+    question: &MetadataQuery,
+) -> Result<MetadataAnswer, MetadataError> {
     let (stack, name) = (argument(question, "stack")?, argument(question, "name")?);
     let region = region_of(question)?;
-    let config = aws_config::defaults(BehaviorVersion::latest()).region(Region::new(region.to_owned()));
+    let config =
+        aws_config::defaults(BehaviorVersion::latest()).region(Region::new(region.to_owned()));
     let client = aws_sdk_cloudformation::Client::new(&config.http_client(http()).load().await);
     let by = format!("CloudFormation stack {stack} in {region}");
     let described = match client.describe_stacks().stack_name(&stack).send().await {
         Ok(answer) => answer.stacks.unwrap_or_default().into_iter().next(),
         Err(error) => match Failure::of(&error) {
-            failure if failure.is(INVALID) => return Ok(MetadataAnswer::absent(failure.into_provider().message)),
+            failure if failure.is(INVALID) => {
+                return Ok(MetadataAnswer::absent(failure.into_provider().message));
+            }
             failure => {
                 let reply = failure.into_provider();
-                return Err(MetadataError::new(format!("cannot read stack {stack} in {region}: {reply}"))
-                    .with_help("to see the credentials that are used, run `aws sts get-caller-identity`"));
+                return Err(MetadataError::new(format!(
+                    "cannot read stack {stack} in {region}: {reply}"
+                ))
+                .with_help(
+                    "to see the credentials that are used, run `aws sts get-caller-identity`",
+                ));
             }
         },
     };
     let Some(described) = described else {
-        return Ok(MetadataAnswer::absent(format!("no stack {stack} in {region}")));
+        return Ok(MetadataAnswer::absent(format!(
+            "no stack {stack} in {region}"
+        )));
     };
     let found = match path {
         "output" => {
             let outputs = described.outputs.unwrap_or_default().into_iter();
-            outputs.filter(|output| output.output_key() == Some(&name)).find_map(|output| output.output_value)
+            outputs
+                .filter(|output| output.output_key() == Some(&name))
+                .find_map(|output| output.output_value)
         }
         "parameter" => {
             let parameters = described.parameters.unwrap_or_default().into_iter();
-            let mut matching = parameters.filter(|parameter| parameter.parameter_key() == Some(&name));
+            let mut matching =
+                parameters.filter(|parameter| parameter.parameter_key() == Some(&name));
             // For a parameter of an SSM type, the resolved value is the one that the stack uses.
             asked.find_map(|parameter| parameter.resolved_value.or(parameter.parameter_value))
         }
-        other => return Err(MetadataError::new(format!("unknown data source `stack.{other}`"))),
+        other => {
+            return Err(MetadataError::new(format!(
+                "unknown data source `stack.{other}`"
+            )));
+        }
     };
     Ok(match found {
         // CloudFormation masks a parameter that the template declares with `NoEcho`.
         Some(text) if !text.is_empty() && text.bytes().all(|byte| byte == b'*') => {
-            MetadataAnswer::absent(format!("{by} does not show its {path} {name}, because of `NoEcho`"))
+            MetadataAnswer::absent(format!(
+                "{by} does not show its {path} {name}, because of `NoEcho`"
+            ))
         }
         Some(text) => MetadataAnswer::data(Value::String(text), by),
         None => MetadataAnswer::absent(format!("{by} has no {path} {name}")),

@@ -1,4 +1,5 @@
-//! Subnets of a network. A member is in the subnet of its IP address, and so in one availability zone. Other machines are distributed evenly.
+//! Subnets of a network. A member is in the subnet of its IP address, and so in one availability
+//! zone. Other machines are distributed evenly.
 
 use std::net::IpAddr;
 use std::sync::PoisonError;
@@ -38,7 +39,8 @@ impl Subnet {
 }
 
 impl IdCache {
-    /// Returns the subnets in which a machine or interface can be, in order of their zones: the one with `ip`, or all of its network.
+    /// Returns the subnets in which a machine or interface can be, in order of their zones: the one
+    /// with `ip`, or all of its network.
     ///
     /// # Errors
     /// If EC2 shows none yet, or does not answer.
@@ -50,18 +52,32 @@ impl IdCache {
         ip: Option<IpAddr>,
     ) -> Result<Vec<Subnet>, Outcome> {
         let filters = match of_network(described, "subnets") {
-            Some(Value::Map(existing)) => vec![filter("subnet-id", existing.iter().map(|(id, _)| id.clone()))],
+            Some(Value::Map(existing)) => vec![filter(
+                "subnet-id",
+                existing.iter().map(|(id, _)| id.clone()),
+            )],
             _ => {
-                let vpc = self.id(connection, uid, of_network(described, "id"), "network").await?;
+                let vpc = self
+                    .id(connection, uid, of_network(described, "id"), "network")
+                    .await?;
                 let ours = filter(&format!("tag:{}", tags::CLUSTER), [cluster.to_owned()]);
                 vec![filter("vpc-id", [vpc]), ours]
             }
         };
         let wanted = |subnets: &[Subnet]| -> Vec<Subnet> {
-            subnets.iter().filter(|subnet| ip.is_none_or(|ip| subnet.has(ip))).cloned().collect()
+            subnets
+                .iter()
+                .filter(|subnet| ip.is_none_or(|ip| subnet.has(ip)))
+                .cloned()
+                .collect()
         };
         let network = format!("{filters:?}");
-        let known = self.subnets.lock().unwrap_or_else(PoisonError::into_inner).get(&network).cloned();
+        let known = self
+            .subnets
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .get(&network)
+            .cloned();
         if let Some((at, known)) = known
             && at.elapsed() < CACHE_TTL
             && let found = wanted(&known)
@@ -69,12 +85,24 @@ impl IdCache {
         {
             return Ok(found);
         }
-        let described = connection.subnets(filters).await.map_err(Failure::before_sending)?;
+        let described = connection
+            .subnets(filters)
+            .await
+            .map_err(Failure::before_sending)?;
         let found = wanted(&described);
-        self.subnets.lock().unwrap_or_else(PoisonError::into_inner).insert(network, (Instant::now(), described));
+        self.subnets
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .insert(network, (Instant::now(), described));
         if found.is_empty() {
-            let what = ip.map_or("a subnet of the network".to_owned(), |ip| format!("the subnet of {ip}"));
-            return Err(refused(ErrorClass::NotYet, "NoSuchResource", format!("EC2 does not show {what} yet")));
+            let what = ip.map_or("a subnet of the network".to_owned(), |ip| {
+                format!("the subnet of {ip}")
+            });
+            return Err(refused(
+                ErrorClass::NotYet,
+                "NoSuchResource",
+                format!("EC2 does not show {what} yet"),
+            ));
         }
         Ok(found)
     }
@@ -83,10 +111,21 @@ impl IdCache {
 impl Connection {
     /// Returns the subnets that match, in order of their zones.
     async fn subnets(&self, filters: Vec<Filter>) -> Result<Vec<Subnet>, Failure> {
-        let mut pages = self.reader.describe_subnets().set_filters(Some(filters)).into_paginator().send();
+        let mut pages = self
+            .reader
+            .describe_subnets()
+            .set_filters(Some(filters))
+            .into_paginator()
+            .send();
         let mut found = Vec::new();
         while let Some(page) = pages.next().await {
-            found.extend(page.map_err(|error| Failure::of(&error))?.subnets.unwrap_or_default().iter().filter_map(of));
+            found.extend(
+                page.map_err(|error| Failure::of(&error))?
+                    .subnets
+                    .unwrap_or_default()
+                    .iter()
+                    .filter_map(of),
+            );
         }
         found.sort_by(|a, b| (&a.zone, &a.id).cmp(&(&b.zone, &b.id)));
         Ok(found)
@@ -96,7 +135,10 @@ impl Connection {
 /// Converts a subnet. None without IPv4 addresses, or if it is not for machines.
 fn of(subnet: &ec2::Subnet) -> Option<Subnet> {
     let tags = tags::by_name(subnet.tags());
-    let mut ipv6 = subnet.ipv6_cidr_block_association_set().iter().filter_map(|it| it.ipv6_cidr_block_state()?.state());
+    let mut ipv6 = subnet
+        .ipv6_cidr_block_association_set()
+        .iter()
+        .filter_map(|it| it.ipv6_cidr_block_state()?.state());
     (!tags.contains_key(tags::NO_MACHINES)).then_some(Subnet {
         has_ipv6: ipv6.any(|state| *state == ec2::SubnetCidrBlockStateCode::Associated),
         id: subnet.subnet_id()?.to_owned(),
@@ -115,13 +157,19 @@ pub(crate) enum Declared<'f> {
     Created(&'f ResourceSpec),
 }
 
-/// Returns the subnet of the file for a machine or interface: the one with `ip`. Without an IP address, the only one of its network.
-pub(crate) fn declared<'f>(spec: &'f Spec, described: &'f Properties, ip: Option<IpAddr>) -> Option<Declared<'f>> {
+/// Returns the subnet of the file for a machine or interface: the one with `ip`. Without an IP
+/// address, the only one of its network.
+pub(crate) fn declared<'f>(
+    spec: &'f Spec,
+    described: &'f Properties,
+    ip: Option<IpAddr>,
+) -> Option<Declared<'f>> {
     let network = of_network(described, "id");
     let mut subnets: Vec<(Option<&str>, Declared<'f>)> = match of_network(described, "subnets") {
-        Some(Value::Map(existing)) => {
-            existing.iter().map(|(id, cidr)| (cidr.as_str(), Declared::Existing(id.as_str()))).collect()
-        }
+        Some(Value::Map(existing)) => existing
+            .iter()
+            .map(|(id, cidr)| (cidr.as_str(), Declared::Existing(id.as_str())))
+            .collect(),
         _ => {
             let is_in_network = |resource: &&ResourceSpec| {
                 let vpc = resource.instance.properties.get("vpc");
@@ -131,11 +179,21 @@ pub(crate) fn declared<'f>(spec: &'f Spec, described: &'f Properties, ip: Option
                         if id.strip_suffix(".id") == Some(vpc.as_str()))
             };
             let created = spec.resources.iter().filter(is_in_network);
-            created.map(|subnet| (text(&subnet.instance.properties, "cidr"), Declared::Created(subnet))).collect()
+            created
+                .map(|subnet| {
+                    (
+                        text(&subnet.instance.properties, "cidr"),
+                        Declared::Created(subnet),
+                    )
+                })
+                .collect()
         }
     };
     if let Some(ip) = ip {
-        subnets.retain(|(cidr, _)| cidr.and_then(|cidr| cidr.parse::<IpNet>().ok()).is_some_and(|it| it.contains(&ip)));
+        subnets.retain(|(cidr, _)| {
+            cidr.and_then(|cidr| cidr.parse::<IpNet>().ok())
+                .is_some_and(|it| it.contains(&ip))
+        });
     }
     match subnets.as_slice() {
         [(_, only)] => Some(*only),
@@ -143,8 +201,8 @@ pub(crate) fn declared<'f>(spec: &'f Spec, described: &'f Properties, ip: Option
     }
 }
 
-/// Moves the subnet for machine number `slot` of a group to the front, so that each zone gets as many machines as the others. If a zone has no
-/// capacity, the next one is tried.
+/// Moves the subnet for machine number `slot` of a group to the front, so that each zone gets as
+/// many machines as the others. If a zone has no capacity, the next one is tried.
 pub(crate) fn rotate(subnets: &mut [Subnet], slot: u32) {
     let first = slot.saturating_sub(1) as usize;
     if !subnets.is_empty() {
@@ -170,6 +228,9 @@ mod tests {
             rotate(&mut subnets, slot);
             subnets[0].zone.clone()
         };
-        assert_eq!([1, 2, 3, 4, 5, 6].map(zone_of), ["a", "b", "c", "a", "b", "c"]);
+        assert_eq!(
+            [1, 2, 3, 4, 5, 6].map(zone_of),
+            ["a", "b", "c", "a", "b", "c"]
+        );
     }
 }

@@ -1,5 +1,5 @@
-//! Tags that identify the resources of a cluster. The call that creates a resource sets them, so no resource is ever without them. Tags
-//! that are added later are added once.
+//! Tags that identify the resources of a cluster. The call that creates a resource sets them, so no
+//! resource is ever without them. Tags that are added later are added once.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,8 @@ use kit_model::{Address, ClusterUid, ContentHash, Generation, OwnershipTags, Tok
 pub(crate) const CLUSTER: &str = "kit:cluster";
 /// The cluster's random ID, by which machines and volumes are listed.
 pub(crate) const UID: &str = "kit:uid";
-/// On the IAM role: the cluster's region. Roles belong to the account, all other resources to one region.
+/// On the IAM role: the cluster's region. Roles belong to the account, all other resources to one
+/// region.
 pub(crate) const REGION: &str = "kit:region";
 /// Its address in the file.
 pub(crate) const ADDRESS: &str = "kit:address";
@@ -60,12 +61,19 @@ pub(crate) fn tag(name: &str, value: impl Into<String>) -> Tag {
 
 /// Returns the tags of one kind of resource for the call that creates it.
 pub(crate) fn specification(kind: ResourceType, tags: Vec<Tag>) -> TagSpecification {
-    TagSpecification::builder().resource_type(kind).set_tags(Some(tags)).build()
+    TagSpecification::builder()
+        .resource_type(kind)
+        .set_tags(Some(tags))
+        .build()
 }
 
 /// Returns the tags of a resource that belongs to `address` and is not listed by itself.
 pub(crate) fn of_part(cluster: &str, address: &Address) -> Vec<Tag> {
-    vec![tag(CLUSTER, cluster), tag(ADDRESS, address.as_str()), tag(NAME, format!("{cluster} {address}"))]
+    vec![
+        tag(CLUSTER, cluster),
+        tag(ADDRESS, address.as_str()),
+        tag(NAME, format!("{cluster} {address}")),
+    ]
 }
 
 /// Returns the tags of a declared resource with these fields, without [`RESOURCE`] and [`READY`].
@@ -81,7 +89,11 @@ pub(crate) fn has_machines(fields: &Properties) -> bool {
 }
 
 /// Returns the ownership tags for `marks`, with the hash of the request.
-pub(crate) fn of_ownership(cluster: &str, ownership: &OwnershipTags, request: &ContentHash) -> Vec<Tag> {
+pub(crate) fn of_ownership(
+    cluster: &str,
+    ownership: &OwnershipTags,
+    request: &ContentHash,
+) -> Vec<Tag> {
     let mut tags = of_part(cluster, &ownership.address);
     tags.extend([
         tag(UID, ownership.uid.as_str()),
@@ -93,12 +105,20 @@ pub(crate) fn of_ownership(cluster: &str, ownership: &OwnershipTags, request: &C
     tags
 }
 
-/// Adds the labels of a machine. EC2 refuses duplicate tags: the file can replace Kit's `Name` tag, and no other one.
+/// Adds the labels of a machine. EC2 refuses duplicate tags: the file can replace Kit's `Name` tag,
+/// and no other one.
 pub(crate) fn add_labels(tags: &mut Vec<Tag>, labels: Option<&Value>) {
-    let Some(Value::Map(labels)) = labels else { return };
+    let Some(Value::Map(labels)) = labels else {
+        return;
+    };
     for (name, value) in labels {
-        let Some(value) = value.as_str() else { continue };
-        match tags.iter_mut().find(|existing| existing.key() == Some(name)) {
+        let Some(value) = value.as_str() else {
+            continue;
+        };
+        match tags
+            .iter_mut()
+            .find(|existing| existing.key() == Some(name))
+        {
             None => tags.push(tag(name, value)),
             Some(existing) if name == NAME => *existing = tag(name, value),
             Some(_) => {}
@@ -107,10 +127,13 @@ pub(crate) fn add_labels(tags: &mut Vec<Tag>, labels: Option<&Value>) {
 }
 
 pub(crate) fn by_name(tags: &[Tag]) -> Tags {
-    tags.iter().filter_map(|tag| Some((tag.key.clone()?, tag.value.clone()?))).collect()
+    tags.iter()
+        .filter_map(|tag| Some((tag.key.clone()?, tag.value.clone()?)))
+        .collect()
 }
 
-/// Reads the ownership tags of a resource of `uid`. None if it belongs to another cluster, or a tag is missing or invalid.
+/// Reads the ownership tags of a resource of `uid`. None if it belongs to another cluster, or a tag
+/// is missing or invalid.
 pub(crate) fn ownership(tags: &Tags, uid: &ClusterUid) -> Option<OwnershipTags> {
     let text = |name: &str| tags.get(name).map(String::as_str);
     if text(UID) != Some(uid.as_str()) {
@@ -139,7 +162,12 @@ pub(crate) struct ResourceTag {
 impl ResourceTag {
     /// Returns the value of the tag. None if it is too long.
     pub(crate) fn value(&self, uid: &ClusterUid) -> Option<String> {
-        let parts = [uid.as_str(), self.content.as_str(), self.token.as_str(), self.address.as_str()];
+        let parts = [
+            uid.as_str(),
+            self.content.as_str(),
+            self.token.as_str(),
+            self.address.as_str(),
+        ];
         let value = parts.join(&BETWEEN.to_string());
         (value.chars().count() <= MAX_VALUE_CHARACTERS).then_some(value)
     }
@@ -150,7 +178,11 @@ impl ResourceTag {
             return None;
         }
         let (content, token) = (ContentHash::from(parts.next()?), Token::from(parts.next()?));
-        Some(Self { content, token, address: Address::from(parts.next()?) })
+        Some(Self {
+            content,
+            token,
+            address: Address::from(parts.next()?),
+        })
     }
 }
 
@@ -168,12 +200,20 @@ mod tests {
             token: "t".into(),
         };
         let tags = by_name(&of_ownership("demo", &ownership_written, &"r".into()));
-        assert_eq!(tags.len(), 8, "std/aws leaves room for so many among the 50 that EC2 takes");
+        assert_eq!(
+            tags.len(),
+            8,
+            "std/aws leaves room for so many among the 50 that EC2 takes"
+        );
         assert_eq!(ownership(&tags, &"u".into()), Some(ownership_written));
         assert_eq!(ownership(&tags, &"v".into()), None);
         assert_eq!(tags[CLUSTER], "demo");
         let parts = by_name(&of_part("demo", &"managers.m1".into()));
-        assert_eq!(ownership(&parts, &"u".into()), None, "a machine's own disk is no volume");
+        assert_eq!(
+            ownership(&parts, &"u".into()),
+            None,
+            "a machine's own disk is no volume"
+        );
     }
 
     #[test]
@@ -184,17 +224,31 @@ mod tests {
         add_labels(&mut tags, Some(&Value::Map(labels.into_iter().collect())));
         let by_name = by_name(&tags);
         assert_eq!(by_name.len(), tags.len(), "{tags:?}");
-        assert_eq!((by_name["Name"].as_str(), by_name[CLUSTER].as_str()), ("mine", "demo"));
+        assert_eq!(
+            (by_name["Name"].as_str(), by_name[CLUSTER].as_str()),
+            ("mine", "demo")
+        );
         assert_eq!(by_name["team"], "web");
     }
 
     #[test]
     fn one_tag_identifies_a_resource() {
         let uid = ClusterUid::from("1b4e28ba-2fa1-11d2-883f-0016d3cca427");
-        let mark = ResourceTag { address: "a.net.lan".into(), content: "c".into(), token: "t".into() };
+        let mark = ResourceTag {
+            address: "a.net.lan".into(),
+            content: "c".into(),
+            token: "t".into(),
+        };
         let value = mark.value(&uid).unwrap();
         assert_eq!(ResourceTag::read(&value, &uid), Some(mark.clone()));
         assert_eq!(ResourceTag::read(&value, &"1b4e28ba".into()), None);
-        assert_eq!(ResourceTag { address: Address::new("x".repeat(300)), ..mark }.value(&uid), None);
+        assert_eq!(
+            ResourceTag {
+                address: Address::new("x".repeat(300)),
+                ..mark
+            }
+            .value(&uid),
+            None
+        );
     }
 }

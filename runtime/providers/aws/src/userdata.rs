@@ -1,4 +1,5 @@
-//! User data of EC2 instances: a fixed script that installs `kitc`, and the machine's configuration.
+//! User data of EC2 instances: a fixed script that installs `kitc`, and the machine's
+//! configuration.
 //!
 //! The output is deterministic: the same input gives the same bytes on every controller.
 
@@ -37,24 +38,28 @@ pub struct UserData<'a> {
     pub boot: &'a BootDocument,
     /// The `kitc` to install; `None` if the image contains it.
     pub program: Option<&'a Program>,
-    /// URLs of the managers' `kitc`, which end with its SHA-256. The machine tries them before `program`.
+    /// URLs of the managers' `kitc`, which end with its SHA-256. The machine tries them before
+    /// `program`.
     pub managers: &'a [String],
-    /// The setup script that root runs before the machine joins the Swarm, with all runtime fields resolved. It contains secrets
-    /// only by name.
+    /// The setup script that root runs before the machine joins the Swarm, with all runtime fields
+    /// resolved. It contains secrets only by name.
     pub setup: Option<&'a Script>,
     /// The revision, only for the first manager.
     pub revision: Option<&'a [u8]>,
 }
 
 impl UserData<'_> {
-    /// Renders the script. Files are included as plain text. If the script is then larger than [`MAX_BYTES`], they are compressed;
-    /// if it is still too large, the revision's provenance is omitted, which does not change its hash.
+    /// Renders the script. Files are included as plain text. If the script is then larger than
+    /// [`MAX_BYTES`], they are compressed; if it is still too large, the revision's provenance is
+    /// omitted, which does not change its hash.
     ///
     /// # Errors
     /// If it is too large even then, with the sizes of its files.
     pub fn render(&self) -> Result<Vec<u8>, String> {
         let document = serde_json::to_vec(self.boot).map_err(|error| error.to_string())?;
-        let setup = self.setup.map(|setup| serde_json::to_vec(&Value::Script(Box::new(setup.clone()))));
+        let setup = self
+            .setup
+            .map(|setup| serde_json::to_vec(&Value::Script(Box::new(setup.clone()))));
         let setup = setup.transpose().map_err(|error| error.to_string())?;
         let files = |revision| {
             let files = [
@@ -62,7 +67,10 @@ impl UserData<'_> {
                 ("revision.json", revision),
                 ("setup.json", setup.as_deref()),
             ];
-            files.into_iter().filter_map(|(name, bytes)| Some((name, bytes?))).collect::<Vec<(&str, &[u8])>>()
+            files
+                .into_iter()
+                .filter_map(|(name, bytes)| Some((name, bytes?)))
+                .collect::<Vec<(&str, &[u8])>>()
         };
         let complete = files(self.revision);
         for encode in [plain, compressed] {
@@ -79,39 +87,62 @@ impl UserData<'_> {
         }
         let mut sizes = String::new();
         for (name, bytes) in &smallest {
-            let _ = write!(sizes, "; {name}: {} bytes compressed, {} uncompressed", gzip(bytes).len(), bytes.len());
+            let _ = write!(
+                sizes,
+                "; {name}: {} bytes compressed, {} uncompressed",
+                gzip(bytes).len(),
+                bytes.len()
+            );
         }
-        Err(format!("the user data of the machine has {} bytes; the maximum is {MAX_BYTES}{sizes}", script.len()))
+        Err(format!(
+            "the user data of the machine has {} bytes; the maximum is {MAX_BYTES}{sizes}",
+            script.len()
+        ))
     }
 
     fn script(&self, files: &[(&str, &[u8])], encode: fn(&str, &[u8]) -> String) -> String {
         let mut script = HEAD.to_owned();
-        for line in PRELUDE.lines().map(str::trim_start).filter(|line| !line.starts_with('#') && !line.is_empty()) {
+        for line in PRELUDE
+            .lines()
+            .map(str::trim_start)
+            .filter(|line| !line.starts_with('#') && !line.is_empty())
+        {
             script.push_str(line);
             script.push('\n');
         }
         for (name, bytes) in files {
             script.push_str(&encode(name, bytes));
         }
-        let (url, sha256) = self.program.map_or(("", ""), |program| (program.url(), program.sha256()));
+        let (url, sha256) = self
+            .program
+            .map_or(("", ""), |program| (program.url(), program.sha256()));
         let managers = quoted(&self.managers.join(" "));
-        let _ = writeln!(script, "KIT_MANAGERS={managers}\nKIT_URL={}\nKIT_SHA256={}", quoted(url), quoted(sha256));
+        let _ = writeln!(
+            script,
+            "KIT_MANAGERS={managers}\nKIT_URL={}\nKIT_SHA256={}",
+            quoted(url),
+            quoted(sha256)
+        );
         script.push_str("kit_program\n");
         script.push_str("kit_boot\n");
         script
     }
 }
 
-/// Returns the revision without its provenance, which is not hashed, or `None` if it is not a valid graph.
+/// Returns the revision without its provenance, which is not hashed, or `None` if it is not a valid
+/// graph.
 fn without_provenance(revision: &[u8]) -> Option<Vec<u8>> {
     let mut graph = Graph::from_bytes(revision).ok()?;
     graph.provenance.clear();
     Some(graph.to_canonical_bytes())
 }
 
-/// Returns the shell code that writes a file in plain text. A missing line break at the end is added.
+/// Returns the shell code that writes a file in plain text. A missing line break at the end is
+/// added.
 fn plain(name: &str, bytes: &[u8]) -> String {
-    let Ok(text) = std::str::from_utf8(bytes) else { return compressed(name, bytes) };
+    let Ok(text) = std::str::from_utf8(bytes) else {
+        return compressed(name, bytes);
+    };
     // Shells drop NUL bytes, and the delimiter would end the heredoc.
     if text.contains('\0') || text.lines().any(|line| line == END) {
         return compressed(name, bytes);
@@ -137,7 +168,10 @@ fn compressed(name: &str, bytes: &[u8]) -> String {
 fn gzip(bytes: &[u8]) -> Vec<u8> {
     let mut compressed = Vec::new();
     // Reading from memory cannot fail.
-    let _ = GzBuilder::new().mtime(0).read(bytes, Compression::best()).read_to_end(&mut compressed);
+    let _ = GzBuilder::new()
+        .mtime(0)
+        .read(bytes, Compression::best())
+        .read_to_end(&mut compressed);
     compressed
 }
 
@@ -156,7 +190,12 @@ mod tests {
     #[test]
     fn large_revision_omits_its_provenance() {
         let origin = |line: u32| {
-            let origin = Origin { file: "cluster.kit".into(), line, column: line * 7 % 80, kind: OriginKind::Literal };
+            let origin = Origin {
+                file: "cluster.kit".into(),
+                line,
+                column: line * 7 % 80,
+                kind: OriginKind::Literal,
+            };
             (format!("workers.w{line}.ip"), origin)
         };
         let graph = Graph {
@@ -164,7 +203,10 @@ mod tests {
             hash: String::new(),
             cluster: Cluster {
                 name: "demo".to_owned(),
-                provider: Instance { kind: "aws.Provider".to_owned(), properties: [].into_iter().collect() },
+                provider: Instance {
+                    kind: "aws.Provider".to_owned(),
+                    properties: [].into_iter().collect(),
+                },
                 leader: None,
             },
             resources: Vec::new(),
@@ -193,11 +235,25 @@ mod tests {
             health: false,
             join: None,
         };
-        let script = UserData { boot: &boot, program: None, managers: &[], setup: None, revision: Some(&revision) }
-            .render()
-            .unwrap();
+        let script = UserData {
+            boot: &boot,
+            program: None,
+            managers: &[],
+            setup: None,
+            revision: Some(&revision),
+        }
+        .render()
+        .unwrap();
         let bare = without_provenance(&revision).unwrap();
-        assert!(String::from_utf8(script).unwrap().contains(&compressed("revision.json", &bare)));
-        assert_eq!(Graph::from_bytes(&bare).unwrap().hash, graph.hash, "same revision");
+        assert!(
+            String::from_utf8(script)
+                .unwrap()
+                .contains(&compressed("revision.json", &bare))
+        );
+        assert_eq!(
+            Graph::from_bytes(&bare).unwrap().hash,
+            graph.hash,
+            "same revision"
+        );
     }
 }

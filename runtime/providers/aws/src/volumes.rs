@@ -1,13 +1,16 @@
-//! Members' volumes as EBS volumes, in the availability zone of the member's subnet. A machine finds its volume by the serial number, which
-//! is the volume's ID, and not by the device name, which the kernel chooses.
+//! Members' volumes as EBS volumes, in the availability zone of the member's subnet. A machine
+//! finds its volume by the serial number, which is the volume's ID, and not by the device name,
+//! which the kernel chooses.
 
 use std::net::IpAddr;
 
-use aws_sdk_ec2::types::{self as ec2, ResourceType, VolumeAttachmentState, VolumeModificationState, VolumeType};
+use aws_sdk_ec2::types::{
+    self as ec2, ResourceType, VolumeAttachmentState, VolumeModificationState, VolumeType,
+};
 use kit_graph::{Instance, Properties, Value, parse_bytes};
 use kit_model::{
-    Address, ClusterUid, ContentHash, ErrorClass, Generation, GuardedCall, MachineId, Outcome, OwnershipTags,
-    ProviderError, SnapshotId, Token, VolumeId,
+    Address, ClusterUid, ContentHash, ErrorClass, Generation, GuardedCall, MachineId, Outcome,
+    OwnershipTags, ProviderError, SnapshotId, Token, VolumeId,
 };
 
 use crate::connection::Connection;
@@ -44,7 +47,8 @@ pub(crate) struct VolumeCreation<'a> {
     pub(crate) address: &'a Address,
     pub(crate) generation: Generation,
     pub(crate) properties: &'a Properties,
-    /// The machine of the member and its fixed IP address, which must be in the same availability zone.
+    /// The machine of the member and its fixed IP address, which must be in the same availability
+    /// zone.
     pub(crate) machine: &'a Instance,
     pub(crate) ip: Option<IpAddr>,
     /// The snapshot with its first content.
@@ -55,11 +59,26 @@ pub(crate) struct VolumeCreation<'a> {
 impl VolumeCreation<'_> {
     pub(crate) async fn run(&self, call: &mut GuardedCall<'_>) -> Result<(), Outcome> {
         let (of, machine) = ((self.cluster, self.uid), &self.machine.properties);
-        let subnets = self.known.subnets_for(self.connection, of, machine, self.ip).await?;
+        let subnets = self
+            .known
+            .subnets_for(self.connection, of, machine, self.ip)
+            .await?;
         // Without an IP address, members are distributed over the zones by their names.
-        let number = self.address.as_str().bytes().map(usize::from).sum::<usize>() % subnets.len();
+        let number = self
+            .address
+            .as_str()
+            .bytes()
+            .map(usize::from)
+            .sum::<usize>()
+            % subnets.len();
         let zone = subnets[number].zone.as_str();
-        let (ownership, request) = ownership(self.uid, self.address, self.generation, self.properties, self.token);
+        let (ownership, request) = ownership(
+            self.uid,
+            self.address,
+            self.generation,
+            self.properties,
+            self.token,
+        );
         let kind = text(self.properties, "type").unwrap_or("gp3");
         let encrypted = !matches!(self.properties.get("encrypted"), Some(Value::Bool(false)));
         let create = self
@@ -73,7 +92,8 @@ impl VolumeCreation<'_> {
             .set_iops(int(self.properties, "iops"))
             .set_throughput(int(self.properties, "throughput"))
             .set_snapshot_id(self.snapshot.map(ToString::to_string))
-            // A volume from an encrypted snapshot is always encrypted, and EC2 refuses the opposite.
+            // A volume from an encrypted snapshot is always encrypted, and EC2 refuses the
+            // opposite.
             .set_encrypted((encrypted || self.snapshot.is_none()).then_some(encrypted))
             .set_kms_key_id(text(self.properties, "kms_key").map(str::to_owned))
             .tag_specifications(tags::specification(
@@ -91,7 +111,13 @@ impl VolumeCreation<'_> {
 fn gib_in(properties: &Properties) -> Result<i32, Outcome> {
     let size = text(properties, "size").and_then(|size| parse_bytes(size).ok());
     let gib = size.and_then(|bytes| i32::try_from(gib_of(bytes)).ok());
-    gib.ok_or_else(|| refused(ErrorClass::Fatal, "InvalidSize", "the volume has no valid size"))
+    gib.ok_or_else(|| {
+        refused(
+            ErrorClass::Fatal,
+            "InvalidSize",
+            "the volume has no valid size",
+        )
+    })
 }
 
 /// Returns the ownership tags of a volume, and the hash of its request.
@@ -110,7 +136,14 @@ pub(crate) fn ownership(
         content: ContentHash::of(&[&fields]),
         token: token.clone(),
     };
-    (ownership, ContentHash::of(&[address.as_str().as_bytes(), &generation.0.to_be_bytes(), &fields]))
+    (
+        ownership,
+        ContentHash::of(&[
+            address.as_str().as_bytes(),
+            &generation.0.to_be_bytes(),
+            &fields,
+        ]),
+    )
 }
 
 /// Converts bytes to GiB, rounded up.
@@ -124,7 +157,10 @@ pub(crate) fn serial(volume: &str) -> String {
 }
 
 /// True if EC2's answer has only this machine, and shows it as terminated.
-fn has_ended<'a>(instances: impl IntoIterator<Item = &'a ec2::Instance>, machine: &MachineId) -> bool {
+fn has_ended<'a>(
+    instances: impl IntoIterator<Item = &'a ec2::Instance>,
+    machine: &MachineId,
+) -> bool {
     let instances: Vec<&ec2::Instance> = instances.into_iter().collect();
     matches!(instances.as_slice(), [one]
         if one.instance_id() == Some(machine.as_str())
@@ -139,9 +175,15 @@ pub(crate) async fn of_member(
 ) -> Result<Option<MemberVolume>, Outcome> {
     let filters = vec![
         filter(&format!("tag:{}", tags::UID), [uid.as_str().to_owned()]),
-        filter(&format!("tag:{}", tags::ADDRESS), [address.as_str().to_owned()]),
+        filter(
+            &format!("tag:{}", tags::ADDRESS),
+            [address.as_str().to_owned()],
+        ),
     ];
-    let volumes = connection.volumes_by(filters).await.map_err(Failure::before_sending)?;
+    let volumes = connection
+        .volumes_by(filters)
+        .await
+        .map_err(Failure::before_sending)?;
     Ok(current_volume(&volumes, uid))
 }
 
@@ -149,11 +191,17 @@ pub(crate) async fn of_member(
 fn current_volume(volumes: &[ec2::Volume], uid: &ClusterUid) -> Option<MemberVolume> {
     let own_volumes = volumes.iter().filter_map(|volume| {
         let tags: Tags = tags::by_name(volume.tags());
-        let ours = tags::ownership(&tags, uid).is_some() && !tags::is_retired(&tags) && !is_going(volume);
+        let ours =
+            tags::ownership(&tags, uid).is_some() && !tags::is_retired(&tags) && !is_going(volume);
         let id = VolumeId::from(volume.volume_id()?);
         let bytes = u64::try_from(volume.size().unwrap_or_default()).unwrap_or_default() * GIB;
         let zone = volume.availability_zone().unwrap_or_default().to_owned();
-        ours.then(|| MemberVolume { id, bytes, formed: tags.contains_key(tags::FORMED), zone })
+        ours.then(|| MemberVolume {
+            id,
+            bytes,
+            formed: tags.contains_key(tags::FORMED),
+            zone,
+        })
     });
     // The same order as in a listing.
     kept.min_by(|a, b| a.id.cmp(&b.id))
@@ -168,9 +216,17 @@ impl Connection {
         machine: &MachineId,
         call: &mut GuardedCall<'_>,
     ) -> Result<(), Outcome> {
-        let device = if address.owner().is_some() { DATA_DEVICE } else { DEVICE };
-        let attach =
-            self.writer.attach_volume().volume_id(volume.as_str()).instance_id(machine.as_str()).device(device);
+        let device = if address.owner().is_some() {
+            DATA_DEVICE
+        } else {
+            DEVICE
+        };
+        let attach = self
+            .writer
+            .attach_volume()
+            .volume_id(volume.as_str())
+            .instance_id(machine.as_str())
+            .device(device);
         match send_request(call, attach.send()).await? {
             Ok(_) => Ok(()),
             // An earlier attempt may have attached it to this machine.
@@ -182,34 +238,63 @@ impl Connection {
         }
     }
 
-    /// Changes the size, type and speed of a volume. Its machine keeps running, and grows the file system. May be repeated: EC2 refuses a second
-    /// request for hours ("ModifyVolume" in the EC2 API Reference), so none is sent if the volume has these values or is getting them.
+    /// Changes the size, type and speed of a volume. Its machine keeps running, and grows the file
+    /// system. May be repeated: EC2 refuses a second request for hours ("ModifyVolume" in the EC2
+    /// API Reference), so none is sent if the volume has these values or is getting them.
     pub(crate) async fn change_volume(
         &self,
         volume: &VolumeId,
         properties: &Properties,
         call: &mut GuardedCall<'_>,
     ) -> Result<(), Outcome> {
-        let (gib, kind) = (gib_in(properties)?, VolumeType::from(text(properties, "type").unwrap_or("gp3")));
+        let (gib, kind) = (
+            gib_in(properties)?,
+            VolumeType::from(text(properties, "type").unwrap_or("gp3")),
+        );
         // Without a value, EC2 keeps the former one.
-        let (iops, throughput) = if kind == VolumeType::Gp3 { (Some(3000), Some(125)) } else { (None, None) };
-        let (iops, throughput) = (int(properties, "iops").or(iops), int(properties, "throughput").or(throughput));
+        let (iops, throughput) = if kind == VolumeType::Gp3 {
+            (Some(3000), Some(125))
+        } else {
+            (None, None)
+        };
+        let (iops, throughput) = (
+            int(properties, "iops").or(iops),
+            int(properties, "throughput").or(throughput),
+        );
         let by_id = filter("volume-id", [volume.as_str().to_owned()]);
-        let response = self.reader.describe_volumes_modifications().filters(by_id).send().await;
+        let response = self
+            .reader
+            .describe_volumes_modifications()
+            .filters(by_id)
+            .send()
+            .await;
         let answer = response.map_err(|error| Failure::of(&error).before_sending())?;
-        let has_succeeded =
-            |last: &&ec2::VolumeModification| last.modification_state() != Some(&VolumeModificationState::Failed);
+        let has_succeeded = |last: &&ec2::VolumeModification| {
+            last.modification_state() != Some(&VolumeModificationState::Failed)
+        };
         let (size, had_kind, had_iops, had_throughput) =
             match answer.volumes_modifications().last().filter(has_succeeded) {
                 Some(last) => {
                     let kind = last.target_volume_type().cloned();
-                    (last.target_size(), kind, last.target_iops(), last.target_throughput())
+                    (
+                        last.target_size(),
+                        kind,
+                        last.target_iops(),
+                        last.target_throughput(),
+                    )
                 }
                 None => {
-                    let response = self.reader.describe_volumes().volume_ids(volume.as_str()).send().await;
+                    let response = self
+                        .reader
+                        .describe_volumes()
+                        .volume_ids(volume.as_str())
+                        .send()
+                        .await;
                     let answer = response.map_err(|error| Failure::of(&error).before_sending())?;
                     let described = answer.volumes().first();
-                    let kind = described.and_then(|described| described.volume_type()).cloned();
+                    let kind = described
+                        .and_then(|described| described.volume_type())
+                        .cloned();
                     (
                         described.and_then(ec2::Volume::size),
                         kind,
@@ -225,26 +310,48 @@ impl Connection {
         if is_same {
             return Ok(());
         }
-        let change = self.writer.modify_volume().volume_id(volume.as_str()).size(gib).volume_type(kind);
-        done(call, change.set_iops(iops).set_throughput(throughput).send()).await
+        let change = self
+            .writer
+            .modify_volume()
+            .volume_id(volume.as_str())
+            .size(gib)
+            .volume_type(kind);
+        done(
+            call,
+            change.set_iops(iops).set_throughput(throughput).send(),
+        )
+        .await
     }
 
-    /// Detaches a volume by force from a terminated machine, and never from one that may still write to it.
+    /// Detaches a volume by force from a terminated machine, and never from one that may still
+    /// write to it.
     pub(crate) async fn force_detach(
         &self,
         volume: &VolumeId,
         machine: &MachineId,
         call: &mut GuardedCall<'_>,
     ) -> Result<(), Outcome> {
-        let response = self.reader.describe_instances().instance_ids(machine.as_str()).send().await;
+        let response = self
+            .reader
+            .describe_instances()
+            .instance_ids(machine.as_str())
+            .send()
+            .await;
         let ended = match response.map_err(|error| Failure::of(&error)) {
             Ok(answer) => {
-                let machines = answer.reservations().iter().flat_map(|reservation| reservation.instances());
+                let machines = answer
+                    .reservations()
+                    .iter()
+                    .flat_map(|reservation| reservation.instances());
                 has_ended(machines, machine)
             }
-            // EC2 no longer shows the machine, or not yet. While the volume is attached to it, the machine may write.
+            // EC2 no longer shows the machine, or not yet. While the volume is attached to it, the
+            // machine may write.
             Err(failure) if failure.is_not_found() => {
-                let holders = self.holders(volume).await.map_err(Failure::before_sending)?;
+                let holders = self
+                    .holders(volume)
+                    .await
+                    .map_err(Failure::before_sending)?;
                 if holders.is_some_and(|holders| !holders.contains(machine)) {
                     return Ok(());
                 }
@@ -259,7 +366,12 @@ impl Connection {
                 format!("volume {volume} is attached to {machine}, which is not terminated yet"),
             ));
         }
-        let detach = self.writer.detach_volume().volume_id(volume.as_str()).instance_id(machine.as_str()).force(true);
+        let detach = self
+            .writer
+            .detach_volume()
+            .volume_id(volume.as_str())
+            .instance_id(machine.as_str())
+            .force(true);
         match send_request(call, detach.send()).await? {
             Ok(_) => Ok(()),
             Err(failure) => Err(failure.into_outcome()),
@@ -274,19 +386,39 @@ impl Connection {
         value: &str,
         call: &mut GuardedCall<'_>,
     ) -> Result<(), Outcome> {
-        done(call, self.writer.create_tags().resources(volume.as_str()).tags(tags::tag(name, value)).send()).await
+        done(
+            call,
+            self.writer
+                .create_tags()
+                .resources(volume.as_str())
+                .tags(tags::tag(name, value))
+                .send(),
+        )
+        .await
     }
 
     /// Returns the machines to which a volume is attached. None if EC2 does not show the volume.
     async fn holders(&self, volume: &VolumeId) -> Result<Option<Vec<MachineId>>, Failure> {
-        let response = self.reader.describe_volumes().volume_ids(volume.as_str()).send().await;
+        let response = self
+            .reader
+            .describe_volumes()
+            .volume_ids(volume.as_str())
+            .send()
+            .await;
         let answer = response.map_err(|error| Failure::of(&error))?;
-        let described = answer.volumes().iter().find(|described| described.volume_id() == Some(volume.as_str()));
+        let described = answer
+            .volumes()
+            .iter()
+            .find(|described| described.volume_id() == Some(volume.as_str()));
         Ok(described.map(|described| {
             let attachments = described.attachments().iter();
-            let attachments =
-                attachments.filter(|attachments| attachments.state() != Some(&VolumeAttachmentState::Detached));
-            attachments.filter_map(|attachments| attachments.instance_id()).map(MachineId::from).collect()
+            let attachments = attachments.filter(|attachments| {
+                attachments.state() != Some(&VolumeAttachmentState::Detached)
+            });
+            attachments
+                .filter_map(|attachments| attachments.instance_id())
+                .map(MachineId::from)
+                .collect()
         }))
     }
 
@@ -297,20 +429,39 @@ impl Connection {
         volume: &VolumeId,
         call: &mut GuardedCall<'_>,
     ) -> Result<(), ProviderError> {
-        let response = self.reader.describe_volumes().volume_ids(volume.as_str()).send().await;
-        let none = || failed("NoSuchVolume", format!("the cluster has no volume {volume}"));
+        let response = self
+            .reader
+            .describe_volumes()
+            .volume_ids(volume.as_str())
+            .send()
+            .await;
+        let none = || {
+            failed(
+                "NoSuchVolume",
+                format!("the cluster has no volume {volume}"),
+            )
+        };
         let answer = match response.map_err(|error| Failure::of(&error)) {
             Ok(answer) => answer,
             Err(failure) if failure.is_not_found() => return Err(none()),
             Err(failure) => return Err(failure.into_provider()),
         };
-        let ours =
-            answer.volumes().iter().any(|described| tags::ownership(&tags::by_name(described.tags()), uid).is_some());
+        let ours = answer
+            .volumes()
+            .iter()
+            .any(|described| tags::ownership(&tags::by_name(described.tags()), uid).is_some());
         if !ours {
             return Err(none());
         }
-        let delete = self.writer.delete_volume().volume_id(volume.as_str()).send();
-        match send_request(call, delete).await.map_err(|outcome| failed("NotSent", format!("{outcome:?}")))? {
+        let delete = self
+            .writer
+            .delete_volume()
+            .volume_id(volume.as_str())
+            .send();
+        match send_request(call, delete)
+            .await
+            .map_err(|outcome| failed("NotSent", format!("{outcome:?}")))?
+        {
             Ok(_) => Ok(()),
             Err(failure) if failure.is_not_found() => Ok(()),
             Err(failure) => Err(failure.into_provider()),
@@ -328,9 +479,15 @@ mod tests {
     fn only_a_machine_that_is_shown_has_ended() {
         let shown = |id: &str, state: InstanceStateName| {
             let state = InstanceState::builder().name(state).build();
-            ec2::Instance::builder().instance_id(id).state(state).build()
+            ec2::Instance::builder()
+                .instance_id(id)
+                .state(state)
+                .build()
         };
-        let (gone, other) = (shown("i-1", InstanceStateName::Terminated), shown("i-2", InstanceStateName::Terminated));
+        let (gone, other) = (
+            shown("i-1", InstanceStateName::Terminated),
+            shown("i-2", InstanceStateName::Terminated),
+        );
         let runs = shown("i-1", InstanceStateName::Running);
         let machine = MachineId::from("i-1");
         assert!(has_ended([&gone], &machine));
@@ -345,11 +502,19 @@ mod tests {
         let uid = ClusterUid::from("u");
         let volume = |id: &str, state: &str| {
             let (address, properties, token) = ("a".into(), Properties::new(), "t".into());
-            let (ownership, request) = ownership(&uid, &address, Generation(0), &properties, &token);
+            let (ownership, request) =
+                ownership(&uid, &address, Generation(0), &properties, &token);
             let tags = tags::of_ownership("demo", &ownership, &request);
-            ec2::Volume::builder().volume_id(id).state(state.into()).set_tags(Some(tags)).build()
+            ec2::Volume::builder()
+                .volume_id(id)
+                .state(state.into())
+                .set_tags(Some(tags))
+                .build()
         };
-        let found = current_volume(&[volume("vol-1", "deleting"), volume("vol-2", "available")], &uid);
+        let found = current_volume(
+            &[volume("vol-1", "deleting"), volume("vol-2", "available")],
+            &uid,
+        );
         assert_eq!(found.map(|found| found.id), Some("vol-2".into()));
         assert!(current_volume(&[volume("vol-1", "deleted")], &uid).is_none());
     }

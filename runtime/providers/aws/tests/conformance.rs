@@ -26,7 +26,10 @@ impl CloudWorld for World {
     }
 
     fn resource(&self) -> (Address, Arc<Instance>) {
-        ("other".into(), world::instance("aws.Vpc", &[("cidr", "10.99.0.0/16".into())]))
+        (
+            "other".into(),
+            world::instance("aws.Vpc", &[("cidr", "10.99.0.0/16".into())]),
+        )
     }
 
     fn machine(&self) -> Arc<Instance> {
@@ -63,7 +66,9 @@ ec2.run_instances(ImageId='{}', InstanceType='t3.small', MinCount=1, MaxCount=1,
 
 mod provider {
     kit_conformance::provider_promises!({
-        let Some(world) = super::world::world().await else { return };
+        let Some(world) = super::world::world().await else {
+            return;
+        };
         world
     });
 }

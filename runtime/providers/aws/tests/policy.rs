@@ -1,5 +1,6 @@
-//! Checks that each IAM policy allows exactly the API calls that Kit makes. The tests make all calls of managers, operators and
-//! importers. The endpoint evaluates the policy for each call, with its resources and conditions.
+//! Checks that each IAM policy allows exactly the API calls that Kit makes. The tests make all
+//! calls of managers, operators and importers. The endpoint evaluates the policy for each call,
+//! with its resources and conditions.
 
 mod world;
 
@@ -9,12 +10,14 @@ use std::sync::Arc;
 use kit_aws::{Adoptions, AwsSource, of_administrator, of_importer, of_managers, of_operator};
 use kit_graph::{Cluster, FORMAT_VERSION, Graph, Instance, Resource};
 use kit_model::{
-    Action, Address, Authority, Console as _, MachineId, MachineState, MetadataQuery, MetadataSource as _, Outcome,
-    Provider as _, Snapshots as _, Volume, VolumeId, VolumeState,
+    Action, Address, Authority, Console as _, MachineId, MachineState, MetadataQuery,
+    MetadataSource as _, Outcome, Provider as _, Snapshots as _, Volume, VolumeId, VolumeState,
 };
 use serde_json::Value;
 use tokio::sync::Mutex;
-use world::{World, by_hand, change, create, elastic_ip_by_hand, instance, lab, provider_of, spec, until};
+use world::{
+    World, by_hand, change, create, elastic_ip_by_hand, instance, lab, provider_of, spec, until,
+};
 
 /// Runs one test at a time, because all tests share the log of API calls.
 static TURN: Mutex<()> = Mutex::const_new(());
@@ -53,7 +56,9 @@ fn allowed(policy: &Value) -> BTreeSet<String> {
         Value::Array(actions) => actions.clone(),
         action => vec![action.clone()],
     });
-    actions.map(|action| action.as_str().expect("an action").to_owned()).collect()
+    actions
+        .map(|action| action.as_str().expect("an action").to_owned())
+        .collect()
 }
 
 /// Returns the permissions needed for all calls in the log.
@@ -62,9 +67,16 @@ fn asked_for() -> BTreeSet<String> {
     let mut asked = BTreeSet::new();
     for call in calls.iter().filter(|call| call["by"] == "aws-sdk-rust") {
         let action = call["action"].as_str().expect("an action");
-        let has =
-            |start: &str| call["params"].as_object().is_some_and(|all| all.keys().any(|key| key.starts_with(start)));
-        asked.insert(if action.contains(':') { action.to_owned() } else { format!("ec2:{action}") });
+        let has = |start: &str| {
+            call["params"]
+                .as_object()
+                .is_some_and(|all| all.keys().any(|key| key.starts_with(start)))
+        };
+        asked.insert(if action.contains(':') {
+            action.to_owned()
+        } else {
+            format!("ec2:{action}")
+        });
         if has("TagSpecification.") {
             asked.insert("ec2:CreateTags".to_owned());
         }
@@ -103,54 +115,129 @@ async fn life_of_a_member(world: &World, address: &str) -> VolumeId {
     let at = Address::from(address);
     done(world, world.create_volume(address)).await;
     let free = |volume: &Volume| volume.state == VolumeState::Available;
-    let volume = until(world, "a volume", |seen| seen.volume_of(&at).filter(|volume| free(volume)).cloned()).await.id;
+    let volume = until(world, "a volume", |seen| {
+        seen.volume_of(&at).filter(|volume| free(volume)).cloned()
+    })
+    .await
+    .id;
     let mut request = world.request(address, 1, Some(world.ip(1)));
     (request.boot.manager, request.boot.has_volume) = (true, true);
     request.reserved_ips = Arc::new([world.ip(1)].into());
     done(world, Action::CreateMachine(Arc::new(request))).await;
     let machine = in_state(world, &at, MachineState::Running).await;
-    done(world, Action::AttachVolume { volume: volume.clone(), machine: machine.clone() }).await;
-    until(world, "attached", |seen| seen.volume_of(&at)?.holder().filter(|held| held.attached).map(|_| ())).await;
-    done(world, Action::StartMachine { machine: machine.clone() }).await;
-    done(world, Action::TerminateMachine { machine: machine.clone() }).await;
+    done(
+        world,
+        Action::AttachVolume {
+            volume: volume.clone(),
+            machine: machine.clone(),
+        },
+    )
+    .await;
+    until(world, "attached", |seen| {
+        seen.volume_of(&at)?
+            .holder()
+            .filter(|held| held.attached)
+            .map(|_| ())
+    })
+    .await;
+    done(
+        world,
+        Action::StartMachine {
+            machine: machine.clone(),
+        },
+    )
+    .await;
+    done(
+        world,
+        Action::TerminateMachine {
+            machine: machine.clone(),
+        },
+    )
+    .await;
     in_state(world, &at, MachineState::Terminated).await;
     // EC2 may have detached the volume already. Only the permission matters here.
-    let _ = world.call(Action::ForceDetach { volume: volume.clone(), machine }).await;
-    until(world, "free", |seen| seen.volume_of(&at).filter(|volume| free(volume)).map(|_| ())).await;
+    let _ = world
+        .call(Action::ForceDetach {
+            volume: volume.clone(),
+            machine,
+        })
+        .await;
+    until(world, "free", |seen| {
+        seen.volume_of(&at)
+            .filter(|volume| free(volume))
+            .map(|_| ())
+    })
+    .await;
     volume
 }
 
 async fn in_state(world: &World, address: &Address, state: MachineState) -> MachineId {
     let found = |machine: &&kit_model::Machine| machine.state == state;
-    until(world, "the machine", |seen| seen.machines_of(address).find(found).map(|machine| machine.id.clone())).await
+    until(world, "the machine", |seen| {
+        seen.machines_of(address)
+            .find(found)
+            .map(|machine| machine.id.clone())
+    })
+    .await
 }
 
 #[tokio::test]
 async fn managers_policy_matches_calls() {
     let _turn = TURN.lock().await;
-    let Some(mut world) = world::world().await else { return };
+    let Some(mut world) = world::world().await else {
+        return;
+    };
     let mut spot = (*world.machine()).clone();
-    spot.properties.insert("spot".to_owned(), kit_graph::Value::Bool(true));
+    spot.properties
+        .insert("spot".to_owned(), kit_graph::Value::Bool(true));
     let spot = Arc::new(spot);
     let mut spec = spec(&world);
     spec.groups.get_mut("b").expect("a group").machine = Arc::clone(&spot);
     let mut volume = (*world.volume()).clone();
     volume.insert("snapshots".to_owned(), kit_graph::Value::Bool(true));
-    spec.members.get_mut(&"a.m1".into()).expect("a member").volume = Some(Arc::new(volume));
+    spec.members
+        .get_mut(&"a.m1".into())
+        .expect("a member")
+        .volume = Some(Arc::new(volume));
     let load_balancer = world.add_load_balancer().await;
-    spec.resources
-        .push(kit_model::ResourceSpec { instance: world.load_balancer("a", "[]"), ..spec.resources[0].clone() });
-    world.provider.claim_cluster(&world.cluster, world.uid.clone()).await.expect("claimed");
-    world.provider.ensure_manager_role(&spec).await.expect("ready");
+    spec.resources.push(kit_model::ResourceSpec {
+        instance: world.load_balancer("a", "[]"),
+        ..spec.resources[0].clone()
+    });
+    world
+        .provider
+        .claim_cluster(&world.cluster, world.uid.clone())
+        .await
+        .expect("claimed");
+    world
+        .provider
+        .ensure_manager_role(&spec)
+        .await
+        .expect("ready");
     // A new provider, like in another process, without the cache of the operator's.
     world.provider = provider_of(&world.cluster);
     let limit = Limit::to(&of_managers(&spec));
-    world.provider.cluster_claim(&world.cluster).await.expect("asked").expect("there");
+    world
+        .provider
+        .cluster_claim(&world.cluster)
+        .await
+        .expect("asked")
+        .expect("there");
     let volume = life_of_a_member(&world, "managers.m1").await;
-    done(&world, Action::MarkFormed { volume: volume.clone() }).await;
+    done(
+        &world,
+        Action::MarkFormed {
+            volume: volume.clone(),
+        },
+    )
+    .await;
     for _ in 0..2 {
         // The second one replaces the first.
-        let take = Action::TakeSnapshot { volume: volume.clone(), since_wall_ms: u64::MAX, keep: 0 };
+        let take = Action::TakeSnapshot {
+            volume: volume.clone(),
+            since_wall_ms: u64::MAX,
+            keep: 0,
+        };
         done(&world, take).await;
     }
     done(&world, Action::RetireVolume { volume }).await;
@@ -158,24 +245,66 @@ async fn managers_policy_matches_calls() {
     done(&world, Action::CreateMachine(Arc::new(request))).await;
     let machine = in_state(&world, &"workers.1".into(), MachineState::Running).await;
     let machines = vec![machine.clone()];
-    done(&world, Action::RegisterTargets { load_balancer: load_balancer.clone(), machines: machines.clone() }).await;
-    done(&world, Action::DeregisterTargets { load_balancer, machines }).await;
-    done(&world, Action::RebootMachine { machine: machine.clone() }).await;
+    done(
+        &world,
+        Action::RegisterTargets {
+            load_balancer: load_balancer.clone(),
+            machines: machines.clone(),
+        },
+    )
+    .await;
+    done(
+        &world,
+        Action::DeregisterTargets {
+            load_balancer,
+            machines,
+        },
+    )
+    .await;
+    done(
+        &world,
+        Action::RebootMachine {
+            machine: machine.clone(),
+        },
+    )
+    .await;
     lab(&format!("impair/{machine}"), None);
     done(&world, Action::RebootMachine { machine }).await;
-    let request = kit_model::MachineRequest { machine: spot, ..world.request("workers.2", 1, None) };
+    let request = kit_model::MachineRequest {
+        machine: spot,
+        ..world.request("workers.2", 1, None)
+    };
     done(&world, Action::CreateMachine(Arc::new(request))).await;
     in_state(&world, &"workers.2".into(), MachineState::Running).await;
-    assert_eq!((asked_for(), denied()), (allowed(&of_managers(&spec)), vec![]));
-    let others = by_hand("print(ec2.create_volume(Size=1, AvailabilityZone='us-east-1a')['VolumeId'])").remove(0);
-    let refusal = world.call(Action::RetireVolume { volume: others.as_str().into() }).await;
-    assert!(denied().concat().contains("ec2:CreateTags on resource"), "a volume of others: {refusal:?}");
+    assert_eq!(
+        (asked_for(), denied()),
+        (allowed(&of_managers(&spec)), vec![])
+    );
+    let others =
+        by_hand("print(ec2.create_volume(Size=1, AvailabilityZone='us-east-1a')['VolumeId'])")
+            .remove(0);
+    let refusal = world
+        .call(Action::RetireVolume {
+            volume: others.as_str().into(),
+        })
+        .await;
+    assert!(
+        denied().concat().contains("ec2:CreateTags on resource"),
+        "a volume of others: {refusal:?}"
+    );
     drop(limit);
-    world.provider.release_cluster(&world.cluster, &world.uid).await.expect("released");
+    world
+        .provider
+        .release_cluster(&world.cluster, &world.uid)
+        .await
+        .expect("released");
 }
 
 /// Returns the operator's policy for a cluster with these resources.
-fn operator_policy<'r>(world: &World, resources: impl Iterator<Item = &'r (Address, Arc<Instance>)>) -> Value {
+fn operator_policy<'r>(
+    world: &World,
+    resources: impl Iterator<Item = &'r (Address, Arc<Instance>)>,
+) -> Value {
     let resources = resources.map(|(address, resource)| Resource {
         address: address.to_string(),
         kind: resource.kind.clone(),
@@ -185,11 +314,17 @@ fn operator_policy<'r>(world: &World, resources: impl Iterator<Item = &'r (Addre
     of_operator(&Graph {
         version: FORMAT_VERSION,
         hash: String::new(),
-        cluster: Cluster { name: world.cluster.clone(), provider: spec(world).provider, leader: None },
+        cluster: Cluster {
+            name: world.cluster.clone(),
+            provider: spec(world).provider,
+            leader: None,
+        },
         resources: resources.collect(),
         groups: Vec::new(),
         outputs: [].into_iter().collect(),
-        lookups: [("aws.image(\"debian-13-*\")".to_owned(), "ami-1".into())].into_iter().collect(),
+        lookups: [("aws.image(\"debian-13-*\")".to_owned(), "ami-1".into())]
+            .into_iter()
+            .collect(),
         fingerprints: [].into(),
         provenance: [].into(),
     })
@@ -198,38 +333,77 @@ fn operator_policy<'r>(world: &World, resources: impl Iterator<Item = &'r (Addre
 #[tokio::test]
 async fn operator_policy_matches_calls() {
     let _turn = TURN.lock().await;
-    let Some(adopted) = world::empty_world() else { return };
-    let vpc = by_hand(&format!("print(ec2.create_vpc(CidrBlock='{}')['Vpc']['VpcId'])", adopted.cidrs()[0])).remove(0);
+    let Some(adopted) = world::empty_world() else {
+        return;
+    };
+    let vpc = by_hand(&format!(
+        "print(ec2.create_vpc(CidrBlock='{}')['Vpc']['VpcId'])",
+        adopted.cidrs()[0]
+    ))
+    .remove(0);
     let adoptions: Adoptions = [("net.vpc".into(), vpc)].into();
-    adopted.provider.adopt(&adopted.uid, &spec(&adopted), &adoptions).await.expect("adopted");
-    let Some(mut world) = world::empty_world() else { return };
+    adopted
+        .provider
+        .adopt(&adopted.uid, &spec(&adopted), &adoptions)
+        .await
+        .expect("adopted");
+    let Some(mut world) = world::empty_world() else {
+        return;
+    };
     world.by = Authority::Operator;
     let [elastic_ip, _] = elastic_ip_by_hand();
     let mut adoptions = world.network();
     adoptions.push(("entry".into(), world.interface(2, &elastic_ip)));
-    adoptions.push(("nat".into(), instance("aws.NatGateway", &[("vpc", world::reference("net.vpc"))])));
+    adoptions.push((
+        "nat".into(),
+        instance("aws.NatGateway", &[("vpc", world::reference("net.vpc"))]),
+    ));
     let limit = Limit::to(&of_administrator(&spec(&world), &Default::default()));
-    world.provider.claim_cluster(&world.cluster, world.uid.clone()).await.expect("claimed");
-    world.provider.ensure_manager_role(&spec(&world)).await.expect("ready");
-    assert_eq!(asked_for(), allowed(&of_administrator(&spec(&world), &Default::default())));
+    world
+        .provider
+        .claim_cluster(&world.cluster, world.uid.clone())
+        .await
+        .expect("claimed");
+    world
+        .provider
+        .ensure_manager_role(&spec(&world))
+        .await
+        .expect("ready");
+    assert_eq!(
+        asked_for(),
+        allowed(&of_administrator(&spec(&world), &Default::default()))
+    );
     drop(limit);
     let web = world.load_balancer("ab", r#"[{"port": 80, "target_port": 8080}]"#);
-    let policy = operator_policy(&world, adoptions.iter().chain([&("web".into(), Arc::clone(&web))]));
+    let policy = operator_policy(
+        &world,
+        adoptions.iter().chain([&("web".into(), Arc::clone(&web))]),
+    );
     let limit = Limit::to(&policy);
     let provider = instance("aws.Provider", &[("region", "us-east-1".into())]);
     let question = MetadataQuery {
         path: "image".to_owned(),
-        arguments: vec![("name".to_owned(), "debian-13-*".into()), ("owner".to_owned(), "136693071363".into())],
+        arguments: vec![
+            ("name".to_owned(), "debian-13-*".into()),
+            ("owner".to_owned(), "136693071363".into()),
+        ],
         provider: Some((*provider).clone()),
         cluster: None,
     };
     let asked = tokio::task::spawn_blocking(move || AwsSource.look_up(&question)).await;
     asked.expect("asked").expect("an image");
-    world.provider.ensure_manager_role(&spec(&world)).await.expect("ready");
+    world
+        .provider
+        .ensure_manager_role(&spec(&world))
+        .await
+        .expect("ready");
     for (address, described) in &adoptions {
         done(&world, create(&world.uid, address, Arc::clone(described))).await;
     }
-    let (address, firewall) = adoptions.iter().find(|(_, made)| made.kind == "aws.SecurityGroup").expect("a firewall");
+    let (address, firewall) = adoptions
+        .iter()
+        .find(|(_, made)| made.kind == "aws.SecurityGroup")
+        .expect("a firewall");
     let mut firewall = (**firewall).clone();
     firewall.properties.remove("inside");
     done(&world, change(address.as_str(), Arc::new(firewall))).await;
@@ -237,22 +411,49 @@ async fn operator_policy_matches_calls() {
     world.add_public_subnet("b").await;
     done(&world, change("web", web)).await;
     for address in ["web", "a", "b"] {
-        world.provider.remove_resource(&world.uid, &address.into()).await.expect("removed");
+        world
+            .provider
+            .remove_resource(&world.uid, &address.into())
+            .await
+            .expect("removed");
     }
     let mut request = world.request("a.m1", 1, None);
-    Arc::make_mut(&mut request.machine).properties.insert("key".to_owned(), world.cluster.as_str().into());
+    Arc::make_mut(&mut request.machine)
+        .properties
+        .insert("key".to_owned(), world.cluster.as_str().into());
     by_hand(&format!("ec2.create_key_pair(KeyName='{}')", world.cluster));
-    world.provider.check_machines(&spec(&world), &[request]).await.expect("it can be created");
+    world
+        .provider
+        .check_machines(&spec(&world), &[request])
+        .await
+        .expect("it can be created");
     assert_eq!(world.provider.warnings(&spec(&world), None).await, [""; 0]);
     let volume = life_of_a_member(&world, "managers.m1").await;
-    let machine = world.provider.list(&world.uid, &[]).await.expect("listed").machines.remove(0);
+    let machine = world
+        .provider
+        .list(&world.uid, &[])
+        .await
+        .expect("listed")
+        .machines
+        .remove(0);
     world.provider.output(&machine.id).await.expect("read");
     let properties = Arc::new([("size".to_owned(), "2GiB".into())].into_iter().collect());
     for _ in 0..2 {
         // A repeated request must not fail, although EC2 refuses a second change for hours.
-        done(&world, Action::ChangeVolume { volume: volume.clone(), properties: Arc::clone(&properties) }).await;
+        done(
+            &world,
+            Action::ChangeVolume {
+                volume: volume.clone(),
+                properties: Arc::clone(&properties),
+            },
+        )
+        .await;
     }
-    world.provider.remove_volume(&world.uid, &volume).await.expect("removed");
+    world
+        .provider
+        .remove_volume(&world.uid, &volume)
+        .await
+        .expect("removed");
     // Managers reserve the members' IPs. The operator deletes the reservations with the subnet.
     by_hand(&format!(
         "subnet = ec2.describe_subnets(Filters=[{{'Name': 'tag:kit:cluster', 'Values': ['{}']}}])['Subnets'][0]['SubnetId']
@@ -261,48 +462,111 @@ ec2.create_subnet_cidr_reservation(SubnetId=subnet, Cidr='{}/32', ReservationTyp
         world.ip(9)
     ));
     for (address, _) in adoptions.iter().rev() {
-        world.provider.remove_resource(&world.uid, address).await.expect("removed");
+        world
+            .provider
+            .remove_resource(&world.uid, address)
+            .await
+            .expect("removed");
     }
-    world.provider.snapshots_of(&world.uid, &"a.m1".into()).await.expect("listed");
+    world
+        .provider
+        .snapshots_of(&world.uid, &"a.m1".into())
+        .await
+        .expect("listed");
     assert_eq!(denied(), [""; 0]);
-    world.provider.release_cluster(&world.cluster, &world.uid).await.expect("released");
+    world
+        .provider
+        .release_cluster(&world.cluster, &world.uid)
+        .await
+        .expect("released");
     drop(limit);
     let mut asked = asked_for();
-    assert!(asked.remove("secretsmanager:DeleteSecret"), "denied without secrets, and ignored");
+    assert!(
+        asked.remove("secretsmanager:DeleteSecret"),
+        "denied without secrets, and ignored"
+    );
     let _limit = Limit::to(&operator_policy(&adopted, adopted.network().iter()));
-    adopted.provider.remove_resource(&adopted.uid, &"net.vpc".into()).await.expect("released");
+    adopted
+        .provider
+        .remove_resource(&adopted.uid, &"net.vpc".into())
+        .await
+        .expect("released");
     assert_eq!(&asked | &asked_for(), allowed(&policy));
     let statements = policy["Statement"].as_array().expect("statements").iter();
-    // Elastic IPs belong to the account and have no tags of the cluster: only those in the file can be associated.
-    let gives = |statement: &&Value| statement["Action"].to_string().contains("ec2:AssociateAddress");
-    let unmarked: Vec<_> =
-        statements.clone().filter(gives).filter(|statement| statement["Condition"].is_null()).collect();
+    // Elastic IPs belong to the account and have no tags of the cluster: only those in the file can
+    // be associated.
+    let gives = |statement: &&Value| {
+        statement["Action"]
+            .to_string()
+            .contains("ec2:AssociateAddress")
+    };
+    let unmarked: Vec<_> = statements
+        .clone()
+        .filter(gives)
+        .filter(|statement| statement["Condition"].is_null())
+        .collect();
     assert_eq!(unmarked.len(), 1);
-    assert_eq!(unmarked[0]["Resource"], serde_json::json!([format!("arn:aws:ec2:*:*:elastic-ip/{elastic_ip}")]));
+    assert_eq!(
+        unmarked[0]["Resource"],
+        serde_json::json!([format!("arn:aws:ec2:*:*:elastic-ip/{elastic_ip}")])
+    );
     // Ownership tags of machines, volumes and other clusters' resources cannot be removed.
-    for statement in statements.filter(|statement| statement["Action"].to_string().contains("ec2:DeleteTags")) {
+    for statement in
+        statements.filter(|statement| statement["Action"].to_string().contains("ec2:DeleteTags"))
+    {
         let of = statement["Resource"].as_array().expect("resource types");
-        let kind = |arn: &Value| arn.as_str().and_then(|arn| arn.rsplit(':').next().map(str::to_owned));
+        let kind = |arn: &Value| {
+            arn.as_str()
+                .and_then(|arn| arn.rsplit(':').next().map(str::to_owned))
+        };
         let kinds: Vec<_> = of.iter().filter_map(kind).collect();
-        assert_eq!(kinds, ["internet-gateway/*", "subnet/*", "vpc/*", "natgateway/*"]);
-        assert_eq!(statement["Condition"]["StringEquals"]["aws:ResourceTag/kit:cluster"], world.cluster.as_str());
+        assert_eq!(
+            kinds,
+            ["internet-gateway/*", "subnet/*", "vpc/*", "natgateway/*"]
+        );
+        assert_eq!(
+            statement["Condition"]["StringEquals"]["aws:ResourceTag/kit:cluster"],
+            world.cluster.as_str()
+        );
     }
 }
 
 #[tokio::test]
 async fn importer_policy_matches_calls() {
     let _turn = TURN.lock().await;
-    let Some(world) = world::empty_world() else { return };
+    let Some(world) = world::empty_world() else {
+        return;
+    };
     let [vpc, lan, way] = world::network_by_hand(&world);
     let volume = world::volume_by_hand(&lan, 1);
-    world.provider.claim_cluster(&world.cluster, world.uid.clone()).await.expect("claimed");
+    world
+        .provider
+        .claim_cluster(&world.cluster, world.uid.clone())
+        .await
+        .expect("claimed");
     let names = ["net.vpc", "net.lan", "net.gateway", "a.m1"];
-    let adoptions: Adoptions = names.map(Address::from).into_iter().zip([vpc, lan, way, volume]).collect();
+    let adoptions: Adoptions = names
+        .map(Address::from)
+        .into_iter()
+        .zip([vpc, lan, way, volume])
+        .collect();
     let policy = of_importer(&spec(&world), &Vec::from_iter(adoptions.clone())).expect("a policy");
     let limit = Limit::to(&policy);
-    provider_of(&world.cluster).cluster_claim(&world.cluster).await.expect("asked").expect("there");
-    world.provider.check_adoptions(None, &spec(&world), &adoptions).await.expect("they match");
-    world.provider.adopt(&world.uid, &spec(&world), &adoptions).await.expect("adopted");
+    provider_of(&world.cluster)
+        .cluster_claim(&world.cluster)
+        .await
+        .expect("asked")
+        .expect("there");
+    world
+        .provider
+        .check_adoptions(None, &spec(&world), &adoptions)
+        .await
+        .expect("they match");
+    world
+        .provider
+        .adopt(&world.uid, &spec(&world), &adoptions)
+        .await
+        .expect("adopted");
     let calls = asked_for();
     let machine = by_hand(&format!(
         "i = ec2.run_instances(ImageId='{}', InstanceType='t3.small', MinCount=1, MaxCount=1, SubnetId='{}', \
@@ -319,19 +583,37 @@ async fn importer_policy_matches_calls() {
         .check_adoptions(Some(&world.uid), &spec(&world), &one)
         .await
         .expect_err("the security group is missing");
-    assert!(why.message.contains("net.firewall does not exist yet"), "{why:?}");
-    by_hand(&format!("ec2.terminate_instances(InstanceIds=['{}'])", machine[0]));
+    assert!(
+        why.message.contains("net.firewall does not exist yet"),
+        "{why:?}"
+    );
+    by_hand(&format!(
+        "ec2.terminate_instances(InstanceIds=['{}'])",
+        machine[0]
+    ));
     assert_eq!(&calls | &asked_for(), allowed(&policy));
     drop(limit);
     let ownership = policy["Statement"].as_array().expect("statements").iter();
-    let ownership =
-        ownership.filter(|statement| statement["Action"] == "ec2:CreateTags").map(|ownership| &ownership["Resource"]);
+    let ownership = ownership
+        .filter(|statement| statement["Action"] == "ec2:CreateTags")
+        .map(|ownership| &ownership["Resource"]);
     let ids = adoptions.values().map(String::as_str);
-    assert!(ownership.flat_map(|arns| arns.as_array().expect("ARNs")).zip(ids).all(|(arn, id)| {
-        arn.as_str().is_some_and(|arn| arn.starts_with("arn:aws:ec2:us-east-1:") && arn.ends_with(id))
-    }));
+    assert!(
+        ownership
+            .flat_map(|arns| arns.as_array().expect("ARNs"))
+            .zip(ids)
+            .all(|(arn, id)| {
+                arn.as_str().is_some_and(|arn| {
+                    arn.starts_with("arn:aws:ec2:us-east-1:") && arn.ends_with(id)
+                })
+            })
+    );
     let machine = [("b.m1".into(), machine[0].clone())];
     let why = of_importer(&spec(&world), &machine).expect_err("the volume needs a permission, too");
     assert!(why.contains("b.m1=vol-"), "{why}");
-    world.provider.release_cluster(&world.cluster, &world.uid).await.expect("released");
+    world
+        .provider
+        .release_cluster(&world.cluster, &world.uid)
+        .await
+        .expect("released");
 }

@@ -1,8 +1,13 @@
-//! Tests of the user data script in real shells, with curl, GNU wget and busybox wget, against a server on loopback. The script's
-//! directories are replaced by temporary ones.
+//! Tests of the user data script in real shells, with curl, GNU wget and busybox wget, against a
+//! server on loopback. The script's directories are replaced by temporary ones.
 //!
 //! Combinations that this machine does not have are skipped, or fail with `KIT_LAB_REQUIRED`.
-#![allow(clippy::disallowed_methods, clippy::disallowed_types, clippy::unwrap_used, clippy::expect_used)]
+#![allow(
+    clippy::disallowed_methods,
+    clippy::disallowed_types,
+    clippy::unwrap_used,
+    clippy::expect_used
+)]
 #![allow(clippy::print_stdout, clippy::print_stderr)]
 
 use std::fs;
@@ -20,8 +25,7 @@ use kit_graph::{Properties, Script, Value, sha256_hex};
 use kit_model::{BootDocument, Generation};
 
 /// Fake `kitc` that records its arguments and exits with a given status.
-const KITC: &str =
-    "#!/bin/sh\necho \"$0 $*\" >>\"${0%/*}/../ran\"\nexit $(cat \"${0%/*}/../status\" 2>/dev/null || echo 0)\n";
+const KITC: &str = "#!/bin/sh\necho \"$0 $*\" >>\"${0%/*}/../ran\"\nexit $(cat \"${0%/*}/../status\" 2>/dev/null || echo 0)\n";
 
 /// Number of download attempts in these tests, with pauses of 1 and 2 s.
 const TRIES: usize = 3;
@@ -33,7 +37,9 @@ fn document() -> BootDocument {
         generation: Generation(0),
         revision: "sha256:1".into(),
         manager: true,
-        manager_ips: (1..=7).map(|last| [172, 31, 16, 100 + last].into()).collect(),
+        manager_ips: (1..=7)
+            .map(|last| [172, 31, 16, 100 + last].into())
+            .collect(),
         seed: true,
         has_volume: true,
         new_node: false,
@@ -47,7 +53,9 @@ fn document() -> BootDocument {
 }
 
 fn sha256(bytes: &str) -> String {
-    sha256_hex(bytes.as_bytes()).trim_start_matches("sha256:").to_owned()
+    sha256_hex(bytes.as_bytes())
+        .trim_start_matches("sha256:")
+        .to_owned()
 }
 
 /// Response of the server to one request.
@@ -74,7 +82,10 @@ struct Server {
 impl Server {
     fn answering(answers: Vec<Answer>) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let url = format!("http://{}/kitc?key=it's-a-secret", listener.local_addr().unwrap());
+        let url = format!(
+            "http://{}/kitc?key=it's-a-secret",
+            listener.local_addr().unwrap()
+        );
         let requests = Arc::new(Mutex::new(0));
         let count = Arc::clone(&requests);
         thread::spawn(move || {
@@ -105,13 +116,18 @@ fn respond(mut stream: TcpStream, answer: &Answer) {
             Ok(read) => request.extend_from_slice(&piece[..read]),
         }
     }
-    let head = |bytes: usize| format!("HTTP/1.1 200 OK\r\nContent-Length: {bytes}\r\nConnection: close\r\n\r\n");
+    let head = |bytes: usize| {
+        format!("HTTP/1.1 200 OK\r\nContent-Length: {bytes}\r\nConnection: close\r\n\r\n")
+    };
     // The client may have closed the connection.
     let _ = match answer {
         Answer::Whole(text) => write!(stream, "{}{text}", head(text.len())),
         Answer::Torn(text) => write!(stream, "{}{}", head(text.len()), &text[..text.len() / 2]),
         Answer::Status(status) => {
-            write!(stream, "HTTP/1.1 {status}\r\nContent-Length: 4\r\nConnection: close\r\n\r\noops")
+            write!(
+                stream,
+                "HTTP/1.1 {status}\r\nContent-Length: 4\r\nConnection: close\r\n\r\noops"
+            )
         }
         Answer::Slow => {
             let mut written = write!(stream, "{}", head(1 << 20));
@@ -160,13 +176,20 @@ impl Machine {
         for directory in ["tools", "bin", "kit", "each-boot"] {
             fs::create_dir(root.path().join(directory)).unwrap();
         }
-        let machine =
-            Self { root, shell: shell.to_vec(), fetch_seconds: 120, all_seconds: 3600, fetch_blocks: 1 << 20 };
+        let machine = Self {
+            root,
+            shell: shell.to_vec(),
+            fetch_seconds: 120,
+            all_seconds: 3600,
+            fetch_blocks: 1 << 20,
+        };
         for tool in TOOLS {
             machine.add(tool);
         }
         match fetch {
-            "busybox wget" => symlink(path_of("busybox").unwrap(), machine.path("tools/wget")).unwrap(),
+            "busybox wget" => {
+                symlink(path_of("busybox").unwrap(), machine.path("tools/wget")).unwrap()
+            }
             "" => {}
             other => machine.add(other),
         }
@@ -207,12 +230,27 @@ impl Machine {
             ("/etc/sudoers.d", root.to_string()),
             ("/etc/ssh", root.to_string()),
             ("/usr/local/bin /opt/bin", format!("{root}/bin")),
-            ("/var/lib/cloud/scripts/per-boot", format!("{root}/each-boot")),
-            ("/etc/systemd/system/multi-user.target.wants", format!("{root}/units")),
+            (
+                "/var/lib/cloud/scripts/per-boot",
+                format!("{root}/each-boot"),
+            ),
+            (
+                "/etc/systemd/system/multi-user.target.wants",
+                format!("{root}/units"),
+            ),
             ("KIT_TRIES=12", format!("KIT_TRIES={TRIES}")),
-            ("KIT_FETCH_SECONDS=300", format!("KIT_FETCH_SECONDS={}", self.fetch_seconds)),
-            ("KIT_ALL_SECONDS=480", format!("KIT_ALL_SECONDS={}", self.all_seconds)),
-            ("KIT_FETCH_BLOCKS=1048576", format!("KIT_FETCH_BLOCKS={}", self.fetch_blocks)),
+            (
+                "KIT_FETCH_SECONDS=300",
+                format!("KIT_FETCH_SECONDS={}", self.fetch_seconds),
+            ),
+            (
+                "KIT_ALL_SECONDS=480",
+                format!("KIT_ALL_SECONDS={}", self.all_seconds),
+            ),
+            (
+                "KIT_FETCH_BLOCKS=1048576",
+                format!("KIT_FETCH_BLOCKS={}", self.fetch_blocks),
+            ),
         ];
         let script = replaced.iter().fold(script, |script, (from, to)| {
             assert!(script.contains(from), "{from}");
@@ -227,7 +265,11 @@ impl Machine {
     fn run(&self, file: &Path) -> Output {
         let (shell, words) = self.shell.split_first().unwrap();
         let mut command = Command::new(shell);
-        command.args(words).arg(file).env_clear().env("PATH", "/usr/bin:/bin");
+        command
+            .args(words)
+            .arg(file)
+            .env_clear()
+            .env("PATH", "/usr/bin:/bin");
         command.output().unwrap()
     }
 
@@ -243,14 +285,24 @@ impl Machine {
     /// Asserts that the boot failed with this message and left no partial download.
     fn assert_refused(&self, output: &Output, words: &str) {
         let text = text_of(output);
-        assert!(!output.status.success() && text.contains(words), "{words}: {text}");
-        assert!(!self.path("ran").exists() && !self.path("bin/kitc.part").exists(), "{text}");
+        assert!(
+            !output.status.success() && text.contains(words),
+            "{words}: {text}"
+        );
+        assert!(
+            !self.path("ran").exists() && !self.path("bin/kitc.part").exists(),
+            "{text}"
+        );
         assert!(!text.contains("a-secret"), "{text}");
     }
 }
 
 fn text_of(output: &Output) -> String {
-    format!("{}{}", String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr))
+    format!(
+        "{}{}",
+        String::from_utf8_lossy(&output.stdout),
+        String::from_utf8_lossy(&output.stderr)
+    )
 }
 
 fn path_of(program: &str) -> Option<PathBuf> {
@@ -263,19 +315,35 @@ fn path_of(program: &str) -> Option<PathBuf> {
 /// Returns a machine for each combination of shell and download program.
 fn machines() -> Vec<Machine> {
     let mut found = Vec::new();
-    for shell in [&["dash"][..], &["bash", "--posix"], &["bash"], &["busybox", "sh"]] {
+    for shell in [
+        &["dash"][..],
+        &["bash", "--posix"],
+        &["bash"],
+        &["busybox", "sh"],
+    ] {
         for fetch in ["curl", "wget", "busybox wget"] {
             let needed = [shell[0], fetch.split(' ').next().unwrap()];
-            match needed.into_iter().find(|program| path_of(program).is_none()) {
+            match needed
+                .into_iter()
+                .find(|program| path_of(program).is_none())
+            {
                 Some(lacking) => {
-                    assert!(std::env::var_os("KIT_LAB_REQUIRED").is_none(), "{lacking} is not on this machine");
-                    eprintln!("NOT TESTED: {shell:?} with {fetch}: {lacking} is not on this machine");
+                    assert!(
+                        std::env::var_os("KIT_LAB_REQUIRED").is_none(),
+                        "{lacking} is not on this machine"
+                    );
+                    eprintln!(
+                        "NOT TESTED: {shell:?} with {fetch}: {lacking} is not on this machine"
+                    );
                 }
                 None => found.push(Machine::with(shell, fetch)),
             }
         }
     }
-    assert!(!found.is_empty(), "no shell is on this machine: nothing would be tested");
+    assert!(
+        !found.is_empty(),
+        "no shell is on this machine: nothing would be tested"
+    );
     found
 }
 
@@ -314,37 +382,78 @@ fn machine_without_kitc_downloads_it() {
         machine.assert_booted(&machine.boot(&data), KITC);
         assert_eq!(server.requests(), 1);
         let document = fs::read(machine.path("kit/boot.json")).unwrap();
-        assert_eq!(serde_json::from_slice::<BootDocument>(&document).unwrap(), boot);
-        assert_eq!(fs::read_to_string(machine.path("kit/revision.json")).unwrap(), format!("{revision}\n"));
-        for (name, mode) in [("kit/boot.json", 0o600), ("kit/revision.json", 0o600), ("bin/kitc", 0o755)] {
-            assert_eq!(fs::metadata(machine.path(name)).unwrap().permissions().mode() & 0o777, mode, "{name}");
+        assert_eq!(
+            serde_json::from_slice::<BootDocument>(&document).unwrap(),
+            boot
+        );
+        assert_eq!(
+            fs::read_to_string(machine.path("kit/revision.json")).unwrap(),
+            format!("{revision}\n")
+        );
+        for (name, mode) in [
+            ("kit/boot.json", 0o600),
+            ("kit/revision.json", 0o600),
+            ("bin/kitc", 0o755),
+        ] {
+            assert_eq!(
+                fs::metadata(machine.path(name))
+                    .unwrap()
+                    .permissions()
+                    .mode()
+                    & 0o777,
+                mode,
+                "{name}"
+            );
         }
         // A second run downloads nothing.
         assert!(machine.boot(&data).status.success());
         assert_eq!(server.requests(), 1);
     });
-    let words = |process: fs::DirEntry| fs::read_to_string(process.path().join("cmdline")).unwrap_or_default();
+    let words = |process: fs::DirEntry| {
+        fs::read_to_string(process.path().join("cmdline")).unwrap_or_default()
+    };
     let argument = format!("\0{seconds}\0");
-    let left = fs::read_dir("/proc").unwrap().flatten().map(words).find(|words| words.ends_with(&argument));
+    let left = fs::read_dir("/proc")
+        .unwrap()
+        .flatten()
+        .map(words)
+        .find(|words| words.ends_with(&argument));
     assert_eq!(left, None, "a process is still running");
 }
 
-/// cloud-init runs user data once, and records that before it begins. A power cut may come at any moment.
+/// cloud-init runs user data once, and records that before it begins. A power cut may come at any
+/// moment.
 #[test]
 fn interrupted_boot_is_repeated_at_the_next_start() {
     on_each(machines(), |machine| {
-        let server =
-            Server::answering(vec![Answer::Nothing, Answer::Nothing, Answer::Nothing, Answer::Whole(KITC.to_owned())]);
+        let server = Server::answering(vec![
+            Answer::Nothing,
+            Answer::Nothing,
+            Answer::Nothing,
+            Answer::Whole(KITC.to_owned()),
+        ]);
         let (boot, program) = (document(), program(&server));
-        let data = UserData { boot: &boot, managers: &[], program: Some(&program), setup: None, revision: None };
+        let data = UserData {
+            boot: &boot,
+            managers: &[],
+            program: Some(&program),
+            setup: None,
+            revision: None,
+        };
         machine.assert_refused(&machine.boot(&data), "boot failed");
         // A power cut empties files that were written shortly before.
         fs::write(machine.path("kit/boot.json"), "").unwrap();
         let each_boot = machine.path("each-boot/kit");
-        assert_eq!(fs::metadata(&each_boot).unwrap().permissions().mode() & 0o777, 0o700);
+        assert_eq!(
+            fs::metadata(&each_boot).unwrap().permissions().mode() & 0o777,
+            0o700
+        );
         machine.assert_booted(&machine.run(&each_boot), KITC);
         let document = fs::read(machine.path("kit/boot.json")).unwrap();
-        assert_eq!(serde_json::from_slice::<BootDocument>(&document).unwrap(), boot);
+        assert_eq!(
+            serde_json::from_slice::<BootDocument>(&document).unwrap(),
+            boot
+        );
 
         // From then on the service runs it, and replaces a damaged kitc.
         fs::create_dir(machine.path("units")).unwrap();
@@ -362,22 +471,36 @@ fn first_machine_shows_its_login_and_waits_for_kitc() {
     on_each(machines(), |machine| {
         let sudoers = "# User rules for admin\nadmin ALL=(ALL) NOPASSWD:ALL\n";
         fs::write(machine.path("90-cloud-init-users"), sudoers).unwrap();
-        fs::write(machine.path("ssh_host_ed25519_key.pub"), "ssh-ed25519 AAAA root@ip\n").unwrap();
+        fs::write(
+            machine.path("ssh_host_ed25519_key.pub"),
+            "ssh-ed25519 AAAA root@ip\n",
+        )
+        .unwrap();
         let console = || fs::read_to_string(machine.path("console")).unwrap_or_default();
-        let data = UserData { boot: &document(), managers: &[], program: None, setup: None, revision: None };
+        let data = UserData {
+            boot: &document(),
+            managers: &[],
+            program: None,
+            setup: None,
+            revision: None,
+        };
         thread::scope(|scope| {
             let booting = scope.spawn(|| machine.boot(&data));
             while !console().contains("waiting") && !booting.is_finished() {
                 thread::sleep(Duration::from_millis(20));
             }
-            // Another process writes it: a file that this one holds open while a test forks cannot run.
+            // Another process writes it: a file that this one holds open while a test forks cannot
+            // run.
             fs::write(machine.path("sent"), KITC).unwrap();
             let install = "cp sent part && chmod 755 part && mv part bin/kitc";
-            Command::new("sh").args(["-c", install]).current_dir(machine.root.path()).status().unwrap();
+            Command::new("sh")
+                .args(["-c", install])
+                .current_dir(machine.root.path())
+                .status()
+                .unwrap();
             machine.assert_booted(&booting.join().unwrap(), KITC);
         });
-        let expected =
-            "\nkit: user admin\n\nkit: host key ssh-ed25519 AAAA root@ip\n\nkit: waiting for kitc over SSH\n";
+        let expected = "\nkit: user admin\n\nkit: host key ssh-ed25519 AAAA root@ip\n\nkit: waiting for kitc over SSH\n";
         assert_eq!(console(), expected);
     });
 }
@@ -387,8 +510,17 @@ fn kitc_of_the_image_runs_if_no_other_is_set() {
     on_each(machines(), |machine| {
         let server = Server::answering(vec![Answer::Whole(KITC.to_owned())]);
         let (boot, program) = (document(), program(&server));
-        let none = UserData { boot: &boot, managers: &[], program: None, setup: None, revision: None };
-        let named = UserData { program: Some(&program), ..none };
+        let none = UserData {
+            boot: &boot,
+            managers: &[],
+            program: None,
+            setup: None,
+            revision: None,
+        };
+        let named = UserData {
+            program: Some(&program),
+            ..none
+        };
         // Replaced, because its hash differs from the configured one.
         machine.image_has_kitc("#!/bin/sh\nexit 7\n");
         machine.assert_booted(&machine.boot(&named), KITC);
@@ -402,18 +534,35 @@ fn kitc_of_the_image_runs_if_no_other_is_set() {
 fn kitc_comes_from_a_manager_if_one_has_it() {
     on_each(machines(), |machine| {
         let whole = || Server::answering(vec![Answer::Whole(KITC.to_owned())]);
-        let (without, manager, fallback) = (Server::answering(vec![Answer::Status("404 Not Found")]), whole(), whole());
-        let url = |server: &Server| format!("{}/{}", server.url.split('?').next().unwrap(), sha256(KITC));
+        let (without, manager, fallback) = (
+            Server::answering(vec![Answer::Status("404 Not Found")]),
+            whole(),
+            whole(),
+        );
+        let url =
+            |server: &Server| format!("{}/{}", server.url.split('?').next().unwrap(), sha256(KITC));
         let managers = [url(&without), url(&manager)];
         let (boot, program) = (document(), program(&fallback));
-        let data = UserData { boot: &boot, managers: &managers, program: Some(&program), setup: None, revision: None };
+        let data = UserData {
+            boot: &boot,
+            managers: &managers,
+            program: Some(&program),
+            setup: None,
+            revision: None,
+        };
         machine.assert_booted(&machine.boot(&data), KITC);
         assert_eq!((manager.requests(), fallback.requests()), (1, 0));
         for name in ["ran", "bin/kitc"] {
             fs::remove_file(machine.path(name)).unwrap();
         }
         // After the loss of all managers, the URL is left.
-        machine.assert_booted(&machine.boot(&UserData { managers: &managers[..1], ..data }), KITC);
+        machine.assert_booted(
+            &machine.boot(&UserData {
+                managers: &managers[..1],
+                ..data
+            }),
+            KITC,
+        );
         assert_eq!(fallback.requests(), 1);
     });
 }
@@ -424,11 +573,21 @@ fn upgraded_kitc_stays_after_a_restart() {
     on_each(machines(), |machine| {
         let server = Server::answering(vec![Answer::Whole(KITC.to_owned())]);
         let (boot, program) = (document(), program(&server));
-        let data = UserData { boot: &boot, managers: &[], program: Some(&program), setup: None, revision: None };
+        let data = UserData {
+            boot: &boot,
+            managers: &[],
+            program: Some(&program),
+            setup: None,
+            revision: None,
+        };
         machine.assert_booted(&machine.boot(&data), KITC);
         let newer = format!("{KITC}# newer\n");
         fs::write(machine.path("bin/kitc"), &newer).unwrap();
-        fs::write(machine.path("kit/kitc.sha256"), format!("{}\n", sha256(&newer))).unwrap();
+        fs::write(
+            machine.path("kit/kitc.sha256"),
+            format!("{}\n", sha256(&newer)),
+        )
+        .unwrap();
         fs::remove_file(machine.path("ran")).unwrap();
         machine.assert_booted(&machine.run(&machine.path("kit/start")), &newer);
         assert_eq!(server.requests(), 1);
@@ -442,7 +601,10 @@ fn failed_downloads_are_retried_and_reported() {
     let hash = format!("expected SHA-256 {}", sha256(KITC));
     let table: Vec<(Answer, &str)> = vec![
         (other, &hash),
-        (Answer::Torn(KITC.to_owned()), "cannot fetch kitc from http://127.0.0.1"),
+        (
+            Answer::Torn(KITC.to_owned()),
+            "cannot fetch kitc from http://127.0.0.1",
+        ),
         (Answer::Status("404 Not Found"), "404"),
         (Answer::Status("500 Internal Server Error"), "500"),
         (Answer::Nothing, "cannot fetch kitc from http://127.0.0.1"),
@@ -452,7 +614,13 @@ fn failed_downloads_are_retried_and_reported() {
             // One failure, then success.
             let server = Server::answering(vec![answer.clone(), whole.clone()]);
             let (boot, named) = (document(), program(&server));
-            let data = UserData { boot: &boot, managers: &[], program: Some(&named), setup: None, revision: None };
+            let data = UserData {
+                boot: &boot,
+                managers: &[],
+                program: Some(&named),
+                setup: None,
+                revision: None,
+            };
             let output = machine.boot(&data);
             machine.assert_booted(&output, KITC);
             assert!(
@@ -466,11 +634,25 @@ fn failed_downloads_are_retried_and_reported() {
             // Permanent failure.
             let server = Server::answering(vec![answer.clone()]);
             let named = program(&server);
-            let output = machine.boot(&UserData { program: Some(&named), ..data });
-            machine.assert_refused(&output, "boot failed: cannot fetch kitc from http://127.0.0.1");
-            assert!(text_of(&output).contains("try 3 of 3"), "{}", text_of(&output));
+            let output = machine.boot(&UserData {
+                program: Some(&named),
+                ..data
+            });
+            machine.assert_refused(
+                &output,
+                "boot failed: cannot fetch kitc from http://127.0.0.1",
+            );
+            assert!(
+                text_of(&output).contains("try 3 of 3"),
+                "{}",
+                text_of(&output)
+            );
             // Some programs retry closed connections themselves.
-            assert!(server.requests() >= TRIES && server.requests() <= 2 * TRIES, "{}", server.requests());
+            assert!(
+                server.requests() >= TRIES && server.requests() <= 2 * TRIES,
+                "{}",
+                server.requests()
+            );
         }
     });
 }
@@ -484,7 +666,13 @@ fn slow_download_is_aborted() {
     on_each(all, |machine| {
         let server = Server::answering(vec![Answer::Slow]);
         let (boot, program) = (document(), program(&server));
-        let data = UserData { boot: &boot, managers: &[], program: Some(&program), setup: None, revision: None };
+        let data = UserData {
+            boot: &boot,
+            managers: &[],
+            program: Some(&program),
+            setup: None,
+            revision: None,
+        };
         machine.assert_refused(&machine.boot(&data), "boot failed");
         assert_eq!(server.requests(), TRIES);
     });
@@ -500,7 +688,13 @@ fn all_downloads_have_a_common_time_limit() {
         on_each(all, |machine| {
             let server = Server::answering(vec![Answer::Slow]);
             let (boot, program) = (document(), program(&server));
-            let data = UserData { boot: &boot, managers: &[], program: Some(&program), setup: None, revision: None };
+            let data = UserData {
+                boot: &boot,
+                managers: &[],
+                program: Some(&program),
+                setup: None,
+                revision: None,
+            };
             machine.assert_refused(&machine.boot(&data), "boot failed");
             assert_eq!(server.requests(), 1);
         });
@@ -520,8 +714,17 @@ fn too_large_download_is_aborted() {
     on_each(all, |machine| {
         let large = format!("{KITC}{}", "#".repeat(1 << 20));
         let server = Server::answering(vec![Answer::Whole(large.clone())]);
-        let (boot, program) = (document(), Program::new(&server.url, &sha256(&large)).unwrap());
-        let data = UserData { boot: &boot, managers: &[], program: Some(&program), setup: None, revision: None };
+        let (boot, program) = (
+            document(),
+            Program::new(&server.url, &sha256(&large)).unwrap(),
+        );
+        let data = UserData {
+            boot: &boot,
+            managers: &[],
+            program: Some(&program),
+            setup: None,
+            revision: None,
+        };
         machine.assert_refused(&machine.boot(&data), "the file is too large");
     });
 }
@@ -532,7 +735,13 @@ fn brackets_in_the_url_are_not_a_pattern() {
         let server = Server::answering(vec![Answer::Whole(KITC.to_owned())]);
         let url = server.url.replace("/kitc?", "/[1-2]/{a,b}/kitc?");
         let (boot, program) = (document(), Program::new(&url, &sha256(KITC)).unwrap());
-        let data = UserData { boot: &boot, managers: &[], program: Some(&program), setup: None, revision: None };
+        let data = UserData {
+            boot: &boot,
+            managers: &[],
+            program: Some(&program),
+            setup: None,
+            revision: None,
+        };
         machine.assert_booted(&machine.boot(&data), KITC);
         assert_eq!(server.requests(), 1);
     });
@@ -543,7 +752,13 @@ fn missing_programs_are_reported() {
     let none = Machine::with(&["dash"], "");
     let server = Server::answering(vec![Answer::Whole(KITC.to_owned())]);
     let (boot, program) = (document(), program(&server));
-    let data = UserData { boot: &boot, managers: &[], program: Some(&program), setup: None, revision: None };
+    let data = UserData {
+        boot: &boot,
+        managers: &[],
+        program: Some(&program),
+        setup: None,
+        revision: None,
+    };
     none.assert_refused(&none.boot(&data), "neither curl nor wget");
     let machine = Machine::with(&["dash"], "curl");
     machine.remove("sha256sum");
@@ -558,8 +773,18 @@ fn failed_boot_is_reported() {
         let (boot, none) = (document(), None);
         machine.image_has_kitc(KITC);
         fs::write(machine.path("status"), "3").unwrap();
-        let output = machine.boot(&UserData { boot: &boot, managers: &[], program: none, setup: None, revision: None });
-        assert!(!output.status.success() && text_of(&output).contains("boot failed"), "{}", text_of(&output));
+        let output = machine.boot(&UserData {
+            boot: &boot,
+            managers: &[],
+            program: none,
+            setup: None,
+            revision: None,
+        });
+        assert!(
+            !output.status.success() && text_of(&output).contains("boot failed"),
+            "{}",
+            text_of(&output)
+        );
     });
 }
 
@@ -569,11 +794,23 @@ fn setup_script_arrives_unchanged() {
         let boot = document();
         machine.image_has_kitc(KITC);
         // Contains the delimiter of the heredoc.
-        let setup = Script { text: "echo 'it'\"s $1\"\nKIT\n".to_owned(), variables: Properties::new() };
-        let data = UserData { boot: &boot, managers: &[], program: None, setup: Some(&setup), revision: None };
+        let setup = Script {
+            text: "echo 'it'\"s $1\"\nKIT\n".to_owned(),
+            variables: Properties::new(),
+        };
+        let data = UserData {
+            boot: &boot,
+            managers: &[],
+            program: None,
+            setup: Some(&setup),
+            revision: None,
+        };
         machine.assert_booted(&machine.boot(&data), KITC);
         let written = fs::read(machine.path("kit/setup.json")).unwrap();
-        assert_eq!(serde_json::from_slice::<Value>(&written).unwrap(), Value::Script(Box::new(setup)));
+        assert_eq!(
+            serde_json::from_slice::<Value>(&written).unwrap(),
+            Value::Script(Box::new(setup))
+        );
     });
 }
 
@@ -583,21 +820,53 @@ fn large_files_are_compressed_or_refused() {
         let boot = document();
         machine.image_has_kitc(KITC);
         let revision = "a graph is mostly names, ".repeat(2000);
-        let data =
-            UserData { boot: &boot, managers: &[], program: None, setup: None, revision: Some(revision.as_bytes()) };
-        assert_eq!(data.render().unwrap(), data.render().unwrap(), "deterministic");
+        let data = UserData {
+            boot: &boot,
+            managers: &[],
+            program: None,
+            setup: None,
+            revision: Some(revision.as_bytes()),
+        };
+        assert_eq!(
+            data.render().unwrap(),
+            data.render().unwrap(),
+            "deterministic"
+        );
         machine.assert_booted(&machine.boot(&data), KITC);
-        assert_eq!(fs::read_to_string(machine.path("kit/revision.json")).unwrap(), revision);
+        assert_eq!(
+            fs::read_to_string(machine.path("kit/revision.json")).unwrap(),
+            revision
+        );
         let document = fs::read(machine.path("kit/boot.json")).unwrap();
-        assert_eq!(serde_json::from_slice::<BootDocument>(&document).unwrap(), boot);
+        assert_eq!(
+            serde_json::from_slice::<BootDocument>(&document).unwrap(),
+            boot
+        );
         // Hashes cannot be compressed.
-        let noise: String = (0..2000_u32).map(|number| sha256_hex(&number.to_le_bytes())).collect();
-        let why = UserData { revision: Some(noise.as_bytes()), ..data }.render().unwrap_err();
-        assert!(why.contains("the maximum is 16384; boot.json: ") && why.contains("142000 uncompressed"), "{why}");
+        let noise: String = (0..2000_u32)
+            .map(|number| sha256_hex(&number.to_le_bytes()))
+            .collect();
+        let why = UserData {
+            revision: Some(noise.as_bytes()),
+            ..data
+        }
+        .render()
+        .unwrap_err();
+        assert!(
+            why.contains("the maximum is 16384; boot.json: ")
+                && why.contains("142000 uncompressed"),
+            "{why}"
+        );
         // Binary data arrives unchanged.
         let bytes: Vec<u8> = (0..=255).collect();
         fs::remove_file(machine.path("ran")).unwrap();
-        machine.assert_booted(&machine.boot(&UserData { revision: Some(&bytes), ..data }), KITC);
+        machine.assert_booted(
+            &machine.boot(&UserData {
+                revision: Some(&bytes),
+                ..data
+            }),
+            KITC,
+        );
         assert_eq!(fs::read(machine.path("kit/revision.json")).unwrap(), bytes);
     });
 }

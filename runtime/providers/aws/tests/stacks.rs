@@ -10,7 +10,10 @@ fn ask(path: &str, stack: &str, name: &str) -> MetadataAnswer {
     let provider = instance("aws.Provider", &[("region", "us-east-1".into())]);
     let question = MetadataQuery {
         path: path.to_owned(),
-        arguments: vec![("stack".to_owned(), stack.into()), ("name".to_owned(), name.into())],
+        arguments: vec![
+            ("stack".to_owned(), stack.into()),
+            ("name".to_owned(), name.into()),
+        ],
         provider: Some((*provider).clone()),
         cluster: None,
     };
@@ -43,8 +46,14 @@ print(stacks.describe_stack_resources(StackName='{stack}')['StackResources'][0][
         matches!(&kept.value, MetadataValue::Absent(why) if why.contains("NoEcho")),
         "a masked parameter has no value: {kept:?}"
     );
-    for (stack, name, words) in [(stack.as_str(), "Other", "has no output Other"), ("none", "Vpc", "none")] {
+    for (stack, name, words) in [
+        (stack.as_str(), "Other", "has no output Other"),
+        ("none", "Vpc", "none"),
+    ] {
         let answer = ask("stack.output", stack, name);
-        assert!(matches!(&answer.value, MetadataValue::Absent(why) if why.contains(words)), "{answer:?}");
+        assert!(
+            matches!(&answer.value, MetadataValue::Absent(why) if why.contains(words)),
+            "{answer:?}"
+        );
     }
 }

@@ -1,7 +1,8 @@
 //! IP addresses of machines without a fixed one.
 //!
-//! Docker assigns addresses in order, so it could assign that of a member whose machine is being replaced. Kit chooses them instead: from the
-//! end of the subnet, because fixed addresses are usually at its beginning.
+//! Docker assigns addresses in order, so it could assign that of a member whose machine is being
+//! replaced. Kit chooses them instead: from the end of the subnet, because fixed addresses are
+//! usually at its beginning.
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};
@@ -24,7 +25,11 @@ pub(crate) struct IpReservation<'a> {
 
 impl ReservedIps {
     /// Returns a free address of the subnet. None if all are in use.
-    pub(crate) fn choose(&self, subnet: Ipv4Net, taken: &BTreeSet<IpAddr>) -> Option<IpReservation<'_>> {
+    pub(crate) fn choose(
+        &self,
+        subnet: Ipv4Net,
+        taken: &BTreeSet<IpAddr>,
+    ) -> Option<IpReservation<'_>> {
         let mut chosen = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let (first, last) = (u32::from(gateway(subnet)), u32::from(subnet.broadcast()));
         let ip = (first.saturating_add(1)..last)
@@ -38,7 +43,11 @@ impl ReservedIps {
 
 impl Drop for IpReservation<'_> {
     fn drop(&mut self) {
-        self.chosen.0.lock().unwrap_or_else(PoisonError::into_inner).remove(&self.ip);
+        self.chosen
+            .0
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .remove(&self.ip);
     }
 }
 
@@ -59,6 +68,12 @@ mod tests {
         // Not the subnet's own, the gateway's, the one that is taken, or the broadcast.
         assert_eq!(ips, ["10.0.0.6", "10.0.0.4", "10.0.0.3", "10.0.0.2"]);
         choices.pop();
-        assert_eq!(chosen.choose(subnet, &taken).map(|choice| choice.ip.to_string()).as_deref(), Some("10.0.0.2"));
+        assert_eq!(
+            chosen
+                .choose(subnet, &taken)
+                .map(|choice| choice.ip.to_string())
+                .as_deref(),
+            Some("10.0.0.2")
+        );
     }
 }

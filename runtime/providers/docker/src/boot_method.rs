@@ -1,19 +1,21 @@
 //! Boot method of a machine: its image runs the user data, or `kitc` runs as the first process.
 
-use bollard::models::{ContainerCreateBody, HostConfigLogConfig, ImageConfig, RestartPolicy, RestartPolicyNameEnum};
+use bollard::models::{
+    ContainerCreateBody, HostConfigLogConfig, ImageConfig, RestartPolicy, RestartPolicyNameEnum,
+};
 
 use crate::engine::{Engine, EngineError};
 use crate::seed;
 
-/// Time in seconds for a container's processes to end when it is stopped. Its Docker Engine gives its own containers 15
-/// s.
+/// Time in seconds for a container's processes to end when it is stopped. Its Docker Engine gives
+/// its own containers 15 s.
 const STOP_GRACE_S: i64 = 30;
 
 /// Log rotation of a machine's container.
 const LOG_BOUNDS: [(&str, &str); 2] = [("max-size", "10m"), ("max-file", "3")];
 
-/// Label of an image that runs user data itself on boot, like cloud-init, and has a `systemctl`. The first process is
-/// no indication: an init does not necessarily run user data.
+/// Label of an image that runs user data itself on boot, like cloud-init, and has a `systemctl`.
+/// The first process is no indication: an init does not necessarily run user data.
 const USER_DATA: &str = "kit.user-data";
 
 /// Boot method of a machine.
@@ -32,14 +34,25 @@ impl BootMethod {
             return Self::Itself;
         }
         // Without an argument, the entrypoint of `docker:dind` would open the engine on TCP.
-        let entrypoint = config.and_then(|config| config.entrypoint.clone()).unwrap_or_default();
-        Self::Kept(entrypoint.into_iter().chain(["dockerd".to_owned()]).collect())
+        let entrypoint = config
+            .and_then(|config| config.entrypoint.clone())
+            .unwrap_or_default();
+        Self::Kept(
+            entrypoint
+                .into_iter()
+                .chain(["dockerd".to_owned()])
+                .collect(),
+        )
     }
 
     /// Configures a container for this boot method.
     pub(crate) fn arrange(self, body: &mut ContainerCreateBody) {
         let Self::Kept(engine) = self else { return };
-        body.entrypoint = Some([seed::KITC, "boot", "--supervise"].map(str::to_owned).to_vec());
+        body.entrypoint = Some(
+            [seed::KITC, "boot", "--supervise"]
+                .map(str::to_owned)
+                .to_vec(),
+        );
         body.cmd = Some(engine);
         // The image's values are for its own first process.
         body.user = Some("0:0".to_owned());
@@ -49,10 +62,15 @@ impl BootMethod {
             // Docker's init runs first and reaps orphaned processes.
             host.init = Some(true);
             // Restart the machine with its host, and limit its log.
-            host.restart_policy =
-                Some(RestartPolicy { name: Some(RestartPolicyNameEnum::UNLESS_STOPPED), ..RestartPolicy::default() });
+            host.restart_policy = Some(RestartPolicy {
+                name: Some(RestartPolicyNameEnum::UNLESS_STOPPED),
+                ..RestartPolicy::default()
+            });
             let bounds = LOG_BOUNDS.map(|(name, value)| (name.to_owned(), value.to_owned()));
-            host.log_config = Some(HostConfigLogConfig { typ: Some("local".to_owned()), config: Some(bounds.into()) });
+            host.log_config = Some(HostConfigLogConfig {
+                typ: Some("local".to_owned()),
+                config: Some(bounds.into()),
+            });
         }
     }
 }
@@ -60,7 +78,13 @@ impl BootMethod {
 impl Engine {
     /// Returns the boot method of an image, or none if the image does not exist.
     pub(crate) async fn booting(&self, image: &str) -> Result<Option<BootMethod>, EngineError> {
-        match self.connect().await?.inspect_image(image).await.map_err(|error| self.error(error)) {
+        match self
+            .connect()
+            .await?
+            .inspect_image(image)
+            .await
+            .map_err(|error| self.error(error))
+        {
             Ok(image) => Ok(Some(BootMethod::of(image.config.as_ref()))),
             Err(EngineError::Answered(404, _)) => Ok(None),
             Err(error) => Err(error),
@@ -74,14 +98,30 @@ mod tests {
 
     #[test]
     fn image_label_selects_boot_method() {
-        let words = |words: &[&str]| Some(words.iter().map(|word| (*word).to_owned()).collect::<Vec<_>>());
-        let mut config = ImageConfig { entrypoint: words(&["dockerd-entrypoint.sh"]), ..ImageConfig::default() };
-        let kept = BootMethod::Kept(vec!["dockerd-entrypoint.sh".to_owned(), "dockerd".to_owned()]);
+        let words = |words: &[&str]| {
+            Some(
+                words
+                    .iter()
+                    .map(|word| (*word).to_owned())
+                    .collect::<Vec<_>>(),
+            )
+        };
+        let mut config = ImageConfig {
+            entrypoint: words(&["dockerd-entrypoint.sh"]),
+            ..ImageConfig::default()
+        };
+        let kept = BootMethod::Kept(vec![
+            "dockerd-entrypoint.sh".to_owned(),
+            "dockerd".to_owned(),
+        ]);
         assert_eq!(BootMethod::of(Some(&config)), kept);
         config.labels = Some([(USER_DATA.to_owned(), "no".to_owned())].into());
         assert_eq!(BootMethod::of(Some(&config)), kept);
         config.labels = Some([(USER_DATA.to_owned(), "runs".to_owned())].into());
         assert_eq!(BootMethod::of(Some(&config)), BootMethod::Itself);
-        assert_eq!(BootMethod::of(None), BootMethod::Kept(vec!["dockerd".to_owned()]));
+        assert_eq!(
+            BootMethod::of(None),
+            BootMethod::Kept(vec!["dockerd".to_owned()])
+        );
     }
 }

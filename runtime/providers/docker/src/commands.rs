@@ -13,7 +13,8 @@ use crate::provider::{DockerProvider, MachineStatus};
 const MAX_OUTPUT_BYTES: usize = 1 << 20;
 
 impl DockerProvider {
-    /// Runs a command as root on the machine of `member`, with `input` as its standard input, and returns its output.
+    /// Runs a command as root on the machine of `member`, with `input` as its standard input, and
+    /// returns its output.
     ///
     /// # Errors
     /// If the machine does not run, Docker does not answer, or the command fails; the reason.
@@ -56,11 +57,21 @@ impl DockerProvider {
             .create_exec(machine.as_str(), options)
             .await
             .map_err(|error| engine.error(error))?;
-        let started = engine.connect().await?.start_exec(&exec.id, None).await.map_err(|error| engine.error(error))?;
+        let started = engine
+            .connect()
+            .await?
+            .start_exec(&exec.id, None)
+            .await
+            .map_err(|error| engine.error(error))?;
         let (mut printed, mut error_output) = (Vec::new(), Vec::new());
-        if let StartExecResults::Attached { mut output, input: mut stdin } = started {
+        if let StartExecResults::Attached {
+            mut output,
+            input: mut stdin,
+        } = started
+        {
             if let Some(file) = input {
-                // The command reads all before it prints. If it ends early, its exit code has the reason.
+                // The command reads all before it prints. If it ends early, its exit code has the
+                // reason.
                 let _ = tokio::io::copy(&mut tokio::fs::File::from_std(file), &mut stdin).await;
                 let _ = stdin.shutdown().await;
             }
@@ -74,7 +85,12 @@ impl DockerProvider {
                 }
             }
         }
-        let ended = engine.connect().await?.inspect_exec(&exec.id).await.map_err(|error| engine.error(error))?;
+        let ended = engine
+            .connect()
+            .await?
+            .inspect_exec(&exec.id)
+            .await
+            .map_err(|error| engine.error(error))?;
         if ended.exit_code == Some(0) {
             return Ok(Ok(printed));
         }

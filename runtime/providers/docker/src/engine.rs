@@ -6,10 +6,13 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use bollard::errors::Error;
 use bollard::models::{ContainerInspectResponse, ContainerSummary, Network, Volume};
 use bollard::query_parameters::{
-    InspectContainerOptions, ListContainersOptionsBuilder, ListNetworksOptionsBuilder, ListVolumesOptionsBuilder,
+    InspectContainerOptions, ListContainersOptionsBuilder, ListNetworksOptionsBuilder,
+    ListVolumesOptionsBuilder,
 };
 use bollard::{API_DEFAULT_VERSION, Docker};
-use kit_model::{CallError, ClusterUid, DockerApiVersion, ErrorClass, MachineId, Outcome, ProviderError};
+use kit_model::{
+    CallError, ClusterUid, DockerApiVersion, ErrorClass, MachineId, Outcome, ProviderError,
+};
 
 use crate::labels;
 
@@ -30,7 +33,8 @@ pub(crate) struct Engine {
 /// Error of a request.
 #[derive(Debug)]
 pub(crate) enum EngineError {
-    /// Nothing listens at the socket, or no API version was agreed on, so the request had no effect.
+    /// Nothing listens at the socket, or no API version was agreed on, so the request had no
+    /// effect.
     Unreachable(String),
     /// Docker answered with this HTTP status and message.
     Answered(u16, String),
@@ -40,45 +44,68 @@ pub(crate) enum EngineError {
 
 impl Engine {
     pub(crate) fn at(socket: PathBuf) -> Self {
-        Self { socket, api_version: Arc::default() }
+        Self {
+            socket,
+            api_version: Arc::default(),
+        }
     }
 
     pub(crate) fn socket(&self) -> &Path {
         &self.socket
     }
 
-    /// Returns a connection for one request. It opens with the request. Before the first one, asks Docker for the versions of its API.
+    /// Returns a connection for one request. It opens with the request. Before the first one, asks
+    /// Docker for the versions of its API.
     pub(crate) async fn connect(&self) -> Result<Docker, EngineError> {
         let known = *self.known_version();
         if known.is_some() {
             return self.connect_with_version(known);
         }
-        let served = self.connect_with_version(None)?.version().await.map_err(|error| match self.error(error) {
-            EngineError::Silent(why) => EngineError::Unreachable(why),
-            error => error,
-        })?;
-        let version = DockerApiVersion::negotiate(served.api_version.as_deref(), served.min_api_version.as_deref());
+        let served =
+            self.connect_with_version(None)?
+                .version()
+                .await
+                .map_err(|error| match self.error(error) {
+                    EngineError::Silent(why) => EngineError::Unreachable(why),
+                    error => error,
+                })?;
+        let version = DockerApiVersion::negotiate(
+            served.api_version.as_deref(),
+            served.min_api_version.as_deref(),
+        );
         if version.is_none() {
-            return Err(EngineError::Unreachable(format!("Docker at {} names no API version", self.socket.display())));
+            return Err(EngineError::Unreachable(format!(
+                "Docker at {} names no API version",
+                self.socket.display()
+            )));
         }
         *self.known_version() = version;
         self.connect_with_version(version)
     }
 
     fn known_version(&self) -> MutexGuard<'_, Option<DockerApiVersion>> {
-        self.api_version.lock().unwrap_or_else(PoisonError::into_inner)
+        self.api_version
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn connect_with_version(&self, version: Option<DockerApiVersion>) -> Result<Docker, EngineError> {
+    fn connect_with_version(
+        &self,
+        version: Option<DockerApiVersion>,
+    ) -> Result<Docker, EngineError> {
         let path = self.socket.to_string_lossy();
         let docker = Docker::connect_with_unix(&path, REQUEST_SECONDS, API_DEFAULT_VERSION);
         // Bollard 0.21 drops the version that it is given.
-        Ok(docker.map_err(|error| self.error(error))?.with_request_modifier(move |mut request| {
-            if let Ok(uri) = DockerApiVersion::set_in_url(version, &request.uri().to_string()).parse() {
-                *request.uri_mut() = uri;
-            }
-            request
-        }))
+        Ok(docker
+            .map_err(|error| self.error(error))?
+            .with_request_modifier(move |mut request| {
+                if let Ok(uri) =
+                    DockerApiVersion::set_in_url(version, &request.uri().to_string()).parse()
+                {
+                    *request.uri_mut() = uri;
+                }
+                request
+            }))
     }
 
     /// Converts an error of the client library.
@@ -95,34 +122,52 @@ impl Engine {
             })
         };
         match error {
-            Error::DockerResponseServerError { status_code, message }
-                if DockerApiVersion::is_refusal(status_code, &message) =>
-            {
+            Error::DockerResponseServerError {
+                status_code,
+                message,
+            } if DockerApiVersion::is_refusal(status_code, &message) => {
                 // The request had no effect, and the next one negotiates again.
                 *self.known_version() = None;
-                EngineError::Unreachable(format!("Docker at {socket} has changed its API versions: {message}"))
+                EngineError::Unreachable(format!(
+                    "Docker at {socket} has changed its API versions: {message}"
+                ))
             }
-            Error::DockerResponseServerError { status_code, message } => EngineError::Answered(status_code, message),
+            Error::DockerResponseServerError {
+                status_code,
+                message,
+            } => EngineError::Answered(status_code, message),
             Error::SocketNotFoundError(_) => unreachable("no such socket"),
             Error::HyperLegacyError { err } if err.is_connect() => unreachable(&root_of(&err)),
-            Error::RequestTimeoutError => {
-                EngineError::Silent(format!("Docker at {socket} did not answer within {REQUEST_SECONDS} s"))
-            }
-            other => EngineError::Silent(format!("Docker at {socket} did not answer: {}", root_of(&other))),
+            Error::RequestTimeoutError => EngineError::Silent(format!(
+                "Docker at {socket} did not answer within {REQUEST_SECONDS} s"
+            )),
+            other => EngineError::Silent(format!(
+                "Docker at {socket} did not answer: {}",
+                root_of(&other)
+            )),
         }
     }
 
     /// Returns all containers. Those outside the cluster may use a member's IP address.
     pub(crate) async fn containers(&self) -> Result<Vec<ContainerSummary>, EngineError> {
         let options = ListContainersOptionsBuilder::new().all(true).build();
-        self.connect().await?.list_containers(Some(options)).await.map_err(|error| self.error(error))
+        self.connect()
+            .await?
+            .list_containers(Some(options))
+            .await
+            .map_err(|error| self.error(error))
     }
 
     /// Returns the volumes with the cluster's label, including records.
     pub(crate) async fn volumes(&self, uid: &ClusterUid) -> Result<Vec<Volume>, EngineError> {
         let filters = labels::filter(labels::UID, uid.as_str());
         let options = ListVolumesOptionsBuilder::new().filters(&filters).build();
-        let answer = self.connect().await?.list_volumes(Some(options)).await.map_err(|error| self.error(error))?;
+        let answer = self
+            .connect()
+            .await?
+            .list_volumes(Some(options))
+            .await
+            .map_err(|error| self.error(error))?;
         Ok(answer.volumes.unwrap_or_default())
     }
 
@@ -130,17 +175,34 @@ impl Engine {
     pub(crate) async fn networks(&self, uid: &ClusterUid) -> Result<Vec<Network>, EngineError> {
         let filters = labels::filter(labels::UID, uid.as_str());
         let options = ListNetworksOptionsBuilder::new().filters(&filters).build();
-        self.connect().await?.list_networks(Some(options)).await.map_err(|error| self.error(error))
+        self.connect()
+            .await?
+            .list_networks(Some(options))
+            .await
+            .map_err(|error| self.error(error))
     }
 
     /// Returns the volume with this name.
     pub(crate) async fn volume(&self, name: &str) -> Result<Option<Volume>, EngineError> {
-        found(self.connect().await?.inspect_volume(name).await.map_err(|error| self.error(error)))
+        found(
+            self.connect()
+                .await?
+                .inspect_volume(name)
+                .await
+                .map_err(|error| self.error(error)),
+        )
     }
 
     /// Returns the container with this name or ID.
-    pub(crate) async fn container(&self, name: &str) -> Result<Option<ContainerInspectResponse>, EngineError> {
-        let answer = self.connect().await?.inspect_container(name, None::<InspectContainerOptions>).await;
+    pub(crate) async fn container(
+        &self,
+        name: &str,
+    ) -> Result<Option<ContainerInspectResponse>, EngineError> {
+        let answer = self
+            .connect()
+            .await?
+            .inspect_container(name, None::<InspectContainerOptions>)
+            .await;
         found(answer.map_err(|error| self.error(error)))
     }
 }
@@ -179,9 +241,10 @@ impl EngineError {
     pub(crate) fn into_provider(self) -> ProviderError {
         match self {
             Self::Unreachable(message) => failed("Docker", message),
-            Self::Answered(status, message) => {
-                failed("EngineRefused", format!("Docker answered with status {status}: {message}"))
-            }
+            Self::Answered(status, message) => failed(
+                "EngineRefused",
+                format!("Docker answered with status {status}: {message}"),
+            ),
             Self::Silent(message) => failed("EngineSilent", message),
         }
     }
@@ -189,11 +252,15 @@ impl EngineError {
     /// Converts to the outcome of a call.
     pub(crate) fn into_outcome(self) -> Outcome {
         match self {
-            Self::Unreachable(message) => Outcome::Refused(refusal(ErrorClass::NotYet, "Docker", message)),
+            Self::Unreachable(message) => {
+                Outcome::Refused(refusal(ErrorClass::NotYet, "Docker", message))
+            }
             Self::Answered(429 | 503, message) => {
                 Outcome::Refused(refusal(ErrorClass::Throttled, "EngineBusy", message))
             }
-            Self::Answered(409, message) => Outcome::Refused(refusal(ErrorClass::Conflict, "Conflict", message)),
+            Self::Answered(409, message) => {
+                Outcome::Refused(refusal(ErrorClass::Conflict, "Conflict", message))
+            }
             Self::Answered(status @ 400..=499, message) => Outcome::Refused(refusal(
                 ErrorClass::Fatal,
                 "EngineRefused",
@@ -213,7 +280,11 @@ pub(crate) fn failed(code: &str, message: impl Into<String>) -> ProviderError {
 }
 
 pub(crate) fn refusal(class: ErrorClass, code: &str, message: impl Into<String>) -> CallError {
-    CallError { class, code: code.to_owned(), message: message.into() }
+    CallError {
+        class,
+        code: code.to_owned(),
+        message: message.into(),
+    }
 }
 
 pub(crate) fn refused(class: ErrorClass, code: &str, message: impl Into<String>) -> Outcome {
@@ -236,15 +307,25 @@ mod tests {
             let (mut stream, _) = listener.accept().unwrap();
             let lines = BufReader::new(&stream).lines().map(Result::unwrap);
             let mut head: Vec<String> = lines.take_while(|line| !line.is_empty()).collect();
-            write!(stream, "HTTP/1.1 200 OK\r\nContent-Length: {}\r\n\r\n{body}", body.len()).unwrap();
+            write!(
+                stream,
+                "HTTP/1.1 200 OK\r\nContent-Length: {}\r\n\r\n{body}",
+                body.len()
+            )
+            .unwrap();
             head.remove(0)
         };
-        let docker = std::thread::spawn(move || [r#"{"ApiVersion":"1.45"}"#, "{}", "{}"].map(answer));
+        let docker =
+            std::thread::spawn(move || [r#"{"ApiVersion":"1.45"}"#, "{}", "{}"].map(answer));
         engine.container("a").await.unwrap();
         engine.container("b").await.unwrap();
         assert_eq!(
             docker.join().unwrap(),
-            ["GET /version HTTP/1.1", "GET /v1.45/containers/a/json HTTP/1.1", "GET /v1.45/containers/b/json HTTP/1.1"]
+            [
+                "GET /version HTTP/1.1",
+                "GET /v1.45/containers/a/json HTTP/1.1",
+                "GET /v1.45/containers/b/json HTTP/1.1"
+            ]
         );
     }
 }

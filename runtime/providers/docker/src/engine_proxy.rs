@@ -1,5 +1,5 @@
-//! Proxy to the Docker Engine inside a machine's container: a unix socket of this process. `docker exec` carries each connection, so nothing
-//! listens on a network.
+//! Proxy to the Docker Engine inside a machine's container: a unix socket of this process.
+//! `docker exec` carries each connection, so nothing listens on a network.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -18,10 +18,12 @@ use tokio::task::JoinHandle;
 use crate::engine::EngineError;
 use crate::provider::{DockerProvider, MachineStatus};
 
-/// Command that carries a connection inside the machine. It is part of Docker; `docker -H ssh://…` runs it, too.
+/// Command that carries a connection inside the machine. It is part of Docker; `docker -H ssh://…`
+/// runs it, too.
 const CARRIER: [&str; 3] = ["docker", "system", "dial-stdio"];
 
-/// Maximum number of simultaneous connections. A controller sends ten requests at once, an operator fewer.
+/// Maximum number of simultaneous connections. A controller sends ten requests at once, an operator
+/// fewer.
 const MAX_CONNECTIONS: usize = 16;
 
 /// Time for the rest of an answer after the request has ended.
@@ -41,7 +43,8 @@ pub struct EngineProxy {
 }
 
 impl EngineProxy {
-    /// Opens a socket in `directory`, which only its owner may enter. Each connection looks up the member's current machine.
+    /// Opens a socket in `directory`, which only its owner may enter. Each connection looks up the
+    /// member's current machine.
     ///
     /// # Errors
     /// If the socket cannot be created.
@@ -55,14 +58,19 @@ impl EngineProxy {
         // Short: the path of a socket may have 107 bytes, and the name of a member may be longer.
         let socket = directory.join(number.to_string());
         let listener = UnixListener::bind(&socket)?;
-        let (provider, cluster, member) = (Arc::clone(provider), cluster.to_owned(), member.clone());
+        let (provider, cluster, member) =
+            (Arc::clone(provider), cluster.to_owned(), member.clone());
         let listening = tokio::spawn(async move {
             let room = Arc::new(Semaphore::new(MAX_CONNECTIONS));
             while let Ok((stream, _)) = listener.accept().await {
-                let Ok(place) = Arc::clone(&room).acquire_owned().await else { return };
-                let (provider, cluster, member) = (Arc::clone(&provider), cluster.clone(), member.clone());
+                let Ok(place) = Arc::clone(&room).acquire_owned().await else {
+                    return;
+                };
+                let (provider, cluster, member) =
+                    (Arc::clone(&provider), cluster.clone(), member.clone());
                 tokio::spawn(async move {
-                    // The client sees that the connection ends. The state of the machine is requested separately.
+                    // The client sees that the connection ends. The state of the machine is
+                    // requested separately.
                     let _ = carry(&provider, &cluster, &member, stream).await;
                     drop(place);
                 });
@@ -98,7 +106,10 @@ async fn carry(
     member: &Address,
     mut stream: UnixStream,
 ) -> Result<(), EngineError> {
-    let MachineStatus::Running { machine, .. } = provider.machine_status(cluster, member).await? else { return Ok(()) };
+    let MachineStatus::Running { machine, .. } = provider.machine_status(cluster, member).await?
+    else {
+        return Ok(());
+    };
     let (mut output, mut input) = carrier(provider, &machine).await?;
     let (mut from_client, mut to_client) = stream.split();
     let asks = async {
@@ -107,7 +118,8 @@ async fn carry(
             match from_client.read(&mut piece).await {
                 Ok(0) | Err(_) => break,
                 Ok(bytes) => match piece.get(..bytes) {
-                    Some(bytes) if input.write_all(bytes).await.is_ok() && input.flush().await.is_ok() => {}
+                    Some(bytes)
+                        if input.write_all(bytes).await.is_ok() && input.flush().await.is_ok() => {}
                     _ => break,
                 },
             }
@@ -125,7 +137,9 @@ async fn carry(
                         break;
                     }
                 }
-                LogOutput::StdErr { message } if words.len() < MAX_WORDS_BYTES => words.extend_from_slice(&message),
+                LogOutput::StdErr { message } if words.len() < MAX_WORDS_BYTES => {
+                    words.extend_from_slice(&message)
+                }
                 _ => {}
             }
         }
@@ -144,10 +158,15 @@ async fn carry(
     Ok(())
 }
 
-/// Returns an error in the format of the Docker API, for a connection that the machine did not carry.
+/// Returns an error in the format of the Docker API, for a connection that the machine did not
+/// carry.
 fn no_answer(words: &[u8]) -> Vec<u8> {
     let words = String::from_utf8_lossy(words);
-    let words = words.lines().map(str::trim).find(|line| !line.is_empty()).unwrap_or("no output");
+    let words = words
+        .lines()
+        .map(str::trim)
+        .find(|line| !line.is_empty())
+        .unwrap_or("no output");
     let body = serde_json::json!({ "message": format!("cannot connect to Docker inside the machine: {words}") });
     let body = body.to_string();
     let length = body.len();
@@ -156,11 +175,16 @@ fn no_answer(words: &[u8]) -> Vec<u8> {
 }
 
 type ProxyTarget = (
-    std::pin::Pin<Box<dyn futures_util::Stream<Item = Result<LogOutput, bollard::errors::Error>> + Send>>,
+    std::pin::Pin<
+        Box<dyn futures_util::Stream<Item = Result<LogOutput, bollard::errors::Error>> + Send>,
+    >,
     std::pin::Pin<Box<dyn tokio::io::AsyncWrite + Send>>,
 );
 
-async fn carrier(provider: &DockerProvider, machine: &MachineId) -> Result<ProxyTarget, EngineError> {
+async fn carrier(
+    provider: &DockerProvider,
+    machine: &MachineId,
+) -> Result<ProxyTarget, EngineError> {
     let engine = provider.engine();
     let options = CreateExecOptions {
         attach_stdin: Some(true),
@@ -169,12 +193,22 @@ async fn carrier(provider: &DockerProvider, machine: &MachineId) -> Result<Proxy
         cmd: Some(CARRIER.to_vec()),
         ..CreateExecOptions::default()
     };
-    let exec =
-        engine.connect().await?.create_exec(machine.as_str(), options).await.map_err(|error| engine.error(error))?;
-    match engine.connect().await?.start_exec(&exec.id, None).await.map_err(|error| engine.error(error))? {
+    let exec = engine
+        .connect()
+        .await?
+        .create_exec(machine.as_str(), options)
+        .await
+        .map_err(|error| engine.error(error))?;
+    match engine
+        .connect()
+        .await?
+        .start_exec(&exec.id, None)
+        .await
+        .map_err(|error| engine.error(error))?
+    {
         StartExecResults::Attached { output, input } => Ok((output, input)),
-        StartExecResults::Detached => {
-            Err(EngineError::Silent("Docker did not attach to the command in the machine".to_owned()))
-        }
+        StartExecResults::Detached => Err(EngineError::Silent(
+            "Docker did not attach to the command in the machine".to_owned(),
+        )),
     }
 }

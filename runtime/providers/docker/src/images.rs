@@ -1,4 +1,5 @@
-//! Images of machines. The operator pulls missing ones, which takes minutes. A controller never does.
+//! Images of machines. The operator pulls missing ones, which takes minutes. A controller never
+//! does.
 
 use std::time::Duration;
 
@@ -22,7 +23,10 @@ impl DockerProvider {
     /// # Errors
     /// If Docker does not answer; the reason.
     pub async fn has_image(&self, image: &str) -> Result<bool, String> {
-        self.engine().has_image(image).await.map_err(|error| error.into_provider().message)
+        self.engine()
+            .has_image(image)
+            .await
+            .map_err(|error| error.into_provider().message)
     }
 
     /// Pulls an image without credentials.
@@ -32,14 +36,23 @@ impl DockerProvider {
     pub async fn fetch_image(&self, image: &str) -> Result<(), String> {
         match timeout(TIME_LIMIT, self.engine().fetch_image(image)).await {
             Ok(done) => done,
-            Err(_) => Err(format!("not finished within {} min", TIME_LIMIT.as_secs() / 60)),
+            Err(_) => Err(format!(
+                "not finished within {} min",
+                TIME_LIMIT.as_secs() / 60
+            )),
         }
     }
 }
 
 impl Engine {
     async fn has_image(&self, image: &str) -> Result<bool, EngineError> {
-        match self.connect().await?.inspect_image(image).await.map_err(|error| self.error(error)) {
+        match self
+            .connect()
+            .await?
+            .inspect_image(image)
+            .await
+            .map_err(|error| self.error(error))
+        {
             Ok(_) => Ok(true),
             Err(EngineError::Answered(404, _)) => Ok(false),
             Err(error) => Err(error),
@@ -49,7 +62,10 @@ impl Engine {
     async fn fetch_image(&self, image: &str) -> Result<(), String> {
         let words = |error: EngineError| error.into_provider().message;
         let (name, tag) = parts_of(image);
-        let options = CreateImageOptionsBuilder::new().from_image(name).tag(tag).build();
+        let options = CreateImageOptionsBuilder::new()
+            .from_image(name)
+            .tag(tag)
+            .build();
         let connection = self.connect().await.map_err(words)?.with_timeout(SILENCE);
         let mut parts = connection.create_image(Some(options), None, None);
         loop {

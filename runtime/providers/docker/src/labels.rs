@@ -1,4 +1,5 @@
-//! Labels that identify the containers, volumes and networks of a cluster. Docker sets them at creation, and they never change.
+//! Labels that identify the containers, volumes and networks of a cluster. Docker sets them at
+//! creation, and they never change.
 
 use std::collections::HashMap;
 
@@ -52,7 +53,8 @@ pub(crate) fn of_ownership(ownership: &OwnershipTags, request: &ContentHash) -> 
     .collect()
 }
 
-/// Reads the ownership labels of `uid`. None if they belong to another cluster, or one is missing or invalid.
+/// Reads the ownership labels of `uid`. None if they belong to another cluster, or one is missing
+/// or invalid.
 pub(crate) fn ownership(labels: &Labels, uid: &ClusterUid) -> Option<OwnershipTags> {
     let text = |name: &str| labels.get(name).map(String::as_str);
     if text(UID) != Some(uid.as_str()) {

@@ -1,7 +1,7 @@
 //! The `docker` provider: machines as containers of a Docker Engine, with its volumes and networks.
 //!
-//! Labels identify everything that Kit created. Names serve as locks: they depend on the cluster and the address, and Docker gives each name
-//! to one container, volume or network.
+//! Labels identify everything that Kit created. Names serve as locks: they depend on the cluster
+//! and the address, and Docker gives each name to one container, volume or network.
 
 mod addresses;
 mod boot_method;

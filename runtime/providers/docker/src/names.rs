@@ -1,11 +1,13 @@
-//! Names of containers, volumes and networks. They depend only on the cluster and the address, so all controllers use the same ones.
+//! Names of containers, volumes and networks. They depend only on the cluster and the address, so
+//! all controllers use the same ones.
 
 use kit_model::{Address, ClusterUid, ContentHash, Generation, MachineId, VolumeId};
 
 /// Length of the cluster's ID in names: unique, and still readable.
 const UID_CHARACTERS: usize = 12;
 
-/// Maximum length of an address in a name. Docker uses the names of volumes as directories, whose names have 255 bytes at most.
+/// Maximum length of an address in a name. Docker uses the names of volumes as directories, whose
+/// names have 255 bytes at most.
 const MAX_PLAIN_BYTES: usize = 120;
 
 /// Returns the name of the record that claims the name `cluster`.
@@ -18,7 +20,8 @@ pub(crate) fn machine(uid: &ClusterUid, address: &Address) -> String {
     resource_name(uid, address)
 }
 
-/// Returns the name of a new container. A slot has no lock, so that its successor can run next to the former machine.
+/// Returns the name of a new container. A slot has no lock, so that its successor can run next to
+/// the former machine.
 pub(crate) fn new_machine(uid: &ClusterUid, address: &Address, generation: Generation) -> String {
     match address.slot() {
         Some(_) => format!("{}-g{generation}", resource_name(uid, address)),
@@ -58,7 +61,13 @@ pub(crate) fn host(address: &Address) -> String {
     let mut name: String = address
         .as_str()
         .chars()
-        .map(|letter| if letter.is_ascii_alphanumeric() { letter.to_ascii_lowercase() } else { '-' })
+        .map(|letter| {
+            if letter.is_ascii_alphanumeric() {
+                letter.to_ascii_lowercase()
+            } else {
+                '-'
+            }
+        })
         .collect();
     name.truncate(MAX_HOST_BYTES);
     name.trim_matches('-').to_owned()
@@ -69,7 +78,11 @@ fn resource_name(uid: &ClusterUid, address: &Address) -> String {
 }
 
 fn short(uid: &ClusterUid) -> String {
-    uid.as_str().chars().filter(char::is_ascii_alphanumeric).take(UID_CHARACTERS).collect()
+    uid.as_str()
+        .chars()
+        .filter(char::is_ascii_alphanumeric)
+        .take(UID_CHARACTERS)
+        .collect()
 }
 
 /// Converts `text` to a valid name. If it changes, a hash keeps it unique.
@@ -78,8 +91,11 @@ fn plain(text: &str) -> String {
     if text.len() <= MAX_PLAIN_BYTES && text.chars().all(fits) {
         return text.to_owned();
     }
-    let readable: String =
-        text.chars().map(|letter| if fits(letter) { letter } else { '-' }).take(MAX_PLAIN_BYTES / 2).collect();
+    let readable: String = text
+        .chars()
+        .map(|letter| if fits(letter) { letter } else { '-' })
+        .take(MAX_PLAIN_BYTES / 2)
+        .collect();
     format!("{readable}-{}", ContentHash::of(&[text.as_bytes()]))
 }
 
@@ -90,16 +106,30 @@ mod tests {
     #[test]
     fn names_are_readable_and_unique() {
         let uid = ClusterUid::from("1b4e28ba-2fa1-11d2-883f-0016d3cca427");
-        assert_eq!(machine(&uid, &"managers.m1".into()), "kit-1b4e28ba2fa1-managers.m1");
-        assert_eq!(volume(&uid, &"managers.m1".into(), Generation(3)), "kit-1b4e28ba2fa1-managers.m1-v3");
+        assert_eq!(
+            machine(&uid, &"managers.m1".into()),
+            "kit-1b4e28ba2fa1-managers.m1"
+        );
+        assert_eq!(
+            volume(&uid, &"managers.m1".into(), Generation(3)),
+            "kit-1b4e28ba2fa1-managers.m1-v3"
+        );
         assert_eq!(host(&"a.managers.M1".into()), "a-managers-m1");
-        let odd = [machine(&uid, &"nets.a b".into()), machine(&uid, &"nets.a/b".into())];
+        let odd = [
+            machine(&uid, &"nets.a b".into()),
+            machine(&uid, &"nets.a/b".into()),
+        ];
         assert_ne!(odd[0], odd[1]);
         let long = Address::new("x".repeat(5000));
-        for name in odd.into_iter().chain([volume(&uid, &long, Generation(u64::MAX)), cluster_claim(&"é".repeat(500))])
-        {
+        for name in odd.into_iter().chain([
+            volume(&uid, &long, Generation(u64::MAX)),
+            cluster_claim(&"é".repeat(500)),
+        ]) {
             assert!(
-                name.len() < 200 && name.chars().all(|letter| letter.is_ascii_graphic() && letter != '/'),
+                name.len() < 200
+                    && name
+                        .chars()
+                        .all(|letter| letter.is_ascii_graphic() && letter != '/'),
                 "{name}"
             );
         }

@@ -7,7 +7,9 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use kit_graph::{Cluster, Secrets, Value};
 use kit_model::{Address, BootId, HostState, Provider, StepLog};
-use kit_provider::{Bootstrap, MachineAccess, OperatorProvider, ProviderDefinition, Revision, invalid_settings};
+use kit_provider::{
+    Bootstrap, MachineAccess, OperatorProvider, ProviderDefinition, Revision, invalid_settings,
+};
 use kit_system::machine::controller_file_path;
 use kit_system::own_program::{INSTALL, KITC, OWN_PROGRAM};
 use kit_system::{OperatorError, codes, private_directory};
@@ -28,15 +30,27 @@ pub const DEFINITION: ProviderDefinition = ProviderDefinition {
 };
 
 fn for_manager(cluster: &Cluster) -> Result<Arc<dyn Provider>, OperatorError> {
-    let provider = DockerProvider::inside_machine(&cluster.provider).map_err(|why| invalid_settings(PROVIDER, why))?;
+    let provider = DockerProvider::inside_machine(&cluster.provider)
+        .map_err(|why| invalid_settings(PROVIDER, why))?;
     Ok(Arc::new(provider.with_kitc(OWN_PROGRAM)))
 }
 
-fn for_operator(cluster: &str, settings: &serde_json::Value) -> Result<OperatorProvider, OperatorError> {
-    let provider = DockerProvider::on_host(&ProviderDefinition::instance(settings)?, default_socket);
-    let provider = Arc::new(provider.map_err(|why| invalid_settings(PROVIDER, why))?.with_kitc(OWN_PROGRAM));
-    let machines =
-        DockerMachines { cluster: cluster.to_owned(), provider: Arc::clone(&provider), proxies: Mutex::default() };
+fn for_operator(
+    cluster: &str,
+    settings: &serde_json::Value,
+) -> Result<OperatorProvider, OperatorError> {
+    let provider =
+        DockerProvider::on_host(&ProviderDefinition::instance(settings)?, default_socket);
+    let provider = Arc::new(
+        provider
+            .map_err(|why| invalid_settings(PROVIDER, why))?
+            .with_kitc(OWN_PROGRAM),
+    );
+    let machines = DockerMachines {
+        cluster: cluster.to_owned(),
+        provider: Arc::clone(&provider),
+        proxies: Mutex::default(),
+    };
     Ok(OperatorProvider {
         provider: Arc::clone(&provider) as _,
         bootstrap: provider,
@@ -60,8 +74,9 @@ impl Bootstrap for DockerProvider {
         let spec = &revision.spec;
         let machines = spec.groups.values().map(|group| &group.machine);
         let machines = machines.chain(spec.members.values().map(|member| &member.machine));
-        let images: BTreeSet<&str> =
-            machines.filter_map(|machine| machine.properties.get("image").and_then(Value::as_str)).collect();
+        let images: BTreeSet<&str> = machines
+            .filter_map(|machine| machine.properties.get("image").and_then(Value::as_str))
+            .collect();
         for image in images {
             let silent = |why: String| OperatorError::new(codes::PROVIDER_SILENT, why);
             if self.has_image(image).await.map_err(silent)? {
@@ -104,9 +119,19 @@ impl DockerMachines {
         }
         let directory = match &proxies.directory {
             Some(directory) => directory.path().to_owned(),
-            None => proxies.directory.insert(private_directory::temporary()?).path().to_owned(),
+            None => proxies
+                .directory
+                .insert(private_directory::temporary()?)
+                .path()
+                .to_owned(),
         };
-        let proxy = EngineProxy::open(&self.provider, &self.cluster, member, &directory, proxies.opened)?;
+        let proxy = EngineProxy::open(
+            &self.provider,
+            &self.cluster,
+            member,
+            &directory,
+            proxies.opened,
+        )?;
         proxies.opened += 1;
         let socket = proxy.socket().to_owned();
         proxies.open.insert(member.clone(), proxy);
@@ -127,21 +152,39 @@ impl MachineAccess for DockerMachines {
     }
 
     async fn engine_socket(&self, member: &Address) -> Result<PathBuf, String> {
-        self.proxy(member).map_err(|error| format!("cannot open a socket for its Docker Engine: {error}"))
+        self.proxy(member)
+            .map_err(|error| format!("cannot open a socket for its Docker Engine: {error}"))
     }
 
-    async fn controller_file(&self, member: &Address, name: &str) -> Result<Option<Vec<u8>>, String> {
-        self.provider.file_of(&self.cluster, member, &controller_file_path(member, name)).await
+    async fn controller_file(
+        &self,
+        member: &Address,
+        name: &str,
+    ) -> Result<Option<Vec<u8>>, String> {
+        self.provider
+            .file_of(&self.cluster, member, &controller_file_path(member, name))
+            .await
     }
 
     async fn run_kitc(&self, member: &Address, arguments: &[&str]) -> Result<Vec<u8>, String> {
-        self.provider.run(&self.cluster, member, &[&[KITC], arguments].concat(), None).await
+        self.provider
+            .run(&self.cluster, member, &[&[KITC], arguments].concat(), None)
+            .await
     }
 
-    async fn install_kitc(&self, member: &Address, program: &Path, sha256: &str) -> Result<(), String> {
-        let input = std::fs::File::open(program).map_err(|error| format!("{}: {error}", program.display()))?;
+    async fn install_kitc(
+        &self,
+        member: &Address,
+        program: &Path,
+        sha256: &str,
+    ) -> Result<(), String> {
+        let input = std::fs::File::open(program)
+            .map_err(|error| format!("{}: {error}", program.display()))?;
         let command = ["sh", "-c", INSTALL, "sh", KITC, sha256];
-        self.provider.run(&self.cluster, member, &command, Some(input)).await.map(|_| ())
+        self.provider
+            .run(&self.cluster, member, &command, Some(input))
+            .await
+            .map(|_| ())
     }
 }
 
@@ -152,19 +195,38 @@ mod tests {
     use super::*;
 
     fn event_loop() -> tokio::runtime::Runtime {
-        tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap()
+        tokio::runtime::Builder::new_current_thread()
+            .enable_all()
+            .build()
+            .unwrap()
     }
 
     #[test]
     fn proxy_reopens_after_its_runtime_ended() {
-        let provider = Instance { kind: PROVIDER.to_owned(), properties: Properties::new() };
+        let provider = Instance {
+            kind: PROVIDER.to_owned(),
+            properties: Properties::new(),
+        };
         let provider = Arc::new(DockerProvider::on_host(&provider, default_socket).unwrap());
-        let machines = DockerMachines { cluster: "demo".to_owned(), provider, proxies: Mutex::default() };
+        let machines = DockerMachines {
+            cluster: "demo".to_owned(),
+            provider,
+            proxies: Mutex::default(),
+        };
         let members = ["managers.m1", "managers.m2"].map(Address::from);
-        let sockets = || members.iter().map(|member| machines.proxy(member).unwrap()).collect::<Vec<_>>();
+        let sockets = || {
+            members
+                .iter()
+                .map(|member| machines.proxy(member).unwrap())
+                .collect::<Vec<_>>()
+        };
         let first = event_loop();
         let before = first.block_on(async { sockets() });
-        assert_eq!(first.block_on(async { sockets() }), before, "each is opened once");
+        assert_eq!(
+            first.block_on(async { sockets() }),
+            before,
+            "each is opened once"
+        );
         drop(first);
         let second = event_loop();
         second.block_on(async {

@@ -8,8 +8,8 @@ use async_trait::async_trait;
 use bollard::models::{ContainerInspectResponse, ContainerStateStatusEnum};
 use kit_graph::{Instance, Secrets, Value};
 use kit_model::{
-    Action, Address, Admission, BootDocument, Call, ClusterClaim, ClusterUid, ErrorClass, GuardedCall, Inventory,
-    MachineId, Outcome, Provider, ProviderError, RevisionId, VolumeId,
+    Action, Address, Admission, BootDocument, Call, ClusterClaim, ClusterUid, ErrorClass,
+    GuardedCall, Inventory, MachineId, Outcome, Provider, ProviderError, RevisionId, VolumeId,
 };
 use kit_system::clock::{Clock as _, SystemClock};
 use parking_lot::Mutex;
@@ -31,8 +31,8 @@ pub const MACHINE_SOCKET: &str = "/run/kit-engine.sock";
 #[derive(Debug)]
 pub struct DockerProvider {
     engine: Engine,
-    /// The socket as a path on the Engine's host, which managers get mounted. None on a manager whose provider does not name it: its
-    /// own container shows it.
+    /// The socket as a path on the Engine's host, which managers get mounted. None on a manager
+    /// whose provider does not name it: its own container shows it.
     host_socket: Option<PathBuf>,
     chosen: ReservedIps,
     /// The first revision, for the machine that initializes the Swarm.
@@ -62,11 +62,15 @@ pub enum MachineStatus {
 }
 
 impl DockerProvider {
-    /// Returns the Engine that `provider` names, or else the one at `default`, as a process on its host reaches it. Sends no request.
+    /// Returns the Engine that `provider` names, or else the one at `default`, as a process on its
+    /// host reaches it. Sends no request.
     ///
     /// # Errors
     /// If it is not at a socket of this machine.
-    pub fn on_host(provider: &Instance, default: impl FnOnce() -> Result<PathBuf, String>) -> Result<Self, String> {
+    pub fn on_host(
+        provider: &Instance,
+        default: impl FnOnce() -> Result<PathBuf, String>,
+    ) -> Result<Self, String> {
         let socket = socket_of(provider)?.map_or_else(default, Ok)?;
         Ok(Self::at(socket.clone(), Some(socket)))
     }
@@ -117,11 +121,18 @@ impl DockerProvider {
     ///
     /// # Errors
     /// If Docker does not answer.
-    pub(crate) async fn machine_status(&self, cluster: &str, member: &Address) -> Result<MachineStatus, EngineError> {
+    pub(crate) async fn machine_status(
+        &self,
+        cluster: &str,
+        member: &Address,
+    ) -> Result<MachineStatus, EngineError> {
         let cluster_claim = self.engine.cluster_claim(cluster).await;
-        let cluster_claim = cluster_claim.map_err(|error| EngineError::Silent(error.to_string()))?;
+        let cluster_claim =
+            cluster_claim.map_err(|error| EngineError::Silent(error.to_string()))?;
         let Some(ClusterClaim { uid }) = cluster_claim else {
-            return Ok(MachineStatus::Down(format!("cluster {cluster} does not exist")));
+            return Ok(MachineStatus::Down(format!(
+                "cluster {cluster} does not exist"
+            )));
         };
         let name = match member.slot() {
             Some(_) => self.newest_container(&uid, member).await?,
@@ -129,7 +140,9 @@ impl DockerProvider {
         };
         let name = name.unwrap_or_else(|| names::machine(&uid, member));
         let container = self.engine.container(&name).await?;
-        let ours = |container: &ContainerInspectResponse| labels::ownership(&labels_of(container), &uid).is_some();
+        let ours = |container: &ContainerInspectResponse| {
+            labels::ownership(&labels_of(container), &uid).is_some()
+        };
         let Some(container) = container.filter(ours) else {
             return Ok(MachineStatus::Down("machine not found".to_owned()));
         };
@@ -137,9 +150,17 @@ impl DockerProvider {
         let state = container.state.as_ref();
         Ok(match state.and_then(|state| state.status) {
             Some(ContainerStateStatusEnum::RUNNING) => {
-                let since = state.and_then(|state| state.started_at.clone()).unwrap_or_default();
-                let boot = labels_of(&container).get(labels::BOOT).and_then(|text| serde_json::from_str(text).ok());
-                MachineStatus::Running { machine, since, boot }
+                let since = state
+                    .and_then(|state| state.started_at.clone())
+                    .unwrap_or_default();
+                let boot = labels_of(&container)
+                    .get(labels::BOOT)
+                    .and_then(|text| serde_json::from_str(text).ok());
+                MachineStatus::Running {
+                    machine,
+                    since,
+                    boot,
+                }
             }
             Some(ContainerStateStatusEnum::PAUSED) => MachineStatus::Frozen,
             Some(other) => MachineStatus::Down(format!("container {machine} is {other}")),
@@ -148,11 +169,21 @@ impl DockerProvider {
     }
 
     /// Returns the ID of the newest container of a slot.
-    async fn newest_container(&self, uid: &ClusterUid, slot: &Address) -> Result<Option<String>, EngineError> {
-        let containers = self.engine.containers().await?.into_iter().filter_map(|container| {
-            let ownership = labels::ownership(container.labels.as_ref()?, uid).filter(|it| it.address == *slot)?;
-            Some((ownership.generation, container.id?))
-        });
+    async fn newest_container(
+        &self,
+        uid: &ClusterUid,
+        slot: &Address,
+    ) -> Result<Option<String>, EngineError> {
+        let containers = self
+            .engine
+            .containers()
+            .await?
+            .into_iter()
+            .filter_map(|container| {
+                let ownership = labels::ownership(container.labels.as_ref()?, uid)
+                    .filter(|it| it.address == *slot)?;
+                Some((ownership.generation, container.id?))
+            });
         Ok(containers.max().map(|(_, id)| id))
     }
 
@@ -160,15 +191,27 @@ impl DockerProvider {
     ///
     /// # Errors
     /// If Docker does not answer; the reason.
-    pub async fn machine_of(&self, cluster: &str, member: &Address) -> Result<MachineStatus, String> {
-        self.machine_status(cluster, member).await.map_err(|error| error.into_provider().message)
+    pub async fn machine_of(
+        &self,
+        cluster: &str,
+        member: &Address,
+    ) -> Result<MachineStatus, String> {
+        self.machine_status(cluster, member)
+            .await
+            .map_err(|error| error.into_provider().message)
     }
 
-    /// Reads the file at `path` on the machine of `member`. None if the file does not exist or the machine does not run.
+    /// Reads the file at `path` on the machine of `member`. None if the file does not exist or the
+    /// machine does not run.
     ///
     /// # Errors
     /// If Docker does not answer; the reason.
-    pub async fn file_of(&self, cluster: &str, member: &Address, path: &str) -> Result<Option<Vec<u8>>, String> {
+    pub async fn file_of(
+        &self,
+        cluster: &str,
+        member: &Address,
+        path: &str,
+    ) -> Result<Option<Vec<u8>>, String> {
         let read = async {
             match self.machine_status(cluster, member).await? {
                 MachineStatus::Running { machine, .. } => self.engine.file_of(&machine, path).await,
@@ -184,39 +227,82 @@ impl DockerProvider {
 
     fn revision_for(&self, boot: &BootDocument) -> Option<Arc<[u8]>> {
         let first = self.revision.lock();
-        first.as_ref().filter(|(revision, _)| *revision == boot.revision).map(|(_, bytes)| Arc::clone(bytes))
+        first
+            .as_ref()
+            .filter(|(revision, _)| *revision == boot.revision)
+            .map(|(_, bytes)| Arc::clone(bytes))
     }
 
-    async fn execute(&self, uid: &ClusterUid, action: &Action, call: &mut GuardedCall<'_>) -> Result<(), Outcome> {
+    async fn execute(
+        &self,
+        uid: &ClusterUid,
+        action: &Action,
+        call: &mut GuardedCall<'_>,
+    ) -> Result<(), Outcome> {
         let engine = &self.engine;
         let secrets = self.secrets.lock().clone();
-        let seed_files =
-            SeedFiles { revision: None, secrets: secrets.as_deref(), setup: None, kitc: self.kitc.as_deref() };
+        let seed_files = SeedFiles {
+            revision: None,
+            secrets: secrets.as_deref(),
+            setup: None,
+            kitc: self.kitc.as_deref(),
+        };
         match action {
-            Action::CreateResource { address, instance, content, token, .. } => {
-                engine.create_network(uid, address, instance, content, token, call).await
+            Action::CreateResource {
+                address,
+                instance,
+                content,
+                token,
+                ..
+            } => {
+                engine
+                    .create_network(uid, address, instance, content, token, call)
+                    .await
             }
-            Action::CreateVolume { address, generation, properties, token, .. } => {
-                engine.create_volume(uid, address, *generation, properties, token, call).await
+            Action::CreateVolume {
+                address,
+                generation,
+                properties,
+                token,
+                ..
+            } => {
+                engine
+                    .create_volume(uid, address, *generation, properties, token, call)
+                    .await
             }
             Action::CreateMachine(request) => {
                 let revision = self.revision_for(&request.boot);
                 let creation = Creation {
                     uid,
                     request,
-                    seed_files: SeedFiles { revision: revision.as_deref(), ..seed_files },
+                    seed_files: SeedFiles {
+                        revision: revision.as_deref(),
+                        ..seed_files
+                    },
                     host_socket: self.host_socket.as_deref(),
                     chosen: &self.chosen,
                 };
                 engine.create_machine(&creation, call).await
             }
             Action::StartMachine { machine } => {
-                engine.start_machine(uid, machine, |boot| self.revision_for(boot), seed_files, call).await
+                engine
+                    .start_machine(
+                        uid,
+                        machine,
+                        |boot| self.revision_for(boot),
+                        seed_files,
+                        call,
+                    )
+                    .await
             }
             Action::RebootMachine { machine } => engine.reboot_machine(uid, machine, call).await,
-            Action::TerminateMachine { machine } => engine.terminate_machine(uid, machine, call).await,
+            Action::TerminateMachine { machine } => {
+                engine.terminate_machine(uid, machine, call).await
+            }
             Action::AttachVolume { volume, machine } => engine.attach(uid, volume, machine).await,
-            Action::ForceDetach { volume, machine } => engine.force_detach(uid, volume, machine).await,
+            Action::ForceDetach { volume, machine } => {
+                engine.force_detach(uid, volume, machine).await
+            }
             Action::MarkFormed { volume } => engine.note(uid, volume, FORMED, call).await,
             Action::RetireVolume { volume } => engine.note(uid, volume, RETIRED, call).await,
             Action::ReturnVolume { volume } => engine.return_volume(uid, volume, call).await,
@@ -233,7 +319,10 @@ impl DockerProvider {
             | Action::SetLabels { .. }
             | Action::RemoveNode { .. }
             | Action::ChangeService { .. } => {
-                let why = format!("\"{}\" is a request for the Swarm, not for the provider", action.verb());
+                let why = format!(
+                    "\"{}\" is a request for the Swarm, not for the provider",
+                    action.verb()
+                );
                 Err(refused(ErrorClass::Fatal, "NotTheProviders", why))
             }
         }
@@ -246,7 +335,11 @@ impl Provider for DockerProvider {
         self.engine.cluster_claim(cluster).await
     }
 
-    async fn claim_cluster(&self, cluster: &str, uid: ClusterUid) -> Result<ClusterClaim, ProviderError> {
+    async fn claim_cluster(
+        &self,
+        cluster: &str,
+        uid: ClusterUid,
+    ) -> Result<ClusterClaim, ProviderError> {
         self.engine.claim_cluster(cluster, &uid).await
     }
 
@@ -267,11 +360,19 @@ impl Provider for DockerProvider {
         }
     }
 
-    async fn remove_resource(&self, uid: &ClusterUid, address: &Address) -> Result<(), ProviderError> {
+    async fn remove_resource(
+        &self,
+        uid: &ClusterUid,
+        address: &Address,
+    ) -> Result<(), ProviderError> {
         self.engine.remove_network(uid, address).await
     }
 
-    async fn remove_volume(&self, uid: &ClusterUid, volume: &VolumeId) -> Result<(), ProviderError> {
+    async fn remove_volume(
+        &self,
+        uid: &ClusterUid,
+        volume: &VolumeId,
+    ) -> Result<(), ProviderError> {
         self.engine.remove_volume(uid, volume).await
     }
 }
@@ -279,13 +380,20 @@ impl Provider for DockerProvider {
 /// Returns the socket in the provider's `host`. None for the default.
 fn socket_of(provider: &Instance) -> Result<Option<PathBuf>, String> {
     if provider.kind != PROVIDER {
-        return Err(format!("expected provider {PROVIDER}, found {}", provider.kind));
+        return Err(format!(
+            "expected provider {PROVIDER}, found {}",
+            provider.kind
+        ));
     }
     let host = provider.properties.get("host").and_then(Value::as_str);
     let Some(host) = host else { return Ok(None) };
     match host.strip_prefix("unix://") {
         Some(path) if path.starts_with('/') => Ok(Some(path.into())),
-        Some(path) => Err(format!("`host`: expected an absolute path after unix://, found \"{path}\"")),
-        None => Err(format!("`host`: expected a unix socket of this machine (unix:///PATH), found {host}")),
+        Some(path) => Err(format!(
+            "`host`: expected an absolute path after unix://, found \"{path}\""
+        )),
+        None => Err(format!(
+            "`host`: expected a unix socket of this machine (unix:///PATH), found {host}"
+        )),
     }
 }

@@ -1,5 +1,6 @@
-//! Files of a new machine, where cloud-init would put them: user data, the boot document and its setup script. The machine that
-//! initializes the Swarm also gets the revision and the cluster's secrets.
+//! Files of a new machine, where cloud-init would put them: user data, the boot document and its
+//! setup script. The machine that initializes the Swarm also gets the revision and the cluster's
+//! secrets.
 
 use std::io;
 use std::path::Path;
@@ -18,7 +19,8 @@ const PIECE_BYTES: usize = 256 * 1024;
 
 /// Path of `kitc` on a machine.
 pub const KITC: &str = "/usr/local/bin/kitc";
-/// File that marks a copied `kitc`. It is copied before the program: if it exists and the machine never ran, the program may be incomplete.
+/// File that marks a copied `kitc`. It is copied before the program: if it exists and the machine
+/// never ran, the program may be incomplete.
 pub(crate) const KITC_COPIED: &str = "/var/lib/kit/kitc-given";
 /// Path of the boot document.
 pub const BOOT_DOCUMENT: &str = "/var/lib/kit/boot.json";
@@ -26,7 +28,8 @@ pub const BOOT_DOCUMENT: &str = "/var/lib/kit/boot.json";
 pub const REVISION: &str = "/var/lib/kit/revision.json";
 /// Path of the setup script.
 pub(crate) const SETUP: &str = "/var/lib/kit/setup.json";
-/// Path of the cluster's secrets by fingerprint, on the machine that initializes the Swarm. Deleted once the Swarm has them.
+/// Path of the cluster's secrets by fingerprint, on the machine that initializes the Swarm. Deleted
+/// once the Swarm has them.
 pub(crate) const SECRETS: &str = "/var/lib/kit/secrets.json";
 /// Path of the user data.
 pub const USER_DATA: &str = "/var/lib/cloud/seed/user-data";
@@ -50,8 +53,8 @@ pub(crate) struct SeedFiles<'a> {
     pub(crate) kitc: Option<&'a Path>,
 }
 
-/// Returns a tar archive of the files, with paths from the root. The program is streamed, because it is large and many machines may be
-/// created at once.
+/// Returns a tar archive of the files, with paths from the root. The program is streamed, because
+/// it is large and many machines may be created at once.
 pub(crate) async fn archive(
     boot: &BootDocument,
     seed_files: SeedFiles<'_>,
@@ -69,17 +72,28 @@ pub(crate) async fn archive(
             Some((file, bytes))
         }
     };
-    let end = program.as_ref().map_or(0, |(_, bytes)| (BLOCK_BYTES - bytes % BLOCK_BYTES) % BLOCK_BYTES);
+    let end = program.as_ref().map_or(0, |(_, bytes)| {
+        (BLOCK_BYTES - bytes % BLOCK_BYTES) % BLOCK_BYTES
+    });
     // A tar archive ends with two empty blocks.
     let end = vec![0; usize::try_from(end + 2 * BLOCK_BYTES).unwrap_or_default()];
     let pieces = stream::try_unfold(program, |program| async move {
-        let Some((mut file, left)) = program.filter(|(_, left)| *left > 0) else { return Ok(None) };
-        let mut piece = vec![0; usize::try_from(left).unwrap_or(PIECE_BYTES).min(PIECE_BYTES)];
+        let Some((mut file, left)) = program.filter(|(_, left)| *left > 0) else {
+            return Ok(None);
+        };
+        let mut piece = vec![
+            0;
+            usize::try_from(left)
+                .unwrap_or(PIECE_BYTES)
+                .min(PIECE_BYTES)
+        ];
         file.read_exact(&mut piece).await?;
         let left = left.saturating_sub(piece.len() as u64);
         Ok(Some((piece, Some((file, left)))))
     });
-    Ok(stream::once(async { Ok(files) }).chain(pieces).chain(stream::once(async { Ok(end) })))
+    Ok(stream::once(async { Ok(files) })
+        .chain(pieces)
+        .chain(stream::once(async { Ok(end) })))
 }
 
 /// Returns the archive of all files except the program, without its end.
@@ -91,18 +105,39 @@ fn small_files(boot: &BootDocument, seed_files: SeedFiles<'_>) -> io::Result<Vec
         archive.append_data(&mut header, directory, io::empty())?;
     }
     let document = serde_json::to_vec(boot)?;
-    let files = [(BOOT_DOCUMENT, 0o600, document.as_slice()), (USER_DATA, 0o700, SCRIPT.as_bytes())];
+    let files = [
+        (BOOT_DOCUMENT, 0o600, document.as_slice()),
+        (USER_DATA, 0o700, SCRIPT.as_bytes()),
+    ];
     // Only root may read them: a revision may have confidential values.
     let revision = seed_files.revision.map(|bytes| (REVISION, 0o600, bytes));
-    let setup = seed_files.setup.map(|script| (SETUP, 0o600, script.as_bytes()));
+    let setup = seed_files
+        .setup
+        .map(|script| (SETUP, 0o600, script.as_bytes()));
     let secrets = seed_files.secrets.map(Secrets::to_json);
-    let secrets = secrets.as_deref().map(|bytes| (SECRETS, 0o600, bytes.as_slice()));
+    let secrets = secrets
+        .as_deref()
+        .map(|bytes| (SECRETS, 0o600, bytes.as_slice()));
     let mark = seed_files.kitc.map(|_| (KITC_COPIED, 0o600, [].as_slice()));
-    for (path, mode, bytes) in files.into_iter().chain(revision).chain(setup).chain(secrets).chain(mark) {
-        archive.append_data(&mut header(mode, bytes.len() as u64), path.trim_start_matches('/'), bytes)?;
+    for (path, mode, bytes) in files
+        .into_iter()
+        .chain(revision)
+        .chain(setup)
+        .chain(secrets)
+        .chain(mark)
+    {
+        archive.append_data(
+            &mut header(mode, bytes.len() as u64),
+            path.trim_start_matches('/'),
+            bytes,
+        )?;
     }
     let mut bytes = archive.into_inner()?;
-    bytes.truncate(bytes.len().saturating_sub(usize::try_from(2 * BLOCK_BYTES).unwrap_or_default()));
+    bytes.truncate(
+        bytes
+            .len()
+            .saturating_sub(usize::try_from(2 * BLOCK_BYTES).unwrap_or_default()),
+    );
     Ok(bytes)
 }
 
@@ -124,7 +159,8 @@ mod tests {
     use super::*;
 
     async fn bytes_of(boot: &BootDocument, seed_files: SeedFiles<'_>) -> Vec<u8> {
-        let pieces: Vec<io::Result<Vec<u8>>> = archive(boot, seed_files).await.unwrap().collect().await;
+        let pieces: Vec<io::Result<Vec<u8>>> =
+            archive(boot, seed_files).await.unwrap().collect().await;
         pieces.into_iter().flat_map(Result::unwrap).collect()
     }
 
@@ -149,12 +185,20 @@ mod tests {
         };
         let directory = tempfile::tempdir().unwrap();
         // Larger than the buffer, and not a multiple of the block size.
-        let program: Vec<u8> = (0..PIECE_BYTES + 777).map(|number| number.to_le_bytes()[0]).collect();
+        let program: Vec<u8> = (0..PIECE_BYTES + 777)
+            .map(|number| number.to_le_bytes()[0])
+            .collect();
         let path = directory.path().join("kitc");
         std::fs::write(&path, &program).unwrap();
-        let secrets = [("f1".to_owned(), SecretText::new("hunter2".to_owned()))].into_iter().collect();
-        let seed_files =
-            SeedFiles { revision: Some(b"the graph"), kitc: Some(&path), secrets: Some(&secrets), setup: Some("{}") };
+        let secrets = [("f1".to_owned(), SecretText::new("hunter2".to_owned()))]
+            .into_iter()
+            .collect();
+        let seed_files = SeedFiles {
+            revision: Some(b"the graph"),
+            kitc: Some(&path),
+            secrets: Some(&secrets),
+            setup: Some("{}"),
+        };
         let bytes = bytes_of(&boot, seed_files).await;
         assert_eq!(bytes, bytes_of(&boot, seed_files).await);
         assert_eq!(bytes.len() % 512, 0);
@@ -163,21 +207,51 @@ mod tests {
             let mut entry = entry.unwrap();
             let mut content = Vec::new();
             entry.read_to_end(&mut content).unwrap();
-            found.push((entry.path().unwrap().display().to_string(), entry.header().mode().unwrap(), content));
+            found.push((
+                entry.path().unwrap().display().to_string(),
+                entry.header().mode().unwrap(),
+                content,
+            ));
         }
-        let content_of = |path: &str| &found.iter().find(|(name, ..)| format!("/{name}") == path).unwrap().2;
-        assert_eq!(serde_json::from_slice::<BootDocument>(content_of(BOOT_DOCUMENT)).unwrap(), boot);
+        let content_of = |path: &str| {
+            &found
+                .iter()
+                .find(|(name, ..)| format!("/{name}") == path)
+                .unwrap()
+                .2
+        };
+        assert_eq!(
+            serde_json::from_slice::<BootDocument>(content_of(BOOT_DOCUMENT)).unwrap(),
+            boot
+        );
         assert_eq!(content_of(REVISION), b"the graph");
         assert!(String::from_utf8_lossy(content_of(USER_DATA)).contains(BOOT_DOCUMENT));
         assert_eq!(*content_of(KITC), program);
         assert_eq!(content_of(SETUP), b"{}");
         assert_eq!(Secrets::from_json(content_of(SECRETS)).unwrap(), secrets);
-        assert!(found.iter().all(|(name, mode, _)| !name.starts_with("var/lib/kit/s") || *mode == 0o600));
-        let none = SeedFiles { revision: None, kitc: None, secrets: None, setup: None };
+        assert!(
+            found
+                .iter()
+                .all(|(name, mode, _)| !name.starts_with("var/lib/kit/s") || *mode == 0o600)
+        );
+        let none = SeedFiles {
+            revision: None,
+            kitc: None,
+            secrets: None,
+            setup: None,
+        };
         let less = bytes_of(&boot, none).await;
-        let names = tar::Archive::new(less.as_slice()).entries().unwrap().count();
+        let names = tar::Archive::new(less.as_slice())
+            .entries()
+            .unwrap()
+            .count();
         assert_eq!(names, found.len() - 5);
-        let place = |path: &str| found.iter().position(|(name, ..)| format!("/{name}") == path).unwrap();
+        let place = |path: &str| {
+            found
+                .iter()
+                .position(|(name, ..)| format!("/{name}") == path)
+                .unwrap()
+        };
         assert!(place(KITC_COPIED) < place(KITC));
     }
 }

@@ -1,11 +1,11 @@
-//! Members' volumes as named Docker volumes. A container gets its volumes when it is created, so a volume is attached with its machine, and
-//! free once that is terminated.
+//! Members' volumes as named Docker volumes. A container gets its volumes when it is created, so a
+//! volume is attached with its machine, and free once that is terminated.
 
 use bollard::models::{ContainerSummary, ContainerSummaryStateEnum, Volume as EngineVolume};
 use kit_graph::Properties;
 use kit_model::{
-    Address, ClusterUid, ContentHash, ErrorClass, Generation, GuardedCall, MachineId, Outcome, OwnershipTags,
-    ProviderError, Token, VolumeId,
+    Address, ClusterUid, ContentHash, ErrorClass, Generation, GuardedCall, MachineId, Outcome,
+    OwnershipTags, ProviderError, Token, VolumeId,
 };
 
 use crate::engine::{Engine, EngineError, failed, machine_id, refused};
@@ -14,16 +14,32 @@ use crate::{labels, names};
 
 /// Outcome if the cluster has no such volume.
 pub(crate) fn no_such(volume: &VolumeId) -> Outcome {
-    refused(ErrorClass::Fatal, "NoSuchVolume", format!("the cluster has no volume {volume}"))
+    refused(
+        ErrorClass::Fatal,
+        "NoSuchVolume",
+        format!("the cluster has no volume {volume}"),
+    )
 }
 
-/// Returns the container that uses a volume: a machine of the cluster, even if it is stopped, or else any running container.
-pub(crate) fn holder(containers: &[ContainerSummary], uid: &ClusterUid, volume: &str) -> Option<MachineId> {
+/// Returns the container that uses a volume: a machine of the cluster, even if it is stopped, or
+/// else any running container.
+pub(crate) fn holder(
+    containers: &[ContainerSummary],
+    uid: &ClusterUid,
+    volume: &str,
+) -> Option<MachineId> {
     let mounts = |container: &&ContainerSummary| {
-        container.mounts.iter().flatten().any(|mount| mount.name.as_deref() == Some(volume))
+        container
+            .mounts
+            .iter()
+            .flatten()
+            .any(|mount| mount.name.as_deref() == Some(volume))
     };
     let ours = |container: &&ContainerSummary| {
-        container.labels.as_ref().is_some_and(|labels| labels::ownership(labels, uid).is_some())
+        container
+            .labels
+            .as_ref()
+            .is_some_and(|labels| labels::ownership(labels, uid).is_some())
     };
     let runs = |container: &&ContainerSummary| {
         !matches!(
@@ -58,12 +74,19 @@ impl Engine {
             content: ContentHash::of(&[&fields]),
             token: token.clone(),
         };
-        let request = ContentHash::of(&[address.as_str().as_bytes(), &generation.0.to_be_bytes(), &fields]);
+        let request = ContentHash::of(&[
+            address.as_str().as_bytes(),
+            &generation.0.to_be_bytes(),
+            &fields,
+        ]);
         let name = names::volume(uid, address, generation);
         let volumes = self.volumes(uid).await.map_err(EngineError::into_outcome)?;
         let same_token = |volume: &&EngineVolume| {
             records::kind(volume).is_none()
-                && volume.labels.get(labels::TOKEN).is_some_and(|label| label == token.as_str())
+                && volume
+                    .labels
+                    .get(labels::TOKEN)
+                    .is_some_and(|label| label == token.as_str())
         };
         if let Some(label) = volumes.iter().find(same_token) {
             return check_same_request(label, &request);
@@ -86,7 +109,12 @@ impl Engine {
         check_same_request(&label, &request)
     }
 
-    pub(crate) async fn attach(&self, uid: &ClusterUid, volume: &VolumeId, machine: &MachineId) -> Result<(), Outcome> {
+    pub(crate) async fn attach(
+        &self,
+        uid: &ClusterUid,
+        volume: &VolumeId,
+        machine: &MachineId,
+    ) -> Result<(), Outcome> {
         let holder = self.holder_of(uid, volume).await?;
         match holder {
             Some(holder) if holder == *machine => Ok(()),
@@ -105,7 +133,8 @@ impl Engine {
         }
     }
 
-    /// Always refused: the volume of a terminated machine is free, and that of any other must not be detached.
+    /// Always refused: the volume of a terminated machine is free, and that of any other must not
+    /// be detached.
     pub(crate) async fn force_detach(
         &self,
         uid: &ClusterUid,
@@ -121,8 +150,15 @@ impl Engine {
         Err(refused(ErrorClass::NotYet, "VolumeState", why))
     }
 
-    async fn holder_of(&self, uid: &ClusterUid, volume: &VolumeId) -> Result<Option<MachineId>, Outcome> {
-        let existing = self.volume(volume.as_str()).await.map_err(EngineError::into_outcome)?;
+    async fn holder_of(
+        &self,
+        uid: &ClusterUid,
+        volume: &VolumeId,
+    ) -> Result<Option<MachineId>, Outcome> {
+        let existing = self
+            .volume(volume.as_str())
+            .await
+            .map_err(EngineError::into_outcome)?;
         if existing.is_none_or(|existing| {
             labels::ownership(&existing.labels, uid).is_none() || records::kind(&existing).is_some()
         }) {
@@ -142,30 +178,55 @@ impl Engine {
         // Fails unless the volume belongs to the cluster.
         self.holder_of(uid, volume).await?;
         call.check_lease()?;
-        self.remove_volume_named(&names::retired(volume)).await.map_err(EngineError::into_outcome)
+        self.remove_volume_named(&names::retired(volume))
+            .await
+            .map_err(EngineError::into_outcome)
     }
 
     /// Removes a volume with its data, and then its records.
-    pub(crate) async fn remove_volume(&self, uid: &ClusterUid, volume: &VolumeId) -> Result<(), ProviderError> {
-        let existing = self.volume(volume.as_str()).await.map_err(EngineError::into_provider)?;
-        let noted = self.volumes(uid).await.map_err(EngineError::into_provider)?;
+    pub(crate) async fn remove_volume(
+        &self,
+        uid: &ClusterUid,
+        volume: &VolumeId,
+    ) -> Result<(), ProviderError> {
+        let existing = self
+            .volume(volume.as_str())
+            .await
+            .map_err(EngineError::into_provider)?;
+        let noted = self
+            .volumes(uid)
+            .await
+            .map_err(EngineError::into_provider)?;
         match existing {
             Some(existing)
-                if labels::ownership(&existing.labels, uid).is_some() && records::kind(&existing).is_none() =>
+                if labels::ownership(&existing.labels, uid).is_some()
+                    && records::kind(&existing).is_none() =>
             {
                 match self.remove_volume_named(volume.as_str()).await {
                     Err(EngineError::Answered(409, message)) => {
-                        return Err(failed("VolumeInUse", format!("volume {volume} is in use: {message}")));
+                        return Err(failed(
+                            "VolumeInUse",
+                            format!("volume {volume} is in use: {message}"),
+                        ));
                     }
                     done => done.map_err(EngineError::into_provider)?,
                 }
             }
             // An interrupted removal continues here.
-            None if [FORMED, RETIRED].iter().any(|record| records::has_record(&noted, record, volume.as_str())) => {}
-            _ => return Err(failed("NoSuchVolume", format!("the cluster has no volume {volume}"))),
+            None if [FORMED, RETIRED]
+                .iter()
+                .any(|record| records::has_record(&noted, record, volume.as_str())) => {}
+            _ => {
+                return Err(failed(
+                    "NoSuchVolume",
+                    format!("the cluster has no volume {volume}"),
+                ));
+            }
         }
         for record in [names::formed(volume), names::retired(volume)] {
-            self.remove_volume_named(&record).await.map_err(EngineError::into_provider)?;
+            self.remove_volume_named(&record)
+                .await
+                .map_err(EngineError::into_provider)?;
         }
         Ok(())
     }
@@ -178,7 +239,10 @@ fn check_same_request(existing: &EngineVolume, request: &ContentHash) -> Result<
         Some(_) if existing.labels.contains_key(labels::TOKEN) => Err(refused(
             ErrorClass::Fatal,
             "TokenReused",
-            format!("volume {} was already created from another request", existing.name),
+            format!(
+                "volume {} was already created from another request",
+                existing.name
+            ),
         )),
         _ => Err(refused(
             ErrorClass::Conflict,

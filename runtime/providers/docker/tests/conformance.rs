@@ -34,7 +34,11 @@ impl CloudWorld for World {
     }
 
     fn volume(&self) -> Arc<Properties> {
-        Arc::new([("size".to_owned(), Value::from("20GiB"))].into_iter().collect())
+        Arc::new(
+            [("size".to_owned(), Value::from("20GiB"))]
+                .into_iter()
+                .collect(),
+        )
     }
 
     fn ip(&self, number: u8) -> IpAddr {
@@ -53,7 +57,9 @@ impl CloudWorld for World {
 
 mod provider {
     kit_conformance::provider_promises!({
-        let Some(world) = super::world::engine().await else { return };
+        let Some(world) = super::world::engine().await else {
+            return;
+        };
         world
     });
 }

@@ -1,5 +1,5 @@
-//! Interrupts calls at many points, like a killed process. Repeating a call must complete it, and a member must never
-//! have two machines. Docker's event log is the evidence.
+//! Interrupts calls at many points, like a killed process. Repeating a call must complete it, and a
+//! member must never have two machines. Docker's event log is the evidence.
 
 mod world;
 
@@ -14,7 +14,8 @@ use kit_model::{Action, Address, Generation, Machine, MachineState, Outcome, Tok
 use tokio::time::timeout;
 use world::{World, engine};
 
-/// Number of interruptions, each a little later than the previous one. Creating a machine takes about 700 ms.
+/// Number of interruptions, each a little later than the previous one. Creating a machine takes
+/// about 700 ms.
 const CUTS: u64 = 14;
 
 /// Increment of the delay before the interruption.
@@ -34,7 +35,9 @@ async fn finished(world: &World, action: Action) {
         match world.call(action.clone()).await {
             Outcome::Done => return,
             // The interrupted call may still be running in Docker.
-            Outcome::Refused(error) => assert_ne!(error.class, kit_model::ErrorClass::Fatal, "{error}"),
+            Outcome::Refused(error) => {
+                assert_ne!(error.class, kit_model::ErrorClass::Fatal, "{error}")
+            }
             other => panic!("{other:?}"),
         }
         tokio::time::sleep(Duration::from_millis(200)).await;
@@ -44,11 +47,17 @@ async fn finished(world: &World, action: Action) {
 
 /// Returns the machines that are not terminated.
 async fn live(world: &World) -> Vec<Machine> {
-    world.list().await.machines.into_iter().filter(|machine| !machine.state.is_terminal()).collect()
+    world
+        .list()
+        .await
+        .machines
+        .into_iter()
+        .filter(|machine| !machine.state.is_terminal())
+        .collect()
 }
 
-/// Waits until all machines are terminated. Docker reports that a removal is in progress before the machine has
-/// stopped.
+/// Waits until all machines are terminated. Docker reports that a removal is in progress before the
+/// machine has stopped.
 async fn gone(world: &World) {
     for _ in 0..TRIES {
         let machines = world.list().await.machines;
@@ -89,11 +98,22 @@ async fn interrupted_calls_can_be_repeated() {
         assert_eq!(live.len(), 1, "{live:#?}");
         if live[0].state == MachineState::Stopped {
             // An interrupted start can leave a stopped machine, which Kit starts like any other.
-            finished(&world, Action::StartMachine { machine: live[0].id.clone() }).await;
+            finished(
+                &world,
+                Action::StartMachine {
+                    machine: live[0].id.clone(),
+                },
+            )
+            .await;
             live = self::live(&world).await;
         }
-        assert_eq!((live[0].state, live[0].ownership.generation), (MachineState::Running, Generation(number)));
-        let terminate = Action::TerminateMachine { machine: live[0].id.clone() };
+        assert_eq!(
+            (live[0].state, live[0].ownership.generation),
+            (MachineState::Running, Generation(number))
+        );
+        let terminate = Action::TerminateMachine {
+            machine: live[0].id.clone(),
+        };
         cut(&world, terminate.clone(), number * LATER_MS / 2).await;
         finished(&world, terminate).await;
         gone(&world).await;
@@ -104,7 +124,8 @@ async fn interrupted_calls_can_be_repeated() {
     never_two_at_once(&events.log());
 }
 
-/// Docker's events of the cluster's containers, recorded continuously, because Docker keeps only the latest ones.
+/// Docker's events of the cluster's containers, recorded continuously, because Docker keeps only
+/// the latest ones.
 struct Events {
     child: Child,
     file: File,
@@ -115,7 +136,17 @@ impl Events {
         let file = tempfile::tempfile().expect("a file");
         let label = format!("label=kit.uid={}", world.uid);
         let child = Command::new("docker")
-            .args(["-H", &world.host, "events", "--since", "1s", "--filter", "type=container", "--filter", &label])
+            .args([
+                "-H",
+                &world.host,
+                "events",
+                "--since",
+                "1s",
+                "--filter",
+                "type=container",
+                "--filter",
+                &label,
+            ])
             .args(["--format", "{{.Action}} {{.ID}}"])
             .stdout(file.try_clone().expect("the file again"))
             .spawn()
@@ -138,7 +169,8 @@ impl Events {
     }
 }
 
-/// Ends the child process if a test fails. Otherwise it would keep the output of the test runner open.
+/// Ends the child process if a test fails. Otherwise it would keep the output of the test runner
+/// open.
 impl Drop for Events {
     fn drop(&mut self) {
         self.end();

@@ -1,4 +1,5 @@
-//! Speed of the simulated cloud: many workers, and many elections. `cargo run --release -p kit-sim --example speed [WORKERS]`
+//! Speed of the simulated cloud: many workers, and many elections. `cargo run --release -p kit-sim
+//! --example speed [WORKERS]`
 
 #[path = "../tests/cluster/mod.rs"]
 mod cluster;
@@ -11,7 +12,10 @@ use kit_sim::{CloudFault, SimSettings};
 
 #[allow(clippy::print_stdout, reason = "the result of this program")]
 fn main() {
-    let workers: u32 = std::env::args().nth(1).and_then(|text| text.parse().ok()).unwrap_or(5_000);
+    let workers: u32 = std::env::args()
+        .nth(1)
+        .and_then(|text| text.parse().ok())
+        .unwrap_or(5_000);
     println!("{}\n{}", many_workers(workers), many_elections());
 }
 
@@ -30,7 +34,11 @@ fn many_workers(workers: u32) -> String {
     );
     cluster.pass(1_000);
     let via = member(cluster.leader());
-    let cluster_state = cluster.cloud.cluster_state(&via, cluster.now).expect("readable").expect("a cluster state");
+    let cluster_state = cluster
+        .cloud
+        .cluster_state(&via, cluster.now)
+        .expect("readable")
+        .expect("a cluster state");
     let mut next = cluster_state.value;
     next.batches.push(Batch {
         kind: OperationKind::Create,
@@ -43,8 +51,13 @@ fn many_workers(workers: u32) -> String {
         request_slot: 1,
         begun_wall_ms: cluster.now,
     });
-    cluster.cloud.update_state(&via, cluster_state.version, &next, cluster.now);
-    let machine = cluster::instance("sim.Machine", &[("network", kit_graph::Value::Ref("wide".to_owned()))]);
+    cluster
+        .cloud
+        .update_state(&via, cluster_state.version, &next, cluster.now);
+    let machine = cluster::instance(
+        "sim.Machine",
+        &[("network", kit_graph::Value::Ref("wide".to_owned()))],
+    );
     let started = Instant::now();
     for slot in 1..=workers {
         let mut request = cluster.worker(slot, 9);
@@ -75,5 +88,8 @@ fn many_elections() -> String {
         cluster.inject(CloudFault::MendAll);
         cluster.pass(20_000);
     }
-    format!("{elections} elections: {:?} each", started.elapsed() / elections)
+    format!(
+        "{elections} elections: {:?} each",
+        started.elapsed() / elections
+    )
 }

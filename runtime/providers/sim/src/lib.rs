@@ -1,7 +1,8 @@
 //! Simulated cloud with a Docker Swarm on its machines.
 //!
-//! [`SimCloud`] is a state machine without I/O: every request has its time, and random numbers come from a seed. With the feature
-//! `file`, [`SimFile`] keeps one in a file that several processes share, and implements the traits of `kit-model`.
+//! [`SimCloud`] is a state machine without I/O: every request has its time, and random numbers come
+//! from a seed. With the feature `file`, [`SimFile`] keeps one in a file that several processes
+//! share, and implements the traits of `kit-model`.
 
 mod cloud;
 #[cfg(feature = "file")]

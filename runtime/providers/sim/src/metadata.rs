@@ -6,10 +6,16 @@ use kit_model::{MetadataAnswer, MetadataError, MetadataQuery, MetadataSource};
 use crate::SimSettings;
 
 /// Images of the simulated cloud, the newest last.
-const IMAGES: &[&str] =
-    &["debian-12-amd64-20260105", "debian-12-amd64-20260302", "debian-13-amd64-20260302", "debian-12", "debian-13"];
+const IMAGES: &[&str] = &[
+    "debian-12-amd64-20260105",
+    "debian-12-amd64-20260302",
+    "debian-13-amd64-20260302",
+    "debian-12",
+    "debian-13",
+];
 
-/// Data source for the simulated cloud. Its region and images do not depend on the running clusters.
+/// Data source for the simulated cloud. Its region and images do not depend on the running
+/// clusters.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct SimSource;
 
@@ -26,7 +32,9 @@ impl MetadataSource for SimSource {
         match look_up(&settings, &question.path, &question.arguments) {
             Some(value) => Ok(MetadataAnswer::data(value, "the simulated cloud")),
             None => Ok(MetadataAnswer::absent(match question.arguments.first() {
-                Some((_, Value::String(pattern))) => format!("the simulated cloud has no image named \"{pattern}\""),
+                Some((_, Value::String(pattern))) => {
+                    format!("the simulated cloud has no image named \"{pattern}\"")
+                }
                 _ => format!("unknown data source `meta.sim.{}`", question.path),
             })),
         }
@@ -37,21 +45,39 @@ impl MetadataSource for SimSource {
 fn look_up(settings: &SimSettings, path: &str, arguments: &[(String, Value)]) -> Option<Value> {
     match path {
         "region" => Some(Value::from(settings.region.as_str())),
-        "zones" => Some(Value::List(settings.zones.iter().map(|zone| Value::from(zone.as_str())).collect())),
+        "zones" => Some(Value::List(
+            settings
+                .zones
+                .iter()
+                .map(|zone| Value::from(zone.as_str()))
+                .collect(),
+        )),
         "image" => {
-            let pattern = arguments.iter().find(|(name, _)| name == "name")?.1.as_str()?;
-            IMAGES.iter().rfind(|name| fits(pattern, name)).map(|name| Value::from(*name))
+            let pattern = arguments
+                .iter()
+                .find(|(name, _)| name == "name")?
+                .1
+                .as_str()?;
+            IMAGES
+                .iter()
+                .rfind(|name| fits(pattern, name))
+                .map(|name| Value::from(*name))
         }
         _ => None,
     }
 }
 
-/// Returns true if `name` matches `pattern`. Linear, because `*` takes the first match and never backtracks.
+/// Returns true if `name` matches `pattern`. Linear, because `*` takes the first match and never
+/// backtracks.
 fn fits(pattern: &str, name: &str) -> bool {
     let mut parts = pattern.split('*');
-    let Some(mut rest) = parts.next().and_then(|first| name.strip_prefix(first)) else { return false };
+    let Some(mut rest) = parts.next().and_then(|first| name.strip_prefix(first)) else {
+        return false;
+    };
     let mut parts: Vec<&str> = parts.collect();
-    let Some(last) = parts.pop() else { return rest.is_empty() };
+    let Some(last) = parts.pop() else {
+        return rest.is_empty();
+    };
     for part in parts {
         match rest.find(part) {
             Some(found) => rest = &rest[found + part.len()..],

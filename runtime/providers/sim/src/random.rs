@@ -1,8 +1,10 @@
-//! Random numbers from a seed. They are part of the state, so the same seed and the same requests give the same result.
+//! Random numbers from a seed. They are part of the state, so the same seed and the same requests
+//! give the same result.
 
 use serde::{Deserialize, Serialize};
 
-/// SplitMix64 generator. Its numbers never change between versions, so a reported seed always gives the same run.
+/// SplitMix64 generator. Its numbers never change between versions, so a reported seed always gives
+/// the same run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Random(u64);

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use kit_graph::Instance;
 use kit_model::{
-    Address, BootDocument, BootId, BootReport, ClusterUid, ContentHash, Generation, MachineId, MachineState, NodeId,
-    OwnershipTags, ResourceId, SnapshotId, Token, VolumeId,
+    Address, BootDocument, BootId, BootReport, ClusterUid, ContentHash, Generation, MachineId,
+    MachineState, NodeId, OwnershipTags, ResourceId, SnapshotId, Token, VolumeId,
 };
 use serde::{Deserialize, Serialize};
 
@@ -27,7 +27,9 @@ macro_rules! cloud_id {
         }
 
         pub(crate) fn $key(id: &$type) -> Option<Key> {
-            id.as_str().strip_prefix($prefix).and_then(|digits| Key::from_str_radix(digits, 16).ok())
+            id.as_str()
+                .strip_prefix($prefix)
+                .and_then(|digits| Key::from_str_radix(digits, 16).ok())
         }
     };
 }
@@ -112,7 +114,8 @@ pub struct SimMachine {
     pub(crate) node: Option<Key>,
     /// Swarm state on the root disk, if the machine has no volume.
     pub(crate) root: Option<DiskSwarm>,
-    /// Member that this machine removed last from its stateful service, and the generation with which it had joined.
+    /// Member that this machine removed last from its stateful service, and the generation with
+    /// which it had joined.
     #[serde(default)]
     pub(crate) removed: Option<(Address, Generation)>,
 }
@@ -263,7 +266,9 @@ impl SimMachine {
     /// True if Docker may be started: the boot did not refuse it, and the disk exists.
     #[must_use]
     pub const fn may_run_engine(&self) -> bool {
-        self.booted && self.broken.is_none() && !matches!(self.finding, Some(BootReport::Refused(_)))
+        self.booted
+            && self.broken.is_none()
+            && !matches!(self.finding, Some(BootReport::Refused(_)))
     }
 
     /// True if the machine cannot reach the others of its network.

@@ -1,4 +1,5 @@
-//! Settings of the simulated cloud and Swarm. The defaults are measurements of real ones where available.
+//! Settings of the simulated cloud and Swarm. The defaults are measurements of real ones where
+//! available.
 
 use kit_graph::{Instance, parse_duration_ms};
 use serde::{Deserialize, Serialize};
@@ -51,24 +52,27 @@ pub struct SimSettings {
     pub detach_ms: u64,
     /// Time to create a network.
     pub resource_ms: u64,
-    /// Permille of terminated machines that release their volume. The other ones keep it until a forced detach.
+    /// Permille of terminated machines that release their volume. The other ones keep it until a
+    /// forced detach.
     pub freed_permille: u32,
     /// Maximum random increase of these times, in percent.
     pub jitter_percent: u32,
-    /// True if machines without a fixed IP address get a random free one, as on EC2, instead of the next one. Addresses that
-    /// another machine requested before are preferred, because this rare case on EC2 causes conflicts.
+    /// True if machines without a fixed IP address get a random free one, as on EC2, instead of the
+    /// next one. Addresses that another machine requested before are preferred, because this rare
+    /// case on EC2 causes conflicts.
     #[serde(default)]
     pub random_addresses: bool,
     /// Maximum number of machines.
     pub capacity: u32,
-    /// Maximum delay of listings: new resources may be missing, and changed ones may show their previous state. At most half a
-    /// minute, so that two listings a minute apart prove absence.
+    /// Maximum delay of listings: new resources may be missing, and changed ones may show their
+    /// previous state. At most half a minute, so that two listings a minute apart prove absence.
     pub listing_lag_ms: u64,
     /// True if listings are strongly consistent. Faults then cannot delay them.
     pub strong_listings: bool,
     /// Lifetime of idempotency tokens. On EC2, at least a day.
     pub token_ms: u64,
-    /// Time from the loss of the leader to the next election. Measured on Docker Engines: 10 to 20 s.
+    /// Time from the loss of the leader to the next election. Measured on Docker Engines: 10 to 20
+    /// s.
     pub election: Span,
     /// Time from the return of a majority to an election.
     pub re_election: Span,
@@ -140,7 +144,8 @@ impl Default for SimSettings {
     }
 }
 
-/// Maximum delay of listings in milliseconds: half of the interval between two listings that together prove absence.
+/// Maximum delay of listings in milliseconds: half of the interval between two listings that
+/// together prove absence.
 const MAX_LISTING_LAG_MS: u64 = 30_000;
 
 impl SimSettings {
@@ -155,7 +160,9 @@ impl SimSettings {
             match fields.get(name) {
                 None | Some(kit_graph::Value::Null) => Ok(()),
                 Some(value) => {
-                    let text = value.as_str().ok_or_else(|| format!("{name}: expected a duration"))?;
+                    let text = value
+                        .as_str()
+                        .ok_or_else(|| format!("{name}: expected a duration"))?;
                     *into = parse_duration_ms(text).map_err(|error| format!("{name}: {error}"))?;
                     Ok(())
                 }
@@ -165,15 +172,21 @@ impl SimSettings {
         duration("shutdown", &mut settings.shutdown_ms)?;
         duration("listing_lag", &mut settings.listing_lag_ms)?;
         if settings.listing_lag_ms > MAX_LISTING_LAG_MS {
-            return Err(format!("listing_lag: the maximum is {} s", MAX_LISTING_LAG_MS / 1000));
+            return Err(format!(
+                "listing_lag: the maximum is {} s",
+                MAX_LISTING_LAG_MS / 1000
+            ));
         }
         settings.strong_listings = settings.listing_lag_ms == 0;
         if let Some(region) = fields.get("region").and_then(|value| value.as_str()) {
-            settings.zones = ["a", "b", "c"].map(|zone| format!("{region}{zone}")).to_vec();
+            settings.zones = ["a", "b", "c"]
+                .map(|zone| format!("{region}{zone}"))
+                .to_vec();
             region.clone_into(&mut settings.region);
         }
         if let Some(capacity) = fields.get("capacity").and_then(|value| value.as_int()) {
-            settings.capacity = u32::try_from(capacity).map_err(|_| "capacity is out of range".to_owned())?;
+            settings.capacity =
+                u32::try_from(capacity).map_err(|_| "capacity is out of range".to_owned())?;
         }
         Ok(settings)
     }
@@ -208,7 +221,13 @@ impl SimSettings {
         ] {
             scaled(ms);
         }
-        for span in [&mut self.election, &mut self.re_election, &mut self.claim, &mut self.belief, &mut self.down] {
+        for span in [
+            &mut self.election,
+            &mut self.re_election,
+            &mut self.claim,
+            &mut self.belief,
+            &mut self.down,
+        ] {
             scaled(&mut span.from_ms);
             scaled(&mut span.to_ms);
         }

@@ -18,11 +18,15 @@ fn open(directory: &Path) -> SimFile {
 /// Process of `file_survives_killed_writers`.
 #[test]
 fn writer_process() {
-    let Ok(directory) = std::env::var(WRITER) else { return };
+    let Ok(directory) = std::env::var(WRITER) else {
+        return;
+    };
     let file = open(Path::new(&directory));
     let begun = Instant::now();
     while begun.elapsed() < Duration::from_secs(20) {
-        file.with(|cloud| cloud.inject(&CloudFault::Capacity, cloud.now_ms())).expect("writable").expect("possible");
+        file.with(|cloud| cloud.inject(&CloudFault::Capacity, cloud.now_ms()))
+            .expect("writable")
+            .expect("possible");
     }
 }
 
@@ -42,7 +46,10 @@ fn file_survives_killed_writers() {
     let file = open(directory.path());
     let before = file.with(|cloud| cloud.changes()).expect("readable");
     for round in 0..8_u64 {
-        let mut writers = [start_writer(directory.path()), start_writer(directory.path())];
+        let mut writers = [
+            start_writer(directory.path()),
+            start_writer(directory.path()),
+        ];
         std::thread::sleep(Duration::from_millis(60 + round * 7));
         for writer in &mut writers {
             writer.kill().expect("killed");
@@ -54,7 +61,10 @@ fn file_survives_killed_writers() {
             file.with(|c| c.changes()).expect("readable")
         );
     }
-    assert!(file.with(|cloud| cloud.changes()).expect("readable") > before, "nothing was written");
+    assert!(
+        file.with(|cloud| cloud.changes()).expect("readable") > before,
+        "nothing was written"
+    );
 }
 
 #[test]
@@ -63,8 +73,15 @@ fn changes_are_visible_to_other_processes() {
     let (one, other) = (open(directory.path()), open(directory.path()));
     for number in 0..20 {
         let cluster = format!("c{number}");
-        let claimed = one.with(|cloud| cloud.claim_cluster(&cluster, "a".into(), cloud.now_ms())).expect("written");
-        assert_eq!(other.with(|cloud| cloud.cluster_claim(&cluster)).expect("readable"), Some(claimed));
+        let claimed = one
+            .with(|cloud| cloud.claim_cluster(&cluster, "a".into(), cloud.now_ms()))
+            .expect("written");
+        assert_eq!(
+            other
+                .with(|cloud| cloud.cluster_claim(&cluster))
+                .expect("readable"),
+            Some(claimed)
+        );
     }
 }
 
@@ -74,19 +91,26 @@ fn threads_do_not_lose_changes() {
     let file = open(directory.path());
     std::thread::scope(|scope| {
         for thread in 0..4 {
-            let file = if thread % 2 == 0 { file.clone() } else { open(directory.path()) };
+            let file = if thread % 2 == 0 {
+                file.clone()
+            } else {
+                open(directory.path())
+            };
             scope.spawn(move || {
                 for number in 0..25 {
                     let cluster = format!("c{thread}.{number}");
-                    file.with(|cloud| cloud.claim_cluster(&cluster, "a".into(), cloud.now_ms())).expect("written");
+                    file.with(|cloud| cloud.claim_cluster(&cluster, "a".into(), cloud.now_ms()))
+                        .expect("written");
                 }
             });
         }
     });
     let kept = file
         .with(|cloud| {
-            let all = (0..4).flat_map(|thread| (0..25).map(move |number| format!("c{thread}.{number}")));
-            all.filter(|cluster| cloud.cluster_claim(cluster).is_some()).count()
+            let all =
+                (0..4).flat_map(|thread| (0..25).map(move |number| format!("c{thread}.{number}")));
+            all.filter(|cluster| cloud.cluster_claim(cluster).is_some())
+                .count()
         })
         .expect("readable");
     assert_eq!(kept, 100);
@@ -96,12 +120,22 @@ fn threads_do_not_lose_changes() {
 fn reading_does_not_write() {
     let directory = tempfile::tempdir().expect("a directory");
     let file = open(directory.path());
-    let before = fs::metadata(file.path()).expect("there").modified().expect("known");
+    let before = fs::metadata(file.path())
+        .expect("there")
+        .modified()
+        .expect("known");
     for _ in 0..50 {
-        file.with(|cloud| cloud.leadership(&"managers.m1".into(), cloud.now_ms())).expect("readable");
+        file.with(|cloud| cloud.leadership(&"managers.m1".into(), cloud.now_ms()))
+            .expect("readable");
     }
     open(directory.path());
-    assert_eq!(fs::metadata(file.path()).expect("there").modified().expect("known"), before);
+    assert_eq!(
+        fs::metadata(file.path())
+            .expect("there")
+            .modified()
+            .expect("known"),
+        before
+    );
 }
 
 #[test]
@@ -110,8 +144,10 @@ fn damaged_and_foreign_files_are_not_changed() {
     let path = open(directory.path()).path().to_owned();
     let valid = fs::read(&path).expect("readable");
     let cut = &valid[..valid.len() / 2];
-    let newer =
-        String::from_utf8(valid.clone()).expect("text").replacen("\"format\":1", "\"format\":2", 1).into_bytes();
+    let newer = String::from_utf8(valid.clone())
+        .expect("text")
+        .replacen("\"format\":1", "\"format\":2", 1)
+        .into_bytes();
     for content in [&b""[..], b"notes", b"{}", b"[1, 2]", cut, &newer] {
         fs::write(&path, content).expect("written");
         let error = SimFile::open(directory.path(), SimSettings::fast(), 1).expect_err("a refusal");
@@ -132,6 +168,9 @@ fn damaged_and_foreign_files_are_not_changed() {
 #[test]
 fn missing_cloud_is_not_created() {
     let directory = tempfile::tempdir().expect("a directory");
-    assert!(matches!(SimFile::open_existing(directory.path()), Err(SimFileError::Missing(_))));
+    assert!(matches!(
+        SimFile::open_existing(directory.path()),
+        Err(SimFileError::Missing(_))
+    ));
     assert_eq!(fs::read_dir(directory.path()).expect("readable").count(), 0);
 }

@@ -5,8 +5,8 @@ mod cluster;
 use cluster::{MINUTE, TestCluster, exact, instance, ip, member};
 use kit_graph::Value;
 use kit_model::{
-    Action, Address, Availability, BootReport, CommitResult, Leadership, NewNodeReason, NodeRole, NodeState, Outcome,
-    Reachability, StoreError,
+    Action, Address, Availability, BootReport, CommitResult, Leadership, NewNodeReason, NodeRole,
+    NodeState, Outcome, Reachability, StoreError,
 };
 use kit_sim::{CloudFault, Sender, SimSettings};
 
@@ -15,7 +15,14 @@ fn three_managers_elect_one_leader() {
     let mut cluster = TestCluster::with_managers(exact(), 3);
     assert_eq!(cluster.cloud.voters().len(), 3);
     assert_eq!(cluster.cloud.majority(), 2);
-    assert_eq!(cluster.nodes().iter().filter(|node| node.manager.is_some_and(|status| status.leader)).count(), 1);
+    assert_eq!(
+        cluster
+            .nodes()
+            .iter()
+            .filter(|node| node.manager.is_some_and(|status| status.leader))
+            .count(),
+        1
+    );
     assert!(cluster.cloud.violations().is_empty());
 }
 
@@ -27,11 +34,21 @@ fn new_leader_is_elected_after_a_delay() {
     cluster.pass(14_000);
     assert_eq!(cluster.cloud.leader(), None);
     let other = member(if first == 1 { 2 } else { 1 });
-    assert!(matches!(cluster.cloud.leadership(&other, cluster.now), Leadership::NoLeader(_)));
-    assert!(matches!(cluster.cloud.cluster_state(&other, cluster.now), Err(StoreError::Unavailable(_))));
+    assert!(matches!(
+        cluster.cloud.leadership(&other, cluster.now),
+        Leadership::NoLeader(_)
+    ));
+    assert!(matches!(
+        cluster.cloud.cluster_state(&other, cluster.now),
+        Err(StoreError::Unavailable(_))
+    ));
     cluster.pass(2_000);
     assert_ne!(cluster.leader(), first);
-    let unknown = cluster.nodes().iter().filter(|node| node.state == NodeState::Unknown).count();
+    let unknown = cluster
+        .nodes()
+        .iter()
+        .filter(|node| node.state == NodeState::Unknown)
+        .count();
     assert!(unknown >= 2, "nodes are unknown after an election");
     cluster.pass(10_000);
     assert_eq!(cluster.ready(), 2);
@@ -43,28 +60,52 @@ fn new_leader_is_elected_after_a_delay() {
 fn partitioned_leader_reads_old_state_only() {
     let mut cluster = TestCluster::with_managers(exact(), 3);
     let old = cluster.leader();
-    let cluster_state = cluster.cloud.cluster_state(&member(old), cluster.now).unwrap().unwrap();
+    let cluster_state = cluster
+        .cloud
+        .cluster_state(&member(old), cluster.now)
+        .unwrap()
+        .unwrap();
     cluster.inject(CloudFault::Cut(member(old)));
     cluster.pass(1_000);
-    assert_eq!(cluster.cloud.leadership(&member(old), cluster.now), Leadership::Leader);
+    assert_eq!(
+        cluster.cloud.leadership(&member(old), cluster.now),
+        Leadership::Leader
+    );
     cluster.pass(15_000);
     // For a while, two managers report themselves as leader.
     let new = cluster.leader();
     assert_ne!(new, old);
-    assert_eq!(cluster.cloud.leadership(&member(old), cluster.now), Leadership::Leader);
-    assert_eq!(cluster.cloud.leadership(&member(new), cluster.now), Leadership::Leader);
+    assert_eq!(
+        cluster.cloud.leadership(&member(old), cluster.now),
+        Leadership::Leader
+    );
+    assert_eq!(
+        cluster.cloud.leadership(&member(new), cluster.now),
+        Leadership::Leader
+    );
     cluster.commit_creation(&member(9), 77);
     assert_ne!(cluster.epoch_at(new), cluster.epoch_at(old));
     assert!(matches!(
-        cluster.cloud.update_state(&member(old), cluster_state.version, &cluster_state.value, cluster.now),
+        cluster.cloud.update_state(
+            &member(old),
+            cluster_state.version,
+            &cluster_state.value,
+            cluster.now
+        ),
         CommitResult::Unknown(_)
     ));
     assert_eq!(cluster.epoch_at(new), 77);
     cluster.pass(3_000);
-    assert!(matches!(cluster.cloud.leadership(&member(old), cluster.now), Leadership::NoLeader(_)));
+    assert!(matches!(
+        cluster.cloud.leadership(&member(old), cluster.now),
+        Leadership::NoLeader(_)
+    ));
     cluster.inject(CloudFault::MendAll);
     cluster.pass(5_000);
-    assert_eq!(cluster.cloud.leadership(&member(old), cluster.now), Leadership::Follower(Some(member(new))));
+    assert_eq!(
+        cluster.cloud.leadership(&member(old), cluster.now),
+        Leadership::Follower(Some(member(new)))
+    );
     assert_eq!(cluster.epoch_at(old), 77);
 }
 
@@ -75,10 +116,19 @@ fn next_leader_may_commit_a_timed_out_write() {
     let mut cluster = TestCluster::with_managers(settings, 3);
     let old = cluster.leader();
     cluster.inject(CloudFault::Cut(member(old)));
-    let mut cluster_state = cluster.cloud.cluster_state(&member(old), cluster.now).unwrap().unwrap();
+    let mut cluster_state = cluster
+        .cloud
+        .cluster_state(&member(old), cluster.now)
+        .unwrap()
+        .unwrap();
     cluster_state.value.epoch.0 = 500;
     assert!(matches!(
-        cluster.cloud.update_state(&member(old), cluster_state.version, &cluster_state.value, cluster.now),
+        cluster.cloud.update_state(
+            &member(old),
+            cluster_state.version,
+            &cluster_state.value,
+            cluster.now
+        ),
         CommitResult::Unknown(_)
     ));
     cluster.pass(16_000);
@@ -88,26 +138,50 @@ fn next_leader_may_commit_a_timed_out_write() {
 
 #[test]
 fn engine_retries_a_timed_out_write_for_a_while() {
-    for (late_permille, wait_ms, committed) in [(1000, 5_000, true), (1000, 25_000, false), (0, 5_000, false)] {
+    for (late_permille, wait_ms, committed) in [
+        (1000, 5_000, true),
+        (1000, 25_000, false),
+        (0, 5_000, false),
+    ] {
         let mut settings = exact();
         settings.late_commit_permille = late_permille;
         let mut cluster = TestCluster::with_managers(settings, 3);
         let old = cluster.leader();
         cluster.inject(CloudFault::Cut(member(old)));
-        let mut cluster_state = cluster.cloud.cluster_state(&member(old), cluster.now).unwrap().unwrap();
+        let mut cluster_state = cluster
+            .cloud
+            .cluster_state(&member(old), cluster.now)
+            .unwrap()
+            .unwrap();
         cluster_state.value.epoch.0 = 500;
-        while cluster.cloud.leader().is_none_or(|leader| leader == member(old)) {
+        while cluster
+            .cloud
+            .leader()
+            .is_none_or(|leader| leader == member(old))
+        {
             cluster.pass(500);
         }
-        let result = cluster.cloud.update_state(&member(old), cluster_state.version, &cluster_state.value, cluster.now);
-        assert!(matches!(result, CommitResult::Unknown(_)), "it still claims to lead: {result:?}");
+        let result = cluster.cloud.update_state(
+            &member(old),
+            cluster_state.version,
+            &cluster_state.value,
+            cluster.now,
+        );
+        assert!(
+            matches!(result, CommitResult::Unknown(_)),
+            "it still claims to lead: {result:?}"
+        );
         cluster.pass(wait_ms);
         let new = cluster.leader();
         assert_ne!(cluster.epoch_at(new), 500);
         cluster.inject(CloudFault::MendAll);
         cluster.pass(5_000);
         let seen = cluster.epoch_at(cluster.leader());
-        assert_eq!(seen == 500, committed, "after {wait_ms} ms with {late_permille}: {seen}");
+        assert_eq!(
+            seen == 500,
+            committed,
+            "after {wait_ms} ms with {late_permille}: {seen}"
+        );
     }
 }
 
@@ -115,18 +189,35 @@ fn engine_retries_a_timed_out_write_for_a_while() {
 fn stale_version_is_refused() {
     let mut cluster = TestCluster::with_managers(exact(), 3);
     let via = member(cluster.leader());
-    let cluster_state = cluster.cloud.cluster_state(&via, cluster.now).unwrap().unwrap();
-    let CommitResult::Committed(next) =
-        cluster.cloud.update_state(&via, cluster_state.version, &cluster_state.value, cluster.now)
-    else {
+    let cluster_state = cluster
+        .cloud
+        .cluster_state(&via, cluster.now)
+        .unwrap()
+        .unwrap();
+    let CommitResult::Committed(next) = cluster.cloud.update_state(
+        &via,
+        cluster_state.version,
+        &cluster_state.value,
+        cluster.now,
+    ) else {
         panic!("refused")
     };
     assert!(next > cluster_state.version);
     assert_eq!(
-        cluster.cloud.update_state(&via, cluster_state.version, &cluster_state.value, cluster.now),
+        cluster.cloud.update_state(
+            &via,
+            cluster_state.version,
+            &cluster_state.value,
+            cluster.now
+        ),
         CommitResult::Stale
     );
-    assert_eq!(cluster.cloud.create_state(&via, &cluster_state.value, cluster.now), CommitResult::Stale);
+    assert_eq!(
+        cluster
+            .cloud
+            .create_state(&via, &cluster_state.value, cluster.now),
+        CommitResult::Stale
+    );
 }
 
 #[test]
@@ -143,7 +234,10 @@ fn no_leader_without_a_majority() {
     );
     cluster.pass(5 * MINUTE);
     assert_eq!(cluster.cloud.leader(), None);
-    assert!(matches!(cluster.cloud.leadership(&member(last), cluster.now), Leadership::NoLeader(_)));
+    assert!(matches!(
+        cluster.cloud.leadership(&member(last), cluster.now),
+        Leadership::NoLeader(_)
+    ));
     let other = (1..=3).find(|number| *number != last).unwrap();
     cluster.inject(CloudFault::Start(member(other)));
     cluster.pass(MINUTE);
@@ -161,11 +255,29 @@ fn new_machine_with_its_volume_is_the_same_node() {
     cluster.pass(10_000);
     cluster.commit_creation(&member(number), 50);
     let request = cluster.request(number, 50, false);
-    assert_eq!(cluster.call(member(number).as_str(), Action::CreateMachine(request.into())), Outcome::Done);
+    assert_eq!(
+        cluster.call(
+            member(number).as_str(),
+            Action::CreateMachine(request.into())
+        ),
+        Outcome::Done
+    );
     cluster.pass(5_000);
-    let attach = Action::AttachVolume { volume: volume.clone(), machine: cluster.machine(number) };
+    let attach = Action::AttachVolume {
+        volume: volume.clone(),
+        machine: cluster.machine(number),
+    };
     assert_eq!(cluster.refused("", attach.clone()).code, "VolumeInUse");
-    assert_eq!(cluster.call("", Action::ForceDetach { volume, machine: dead }), Outcome::Done);
+    assert_eq!(
+        cluster.call(
+            "",
+            Action::ForceDetach {
+                volume,
+                machine: dead
+            }
+        ),
+        Outcome::Done
+    );
     cluster.pass(2_000);
     assert_eq!(cluster.call("", attach), Outcome::Done);
     cluster.pass(10_000);
@@ -187,10 +299,19 @@ fn erased_volume_with_state_is_not_formatted() {
     assert_eq!(cluster.node(number).state, NodeState::Down);
     let leader = member(cluster.leader());
     let findings = cluster.cloud.boot_reports(&leader, cluster.now);
-    let found = findings.iter().find(|(address, _)| *address == member(number)).map(|(_, found)| found);
-    assert!(matches!(found, Some(BootReport::Refused(_))), "{findings:?}");
+    let found = findings
+        .iter()
+        .find(|(address, _)| *address == member(number))
+        .map(|(_, found)| found);
     assert!(
-        cluster.cloud.volumes().all(|volume| volume.disk.formatted != (volume.ownership.address == member(number)))
+        matches!(found, Some(BootReport::Refused(_))),
+        "{findings:?}"
+    );
+    assert!(
+        cluster
+            .cloud
+            .volumes()
+            .all(|volume| volume.disk.formatted != (volume.ownership.address == member(number)))
     );
 }
 
@@ -198,7 +319,10 @@ fn erased_volume_with_state_is_not_formatted() {
 fn new_node_joins_after_its_operation_is_committed() {
     let mut cluster = TestCluster::with_managers(exact(), 3);
     let request = cluster.worker(1, 60);
-    assert_eq!(cluster.call("workers.1", Action::CreateMachine(request.into())), Outcome::Done);
+    assert_eq!(
+        cluster.call("workers.1", Action::CreateMachine(request.into())),
+        Outcome::Done
+    );
     cluster.pass(MINUTE);
     assert_eq!(cluster.nodes().len(), 3);
     cluster.commit_creation(&"workers.1".into(), 61);
@@ -207,7 +331,11 @@ fn new_node_joins_after_its_operation_is_committed() {
     cluster.commit_creation(&"workers.1".into(), 60);
     cluster.pass(10_000);
     assert_eq!(cluster.ready(), 4);
-    let worker = cluster.nodes().into_iter().find(|node| node.role == NodeRole::Worker).unwrap();
+    let worker = cluster
+        .nodes()
+        .into_iter()
+        .find(|node| node.role == NodeRole::Worker)
+        .unwrap();
     assert!(worker.claims(&Address::from("workers.1")) && worker.manager.is_none());
 }
 
@@ -217,7 +345,10 @@ fn join_ticket_expires_after_15_minutes() {
     cluster.commit_creation(&"workers.1".into(), 60);
     cluster.pass(15 * MINUTE + 1);
     let request = cluster.worker(1, 60);
-    assert_eq!(cluster.call("workers.1", Action::CreateMachine(request.into())), Outcome::Done);
+    assert_eq!(
+        cluster.call("workers.1", Action::CreateMachine(request.into())),
+        Outcome::Done
+    );
     cluster.pass(MINUTE);
     assert_eq!(cluster.nodes().len(), 3);
 }
@@ -228,13 +359,32 @@ fn stale_voter_is_reachable_and_counts_as_voter() {
     let number = if cluster.leader() == 2 { 3 } else { 2 };
     cluster.inject(CloudFault::RejoinWiped(member(number)));
     cluster.pass(MINUTE);
-    let entries: Vec<_> = cluster.nodes().into_iter().filter(|node| node.claims(&member(number))).collect();
+    let entries: Vec<_> = cluster
+        .nodes()
+        .into_iter()
+        .filter(|node| node.claims(&member(number)))
+        .collect();
     assert_eq!(entries.len(), 2);
-    assert!(entries.iter().all(|node| node.manager.unwrap().reachability == Reachability::Reachable));
-    assert_eq!(entries.iter().filter(|node| node.state == NodeState::Ready).count(), 1);
-    assert_eq!((cluster.cloud.voters().len(), cluster.cloud.majority()), (4, 3));
+    assert!(
+        entries
+            .iter()
+            .all(|node| node.manager.unwrap().reachability == Reachability::Reachable)
+    );
+    assert_eq!(
+        entries
+            .iter()
+            .filter(|node| node.state == NodeState::Ready)
+            .count(),
+        1
+    );
+    assert_eq!(
+        (cluster.cloud.voters().len(), cluster.cloud.majority()),
+        (4, 3)
+    );
     // After one more loss there is no majority.
-    let other = (1..=3).find(|other| *other != number && *other != cluster.leader()).unwrap();
+    let other = (1..=3)
+        .find(|other| *other != number && *other != cluster.leader())
+        .unwrap();
     cluster.inject(CloudFault::Kill(member(other)));
     cluster.pass(MINUTE);
     assert_eq!(cluster.cloud.leader(), None);
@@ -248,11 +398,32 @@ fn manager_is_removed_only_after_its_demotion() {
     cluster.pass(MINUTE);
     let dead = cluster.node(number);
     let from = Sender::Member(member(cluster.leader()));
-    let remove = Action::RemoveNode { node: dead.id.clone() };
-    assert!(matches!(cluster.call_from(&from, "", remove.clone()), Outcome::Refused(_)), "it still votes");
-    let demote = |version| Action::SetRole { node: dead.id.clone(), version, role: NodeRole::Worker };
-    assert!(matches!(cluster.call_from(&from, "", demote(dead.version + 1)), Outcome::Refused(_)), "out of sequence");
-    assert_eq!(cluster.call_from(&from, "", demote(dead.version)), Outcome::Done);
+    let remove = Action::RemoveNode {
+        node: dead.id.clone(),
+    };
+    assert!(
+        matches!(
+            cluster.call_from(&from, "", remove.clone()),
+            Outcome::Refused(_)
+        ),
+        "it still votes"
+    );
+    let demote = |version| Action::SetRole {
+        node: dead.id.clone(),
+        version,
+        role: NodeRole::Worker,
+    };
+    assert!(
+        matches!(
+            cluster.call_from(&from, "", demote(dead.version + 1)),
+            Outcome::Refused(_)
+        ),
+        "out of sequence"
+    );
+    assert_eq!(
+        cluster.call_from(&from, "", demote(dead.version)),
+        Outcome::Done
+    );
     assert!(cluster.node(number).manager.is_some());
     cluster.pass(5_000);
     assert!(cluster.node(number).manager.is_none());
@@ -267,9 +438,16 @@ fn ready_node_is_not_removed() {
     let request = cluster.worker(1, 60);
     cluster.call("workers.1", Action::CreateMachine(request.into()));
     cluster.pass(MINUTE);
-    let worker = cluster.nodes().into_iter().find(|node| node.manager.is_none()).unwrap();
+    let worker = cluster
+        .nodes()
+        .into_iter()
+        .find(|node| node.manager.is_none())
+        .unwrap();
     let from = Sender::Member(member(cluster.leader()));
-    assert!(matches!(cluster.call_from(&from, "", Action::RemoveNode { node: worker.id }), Outcome::Refused(_)));
+    assert!(matches!(
+        cluster.call_from(&from, "", Action::RemoveNode { node: worker.id }),
+        Outcome::Refused(_)
+    ));
 }
 
 #[test]
@@ -277,7 +455,11 @@ fn drained_node_loses_its_tasks_slowly() {
     let mut cluster = TestCluster::with_managers(exact(), 3);
     let node = cluster.node(2);
     let from = Sender::Member(member(cluster.leader()));
-    let drain = Action::SetAvailability { node: node.id, version: node.version, availability: Availability::Drain };
+    let drain = Action::SetAvailability {
+        node: node.id,
+        version: node.version,
+        availability: Availability::Drain,
+    };
     assert_eq!(cluster.call_from(&from, "", drain), Outcome::Done);
     assert!(cluster.node(2).running_tasks > 0);
     cluster.pass(8_000);
@@ -293,9 +475,15 @@ fn thawed_leader_reports_itself_for_a_moment() {
     cluster.pass(MINUTE);
     assert_ne!(cluster.leader(), old);
     cluster.inject(CloudFault::Thaw(member(old)));
-    assert_eq!(cluster.cloud.leadership(&member(old), cluster.now), Leadership::Leader);
+    assert_eq!(
+        cluster.cloud.leadership(&member(old), cluster.now),
+        Leadership::Leader
+    );
     cluster.pass(2_000);
-    assert!(matches!(cluster.cloud.leadership(&member(old), cluster.now), Leadership::Follower(Some(_))));
+    assert!(matches!(
+        cluster.cloud.leadership(&member(old), cluster.now),
+        Leadership::Follower(Some(_))
+    ));
 }
 
 #[test]
@@ -309,16 +497,25 @@ fn expired_certificate_makes_a_new_node() {
     cluster.pass(MINUTE);
     let leader = member(cluster.leader());
     let findings = cluster.cloud.boot_reports(&leader, cluster.now);
-    assert!(findings.contains(&(member(number), BootReport::NewNode(NewNodeReason::CertificateExpired))));
+    assert!(findings.contains(&(
+        member(number),
+        BootReport::NewNode(NewNodeReason::CertificateExpired)
+    )));
 }
 
 #[test]
 fn machine_runs_without_docker() {
     let mut cluster = TestCluster::with_managers(exact(), 3);
     let leader = cluster.leader();
-    cluster.cloud.stop_engine(&member(leader), cluster.now).unwrap();
+    cluster
+        .cloud
+        .stop_engine(&member(leader), cluster.now)
+        .unwrap();
     assert!(cluster.cloud.machine_runs(&member(leader)));
-    assert!(matches!(cluster.cloud.leadership(&member(leader), cluster.now), Leadership::Unknown(_)));
+    assert!(matches!(
+        cluster.cloud.leadership(&member(leader), cluster.now),
+        Leadership::Unknown(_)
+    ));
     cluster.pass(MINUTE);
     assert_ne!(cluster.leader(), leader);
 }
@@ -350,7 +547,10 @@ fn old_revisions_are_deleted_unless_referenced() {
     let mut cluster = TestCluster::with_managers(exact(), 1);
     let put = |cluster: &mut TestCluster, name: &str| {
         let now = cluster.now;
-        cluster.cloud.put_revision(&member(1), &name.into(), name.as_bytes(), now).expect("kept");
+        cluster
+            .cloud
+            .put_revision(&member(1), &name.into(), name.as_bytes(), now)
+            .expect("kept");
     };
     put(&mut cluster, "sha256:1");
     for number in 10..30 {
@@ -358,7 +558,10 @@ fn old_revisions_are_deleted_unless_referenced() {
         cluster.pass(10 * MINUTE);
     }
     let kept = cluster.cloud.revisions(&member(1), cluster.now).unwrap();
-    assert!(kept.contains(&"sha256:1".into()), "the cluster state names it");
+    assert!(
+        kept.contains(&"sha256:1".into()),
+        "the cluster state names it"
+    );
     assert!(kept.contains(&"sha256:29".into()));
     assert_eq!(kept.len(), 10);
 }
@@ -384,23 +587,61 @@ fn docker_does_not_start_without_its_disk() {
     let number = if cluster.leader() == 2 { 3 } else { 2 };
     cluster.inject(CloudFault::LoseVolume(member(number)));
     cluster.inject(CloudFault::StartDocker(member(number)));
-    assert!(cluster.cloud.start_engine(&member(number), cluster.now).is_ok());
-    assert!(cluster.cloud.leadership(&member(number), cluster.now).why_no_leader().is_some());
+    assert!(
+        cluster
+            .cloud
+            .start_engine(&member(number), cluster.now)
+            .is_ok()
+    );
+    assert!(
+        cluster
+            .cloud
+            .leadership(&member(number), cluster.now)
+            .why_no_leader()
+            .is_some()
+    );
 }
 
 #[test]
 fn only_machines_in_reach_of_a_manager_join() {
     let mut cluster = TestCluster::with_managers(exact(), 3);
-    let far = instance("sim.Network", &[("cidr", "10.9.0.0/16".into()), ("subnet", "10.9.1.0/24".into())]);
-    let near = instance("aws.Subnet", &[("vpc", Value::Ref("net".to_owned())), ("cidr", "172.31.32.0/20".into())]);
+    let far = instance(
+        "sim.Network",
+        &[
+            ("cidr", "10.9.0.0/16".into()),
+            ("subnet", "10.9.1.0/24".into()),
+        ],
+    );
+    let near = instance(
+        "aws.Subnet",
+        &[
+            ("vpc", Value::Ref("net".to_owned())),
+            ("cidr", "172.31.32.0/20".into()),
+        ],
+    );
     for (slot, (network, made, nodes)) in (1..).zip([("far", far, 3), ("near", near, 4)]) {
         let (address, content, token) = (network.into(), network.into(), network.into());
-        cluster.call(network, Action::CreateResource { address, instance: made, content, changes: false, token });
+        cluster.call(
+            network,
+            Action::CreateResource {
+                address,
+                instance: made,
+                content,
+                changes: false,
+                token,
+            },
+        );
         cluster.pass(1_000);
         let mut request = cluster.worker(slot, 60);
-        request.machine = instance("sim.Machine", &[("network", Value::Ref(network.to_owned()))]);
+        request.machine = instance(
+            "sim.Machine",
+            &[("network", Value::Ref(network.to_owned()))],
+        );
         let address = request.address.clone();
-        assert_eq!(cluster.call(address.as_str(), Action::CreateMachine(request.into())), Outcome::Done);
+        assert_eq!(
+            cluster.call(address.as_str(), Action::CreateMachine(request.into())),
+            Outcome::Done
+        );
         cluster.commit_creation(&address, 60);
         cluster.pass(MINUTE);
         assert_eq!(cluster.nodes().len(), nodes, "{network}");
@@ -409,15 +650,36 @@ fn only_machines_in_reach_of_a_manager_join() {
 
 #[test]
 fn ip_address_of_a_terminated_member_is_reserved() {
-    let mut cluster = TestCluster::with_managers(SimSettings { random_addresses: true, ..exact() }, 3);
+    let mut cluster = TestCluster::with_managers(
+        SimSettings {
+            random_addresses: true,
+            ..exact()
+        },
+        3,
+    );
     cluster.inject(CloudFault::Kill(member(2)));
     cluster.pass(MINUTE);
     let mut request = cluster.worker(1, 60);
-    assert_eq!(cluster.call("workers.1", Action::CreateMachine(request.clone().into())), Outcome::Done);
+    assert_eq!(
+        cluster.call("workers.1", Action::CreateMachine(request.clone().into())),
+        Outcome::Done
+    );
     request = cluster.worker(2, 61);
     request.reserved_ips = std::sync::Arc::default();
-    assert_eq!(cluster.call("workers.2", Action::CreateMachine(request.into())), Outcome::Done);
-    let ips = ["workers.1", "workers.2"].map(|slot| cluster.cloud.live_machines_at(&slot.into()).find_map(|it| it.ip));
+    assert_eq!(
+        cluster.call("workers.2", Action::CreateMachine(request.into())),
+        Outcome::Done
+    );
+    let ips = ["workers.1", "workers.2"].map(|slot| {
+        cluster
+            .cloud
+            .live_machines_at(&slot.into())
+            .find_map(|it| it.ip)
+    });
     assert_ne!(ips[0], Some(ip(2)));
-    assert_eq!(ips[1], Some(ip(2)), "an address without a reservation is free");
+    assert_eq!(
+        ips[1],
+        Some(ip(2)),
+        "an address without a reservation is free"
+    );
 }

@@ -1,4 +1,5 @@
-//! `kitc host`: executes the requests of operators and managers on a host. The SSH server starts it, and has authenticated them.
+//! `kitc host`: executes the requests of operators and managers on a host. The SSH server starts
+//! it, and has authenticated them.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -28,7 +29,8 @@ use super::authorized_keys;
 use super::connection::{KNOWN_HOSTS, MANAGER_KEY};
 use super::host_list::{HostList, PublicKey};
 use super::protocol::{
-    Change, Enrollment, HostRecord, MachineTags, NewMachine, PREFIX, READY, Report, Request, refusal,
+    Change, Enrollment, HostRecord, MachineTags, NewMachine, PREFIX, READY, Report, Request,
+    refusal,
 };
 use super::provider::SshProvider;
 
@@ -48,13 +50,20 @@ const POWER_TIMEOUT: Duration = Duration::from_secs(20);
 ///
 /// # Errors
 /// If `input` or `output` fails.
-pub async fn serve_host(paths: &BootPaths, input: impl BufRead, mut output: impl Write) -> io::Result<()> {
-    let agent = Agent { host: Installation { paths } };
+pub async fn serve_host(
+    paths: &BootPaths,
+    input: impl BufRead,
+    mut output: impl Write,
+) -> io::Result<()> {
+    let agent = Agent {
+        host: Installation { paths },
+    };
     writeln!(output, "{PREFIX}{READY}")?;
     output.flush()?;
     for line in input.lines().take_while(|_| !is_replaced()) {
         // The error of the parser may quote a secret.
-        let request = serde_json::from_str(&line?).map_err(|_| fatal("unknown request; run `kitc upgrade`"));
+        let request =
+            serde_json::from_str(&line?).map_err(|_| fatal("unknown request; run `kitc upgrade`"));
         let answer = match request {
             Ok(request) => agent.answer(request).await,
             Err(error) => Err(error),
@@ -68,9 +77,17 @@ pub async fn serve_host(paths: &BootPaths, input: impl BufRead, mut output: impl
 /// Reads a JSON file of this host. None if it does not exist.
 pub(super) fn read<T: DeserializeOwned>(path: &Path) -> Result<Option<T>, String> {
     let bytes = atomic_file::read_limited(path, MAX_FILE_BYTES);
-    let parsed = bytes.and_then(|bytes| Ok(bytes.map(|bytes| serde_json::from_slice(&bytes)).transpose()?));
+    let parsed = bytes.and_then(|bytes| {
+        Ok(bytes
+            .map(|bytes| serde_json::from_slice(&bytes))
+            .transpose()?)
+    });
     parsed.map_err(|error| {
-        let hint = if error.kind() == io::ErrorKind::PermissionDenied { "; use sudo" } else { "" };
+        let hint = if error.kind() == io::ErrorKind::PermissionDenied {
+            "; use sudo"
+        } else {
+            ""
+        };
         format!("{}: {error}{hint}", path.display())
     })
 }
@@ -95,7 +112,10 @@ impl Agent<'_> {
             Request::GetList => json!(self.list().map_err(failed)?),
             Request::ReadFile { name } if is_plain(&name, "") => {
                 let record = self.record().map_err(failed)?.ok_or_else(not_enrolled)?;
-                json!(fs::read_to_string(controller_file_path(&record.enrollment.address, &name)).ok())
+                json!(
+                    fs::read_to_string(controller_file_path(&record.enrollment.address, &name))
+                        .ok()
+                )
             }
             Request::ReadFile { name } => return Err(fatal(format!("invalid file name {name:?}"))),
             Request::CheckLogins => json!(self.check_logins().await.map_err(failed)?),
@@ -114,67 +134,114 @@ impl Agent<'_> {
 
     fn write(&self, name: &str, bytes: &[u8]) -> Result<(), String> {
         let path = self.host.file(name);
-        atomic_file::replace_private(&path, bytes).map_err(|error| format!("{}: {error}", path.display()))
+        atomic_file::replace_private(&path, bytes)
+            .map_err(|error| format!("{}: {error}", path.display()))
     }
 
     fn write_json(&self, name: &str, value: &impl Serialize) -> Result<(), String> {
-        self.write(name, &serde_json::to_vec(value).map_err(|error| error.to_string())?)
+        self.write(
+            name,
+            &serde_json::to_vec(value).map_err(|error| error.to_string())?,
+        )
     }
 
     async fn report(&self) -> Result<Option<Report>, String> {
-        let Some(record) = self.record()? else { return Ok(None) };
+        let Some(record) = self.record()? else {
+            return Ok(None);
+        };
         let key_at = |path: &Path| PublicKey::try_from(fs::read_to_string(path).ok()?).ok();
-        let host_key = |kind: &str| key_at(&self.host.paths.ssh.join(format!("ssh_host_{kind}_key.pub")));
+        let host_key =
+            |kind: &str| key_at(&self.host.paths.ssh.join(format!("ssh_host_{kind}_key.pub")));
         Ok(Some(Report {
             list_version: self.list()?.map_or(0, |list| list.version),
             is_started: self.host.is_started(),
-            problem: if record.live_machine().is_some() { self.host.problem().await } else { None },
+            problem: if record.live_machine().is_some() {
+                self.host.problem().await
+            } else {
+                None
+            },
             work: self.host.work(),
-            host_keys: ["ed25519", "ecdsa", "rsa"].into_iter().filter_map(host_key).collect(),
+            host_keys: ["ed25519", "ecdsa", "rsa"]
+                .into_iter()
+                .filter_map(host_key)
+                .collect(),
             manager_key: key_at(&self.host.file(MANAGER_KEY).with_extension("pub")),
             record,
         }))
     }
 
     async fn check_logins(&self) -> Result<BTreeMap<IpAddr, String>, String> {
-        SshProvider::on_manager(&self.host.paths.document)?.login_errors().await
+        SshProvider::on_manager(&self.host.paths.document)?
+            .login_errors()
+            .await
     }
 
     async fn run_power(&self, ip: IpAddr) -> Result<(), String> {
         let host = self.list()?.and_then(|mut list| list.hosts.remove(&ip));
-        let (address, script) = host.and_then(|host| Some((host.address, host.power?))).ok_or("it has no `power`")?;
+        let (address, script) = host
+            .and_then(|host| Some((host.address, host.power?)))
+            .ok_or("it has no `power`")?;
         // The shell of its first line reads it. Its arguments would be visible to all users.
         let name = format!("power-{ip}");
         self.write(&name, script.as_bytes())?;
         let path = self.host.file(&name);
-        fs::set_permissions(&path, fs::Permissions::from_mode(0o700)).map_err(|error| error.to_string())?;
+        fs::set_permissions(&path, fs::Permissions::from_mode(0o700))
+            .map_err(|error| error.to_string())?;
         let mut command = std::process::Command::new("sh");
         command.args(["-c", "exec \"$0\""]).arg(&path);
-        command.env("KIT_ID", address.within_group().unwrap_or_default()).env("KIT_IP", ip.to_string());
-        command.env("HOME", std::env::home_dir().unwrap_or_else(|| "/root".into()));
+        command
+            .env("KIT_ID", address.within_group().unwrap_or_default())
+            .env("KIT_IP", ip.to_string());
+        command.env(
+            "HOME",
+            std::env::home_dir().unwrap_or_else(|| "/root".into()),
+        );
         match timeout(POWER_TIMEOUT, output_of(command, Stdio::null())).await {
-            Ok(result) => result.map(drop).map_err(|why| format!("the script `power` failed: {why}")),
-            Err(_) => Err(format!("the script `power` did not end within {} s", POWER_TIMEOUT.as_secs())),
+            Ok(result) => result
+                .map(drop)
+                .map_err(|why| format!("the script `power` failed: {why}")),
+            Err(_) => Err(format!(
+                "the script `power` did not end within {} s",
+                POWER_TIMEOUT.as_secs()
+            )),
         }
     }
 
     async fn change(&self, uid: &ClusterUid, change: Change) -> Result<(), CallError> {
         let lock = self.host.file("host.lock");
         let unlocked = |error: io::Error| failed(format!("{}: {error}", lock.display()));
-        lock.parent().map_or(Ok(()), private_directory::create).map_err(unlocked)?;
-        let _lock = FileLock::take(&lock, LOCK_TIMEOUT).await.map_err(unlocked)?;
+        lock.parent()
+            .map_or(Ok(()), private_directory::create)
+            .map_err(unlocked)?;
+        let _lock = FileLock::take(&lock, LOCK_TIMEOUT)
+            .await
+            .map_err(unlocked)?;
         let mut record = match (self.record().map_err(failed)?, &change) {
             (Some(record), _) if record.enrollment.uid == *uid => record,
             (Some(record), _) => {
-                return Err(fatal(format!("it belongs to another cluster, {}", record.enrollment.cluster)));
+                return Err(fatal(format!(
+                    "it belongs to another cluster, {}",
+                    record.enrollment.cluster
+                )));
             }
-            (None, Change::Enroll(enrollment)) => {
-                HostRecord { enrollment: enrollment.clone(), volume: None, machine: None }
-            }
+            (None, Change::Enroll(enrollment)) => HostRecord {
+                enrollment: enrollment.clone(),
+                volume: None,
+                machine: None,
+            },
             (None, _) => return Err(not_enrolled()),
         };
-        let is_live = |id: &MachineId| record.live_machine().is_some_and(|it| it.id(record.enrollment.ip) == *id);
-        let is_current = |id: &VolumeId| record.volume.as_ref().is_some_and(|it| it.id(record.enrollment.ip) == *id);
+        let is_live = |id: &MachineId| {
+            record
+                .live_machine()
+                .is_some_and(|it| it.id(record.enrollment.ip) == *id)
+        };
+        let is_current = |id: &VolumeId| {
+            record
+                .volume
+                .as_ref()
+                .is_some_and(|it| it.id(record.enrollment.ip) == *id)
+        };
         let interrupts = match &change {
             Change::Start(id) | Change::Reboot(id) | Change::Terminate(id) => is_live(id),
             Change::StopController | Change::Leave | Change::Uninstall => true,
@@ -183,26 +250,49 @@ impl Agent<'_> {
         if interrupts && let Some(work) = self.host.work() {
             return Err(failed(work.to_string()));
         }
-        let _setup = interrupts.then(|| self.lock_setup()).transpose().map_err(failed)?;
+        let _setup = interrupts
+            .then(|| self.lock_setup())
+            .transpose()
+            .map_err(failed)?;
         match change {
             Change::Enroll(enrollment) => self.enroll(record, enrollment).await,
             Change::SetList(list) => self.set_list(record, &list).await.map_err(failed),
             Change::CreateVolume(tags) => match &record.volume {
                 Some(volume) if volume.token == tags.token => Ok(()),
-                Some(_) => Err(refusal(ErrorClass::Conflict, "the host has a volume already")),
+                Some(_) => Err(refusal(
+                    ErrorClass::Conflict,
+                    "the host has a volume already",
+                )),
                 None => {
-                    let Enrollment { uid, address, adopts, .. } = record.enrollment.clone();
+                    let Enrollment {
+                        uid,
+                        address,
+                        adopts,
+                        ..
+                    } = record.enrollment.clone();
                     let node = self.host.node().map_err(failed)?;
                     if let Some(node) = node.as_ref().filter(|_| node != adopts) {
-                        return Err(fatal(format!("the host is node {node} of a Swarm; run `kitc apply` to check it")));
+                        return Err(fatal(format!(
+                            "the host is node {node} of a Swarm; run `kitc apply` to check it"
+                        )));
                     }
-                    self.host.claim_data(&VolumeRecord { uid, address, node, discarded_by: None }).map_err(failed)?;
+                    self.host
+                        .claim_data(&VolumeRecord {
+                            uid,
+                            address,
+                            node,
+                            discarded_by: None,
+                        })
+                        .map_err(failed)?;
                     record.volume = Some(tags);
                     self.write_json(HOST_RECORD, &record).map_err(failed)
                 }
             },
             Change::MarkFormed(id) if is_current(&id) => {
-                record.volume.iter_mut().for_each(|volume| volume.formed = true);
+                record
+                    .volume
+                    .iter_mut()
+                    .for_each(|volume| volume.formed = true);
                 self.write_json(HOST_RECORD, &record).map_err(failed)
             }
             Change::MarkFormed(id) => Err(failed(format!("the host has no volume {id}"))),
@@ -213,23 +303,31 @@ impl Agent<'_> {
             Change::CreateMachine(machine) => self.create_machine(record, machine).await,
             Change::Start(id) if is_live(&id) => self.host.start().await.map_err(failed),
             Change::Reboot(id) if is_live(&id) => {
-                run_command(&["systemctl", "reboot", "--no-block"]).await.map(drop).map_err(failed)
+                run_command(&["systemctl", "reboot", "--no-block"])
+                    .await
+                    .map(drop)
+                    .map_err(failed)
             }
             Change::Terminate(id) if is_live(&id) => self.terminate(record).await.map_err(failed),
             Change::Terminate(_) | Change::RetireVolume(_) => Ok(()),
-            Change::Start(id) | Change::Reboot(id) => Err(failed(format!("the host has no machine {id}"))),
+            Change::Start(id) | Change::Reboot(id) => {
+                Err(failed(format!("the host has no machine {id}")))
+            }
             Change::StopController => self.host.stop_kit().await.map_err(failed),
             Change::Leave => {
                 self.retire_volume(&mut record).await?;
                 self.uninstall(&record).await.map_err(failed)
             }
             Change::Uninstall => {
-                // An update may have stopped Docker. A terminated manager stays off: it may have a former Swarm.
+                // An update may have stopped Docker. A terminated manager stays off: it may have a
+                // former Swarm.
                 if record.live_machine().is_some() {
                     self.host.stop_kit().await.map_err(failed)?;
                     self.host.start_engine().await.map_err(failed)?;
                 }
-                self.delete_cluster(&record.enrollment).await.map_err(failed)?;
+                self.delete_cluster(&record.enrollment)
+                    .await
+                    .map_err(failed)?;
                 self.uninstall(&record).await.map_err(failed)
             }
         }
@@ -237,17 +335,29 @@ impl Agent<'_> {
 
     /// Keeps the `setup` script from starting while the lock is held. Fails if it is running.
     fn lock_setup(&self) -> Result<FileLock, String> {
-        let lock = self.host.lock_setup().map_err(|error| format!("cannot check if the setup script runs: {error}"))?;
+        let lock = self
+            .host
+            .lock_setup()
+            .map_err(|error| format!("cannot check if the setup script runs: {error}"))?;
         lock.ok_or_else(|| HostWork::Setup.to_string())
     }
 
-    async fn enroll(&self, mut record: HostRecord, mut enrollment: Enrollment) -> Result<(), CallError> {
+    async fn enroll(
+        &self,
+        mut record: HostRecord,
+        mut enrollment: Enrollment,
+    ) -> Result<(), CallError> {
         let former = &record.enrollment;
         if record.live_machine().is_some() && former.address != enrollment.address {
-            return Err(fatal(format!("it still runs as {}; try again when that is removed", former.address)));
+            return Err(fatal(format!(
+                "it still runs as {}; try again when that is removed",
+                former.address
+            )));
         }
         if former.user != enrollment.user {
-            authorized_keys::update(&former.user, None).await.map_err(failed)?;
+            authorized_keys::update(&former.user, None)
+                .await
+                .map_err(failed)?;
         }
         if record.machine.is_some() && former.address == enrollment.address {
             // Only its login has changed.
@@ -269,21 +379,40 @@ impl Agent<'_> {
         }
         if enrollment.is_manager && !key.exists() {
             let path = key.display().to_string();
-            run_command(&["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", &path]).await.map_err(fatal)?;
-            run_command(&["sync", &path, &format!("{path}.pub")]).await.map_err(failed)?;
+            run_command(&["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", &path])
+                .await
+                .map_err(fatal)?;
+            run_command(&["sync", &path, &format!("{path}.pub")])
+                .await
+                .map_err(failed)?;
         }
-        self.write_json(HOST_RECORD, &HostRecord { enrollment, ..record }).map_err(failed)
+        self.write_json(
+            HOST_RECORD,
+            &HostRecord {
+                enrollment,
+                ..record
+            },
+        )
+        .map_err(failed)
     }
 
     async fn set_list(&self, record: HostRecord, list: &HostList) -> Result<(), String> {
-        if self.list()?.is_some_and(|known| known.version > list.version) {
+        if self
+            .list()?
+            .is_some_and(|known| known.version > list.version)
+        {
             return Ok(());
         }
         let own = list.hosts.get(&record.enrollment.ip);
         authorized_keys::update(&record.enrollment.user, own.and(Some(list))).await?;
         self.write(KNOWN_HOSTS, list.known_hosts().as_bytes())?;
-        if record.live_machine().zip(own).is_some_and(|(machine, own)| machine.list_version < own.fenced_at) {
-            // A manager of a former Swarm does not wait for a package manager, which the stop does not end.
+        if record
+            .live_machine()
+            .zip(own)
+            .is_some_and(|(machine, own)| machine.list_version < own.fenced_at)
+        {
+            // A manager of a former Swarm does not wait for a package manager, which the stop does
+            // not end.
             let _setup = self.lock_setup()?;
             self.terminate(record).await?;
         }
@@ -297,36 +426,69 @@ impl Agent<'_> {
         }
         // Without an earlier machine, a node on the disk is not Kit's, and its Docker may run.
         if record.volume.take().is_some() && record.machine.is_some() {
-            self.host.retire_data(SystemClock.now().wall_ms).await.map_err(failed)?;
+            self.host
+                .retire_data(SystemClock.now().wall_ms)
+                .await
+                .map_err(failed)?;
         }
         Ok(())
     }
 
-    async fn create_machine(&self, mut record: HostRecord, new: NewMachine) -> Result<(), CallError> {
-        let NewMachine { mut boot, token, content, setup, revision, secrets } = new;
+    async fn create_machine(
+        &self,
+        mut record: HostRecord,
+        new: NewMachine,
+    ) -> Result<(), CallError> {
+        let NewMachine {
+            mut boot,
+            token,
+            content,
+            setup,
+            revision,
+            secrets,
+        } = new;
         match &record.machine {
             Some(last) if last.token == token => return Ok(()),
             Some(last) if !last.is_terminated || last.generation > boot.generation => {
-                return Err(refusal(ErrorClass::Conflict, "the host has another machine"));
+                return Err(refusal(
+                    ErrorClass::Conflict,
+                    "the host has another machine",
+                ));
             }
             _ if record.volume.is_none() || boot.address != record.enrollment.address => {
-                return Err(failed(format!("the host has no volume of {}", boot.address)));
+                return Err(failed(format!(
+                    "the host has no volume of {}",
+                    boot.address
+                )));
             }
             _ => {}
         }
         // Nothing is mounted: the data is on the host's own disk.
         boot.has_volume = false;
-        // An adopted node keeps running: it keeps its state, and runs no `setup`, which would restart Docker.
+        // An adopted node keeps running: it keeps its state, and runs no `setup`, which would
+        // restart Docker.
         let adopted = record.enrollment.adopts.take();
         let is_adopted = adopted.is_some();
         if let Some(node) = adopted.filter(|_| boot.manager) {
-            // A manager may connect from another address than it advertises, and would not be recognized by that.
+            // A manager may connect from another address than it advertises, and would not be
+            // recognized by that.
             let swarm = self.swarm(&record.enrollment).map_err(failed)?;
-            swarm.record_member(&node, &boot.address).await.map_err(failed)?;
+            swarm
+                .record_member(&node, &boot.address)
+                .await
+                .map_err(failed)?;
         }
         boot.new_node &= !is_adopted;
         let setup = setup.filter(|_| !is_adopted);
-        self.host.configure(&boot, setup.as_ref(), revision.as_deref(), secrets.as_deref()).await.map_err(fatal)?;
+        self.host
+            .configure(
+                &boot,
+                setup.as_ref(),
+                revision.as_deref(),
+                secrets.as_deref(),
+            )
+            .await
+            .map_err(fatal)?;
         self.host.enable_engine().await.map_err(failed)?;
         record.machine = Some(MachineTags {
             generation: boot.generation,
@@ -342,13 +504,21 @@ impl Agent<'_> {
 
     async fn terminate(&self, mut record: HostRecord) -> Result<(), String> {
         self.host.stop().await?;
-        record.machine.iter_mut().for_each(|machine| machine.is_terminated = true);
+        record
+            .machine
+            .iter_mut()
+            .for_each(|machine| machine.is_terminated = true);
         self.write_json(HOST_RECORD, &record)
     }
 
     /// Deletes Kit's data in the Swarm. Without a leader it stays, which does no harm.
     async fn delete_cluster(&self, own: &Enrollment) -> Result<(), String> {
-        if !own.is_manager || Engine::at(&self.host.paths.socket).swarm_pin().await.is_err() {
+        if !own.is_manager
+            || Engine::at(&self.host.paths.socket)
+                .swarm_pin()
+                .await
+                .is_err()
+        {
             return Ok(());
         }
         self.swarm(own)?.delete_cluster().await
@@ -365,7 +535,11 @@ impl Agent<'_> {
             self.host.enable_engine().await?;
         }
         authorized_keys::update(&record.enrollment.user, None).await?;
-        self.host.paths.document.parent().map_or(Ok(()), atomic_file::remove)
+        self.host
+            .paths
+            .document
+            .parent()
+            .map_or(Ok(()), atomic_file::remove)
     }
 }
 
@@ -385,20 +559,50 @@ mod tests {
     async fn late_request_leaves_the_next_volume_alone() {
         let directory = tempfile::tempdir().unwrap();
         let paths = BootPaths::in_directory(directory.path());
-        let agent = Agent { host: Installation { paths: &paths } };
-        let volume = |token| VolumeTags { generation: Generation(1), token: Token::new(token), formed: false };
+        let agent = Agent {
+            host: Installation { paths: &paths },
+        };
+        let volume = |token| VolumeTags {
+            generation: Generation(1),
+            token: Token::new(token),
+            formed: false,
+        };
         let (old, new) = (volume("old"), volume("new"));
-        let (uid, enrollment) = (ClusterUid::from("u"), crate::provider::tests::enrollment("managers.m1"));
-        agent.write_json(HOST_RECORD, &HostRecord { enrollment, volume: Some(new.clone()), machine: None }).unwrap();
+        let (uid, enrollment) = (
+            ClusterUid::from("u"),
+            crate::provider::tests::enrollment("managers.m1"),
+        );
+        agent
+            .write_json(
+                HOST_RECORD,
+                &HostRecord {
+                    enrollment,
+                    volume: Some(new.clone()),
+                    machine: None,
+                },
+            )
+            .unwrap();
         let stored = || agent.record().unwrap().unwrap().volume;
 
-        agent.change(&uid, Change::MarkFormed(old.id(ip(1)))).await.unwrap_err();
-        agent.change(&uid, Change::RetireVolume(old.id(ip(1)))).await.unwrap();
+        agent
+            .change(&uid, Change::MarkFormed(old.id(ip(1))))
+            .await
+            .unwrap_err();
+        agent
+            .change(&uid, Change::RetireVolume(old.id(ip(1))))
+            .await
+            .unwrap();
         assert_eq!(stored(), Some(new.clone()));
 
-        agent.change(&uid, Change::MarkFormed(new.id(ip(1)))).await.unwrap();
+        agent
+            .change(&uid, Change::MarkFormed(new.id(ip(1))))
+            .await
+            .unwrap();
         assert!(stored().unwrap().formed);
-        agent.change(&uid, Change::RetireVolume(new.id(ip(1)))).await.unwrap();
+        agent
+            .change(&uid, Change::RetireVolume(new.id(ip(1))))
+            .await
+            .unwrap();
         assert_eq!(stored(), None);
     }
 
@@ -406,18 +610,44 @@ mod tests {
     async fn running_setup_is_reported_and_not_interrupted() {
         let directory = tempfile::tempdir().unwrap();
         let paths = BootPaths::in_directory(directory.path());
-        let agent = Agent { host: Installation { paths: &paths } };
+        let agent = Agent {
+            host: Installation { paths: &paths },
+        };
         let (generation, token, content) = (Generation(1), Token::new("t"), "c".into());
-        let machine =
-            MachineTags { generation, token, content, created_wall_ms: 0, list_version: 1, is_terminated: false };
-        let (id, enrollment) = (machine.id(ip(1)), crate::provider::tests::enrollment("managers.m1"));
-        agent.write_json(HOST_RECORD, &HostRecord { enrollment, volume: None, machine: Some(machine) }).unwrap();
+        let machine = MachineTags {
+            generation,
+            token,
+            content,
+            created_wall_ms: 0,
+            list_version: 1,
+            is_terminated: false,
+        };
+        let (id, enrollment) = (
+            machine.id(ip(1)),
+            crate::provider::tests::enrollment("managers.m1"),
+        );
+        agent
+            .write_json(
+                HOST_RECORD,
+                &HostRecord {
+                    enrollment,
+                    volume: None,
+                    machine: Some(machine),
+                },
+            )
+            .unwrap();
         let _running = agent.host.lock_setup().unwrap().unwrap();
 
-        assert_eq!(agent.report().await.unwrap().unwrap().work, Some(HostWork::Setup));
+        assert_eq!(
+            agent.report().await.unwrap().unwrap().work,
+            Some(HostWork::Setup)
+        );
         for change in [Change::Terminate(id), Change::StopController] {
             let error = agent.change(&"u".into(), change).await.unwrap_err();
-            assert_eq!((error.class, error.message), (ErrorClass::NotYet, HostWork::Setup.to_string()));
+            assert_eq!(
+                (error.class, error.message),
+                (ErrorClass::NotYet, HostWork::Setup.to_string())
+            );
         }
     }
 }

@@ -1,4 +1,5 @@
-//! Keys of the managers in a user's `authorized_keys`. Each can only run `kitc host`, and only from the IP address of its manager.
+//! Keys of the managers in a user's `authorized_keys`. Each can only run `kitc host`, and only from
+//! the IP address of its manager.
 
 use std::fs::{self, DirBuilder};
 use std::io::{self, Write as _};
@@ -33,7 +34,9 @@ fn write(path: &Path, (uid, gid): (u32, u32), list: Option<&HostList>) -> io::Re
         read => read?,
     };
     let after = with_managers(&before, list, uid == 0);
-    let Some(directory) = path.parent().filter(|_| after != before) else { return Ok(()) };
+    let Some(directory) = path.parent().filter(|_| after != before) else {
+        return Ok(());
+    };
     if !directory.exists() {
         DirBuilder::new().mode(0o700).create(directory)?;
         chown(directory, Some(uid), Some(gid))?;
@@ -41,9 +44,13 @@ fn write(path: &Path, (uid, gid): (u32, u32), list: Option<&HostList>) -> io::Re
     // The file gets its owner before its name: otherwise a crash could lock the operator out.
     let mut file = tempfile::NamedTempFile::new_in(directory)?;
     let former = fs::metadata(path).ok();
-    let (uid, gid) = former.as_ref().map_or((uid, gid), |former| (former.uid(), former.gid()));
+    let (uid, gid) = former
+        .as_ref()
+        .map_or((uid, gid), |former| (former.uid(), former.gid()));
     fchown(file.as_file(), Some(uid), Some(gid))?;
-    former.map_or(Ok(()), |former| file.as_file().set_permissions(former.permissions()))?;
+    former.map_or(Ok(()), |former| {
+        file.as_file().set_permissions(former.permissions())
+    })?;
     file.write_all(&after)?;
     file.as_file().sync_all()?;
     file.persist(path)?;
@@ -52,12 +59,26 @@ fn write(path: &Path, (uid, gid): (u32, u32), list: Option<&HostList>) -> io::Re
 
 fn with_managers(file: &[u8], list: Option<&HostList>, is_root: bool) -> Vec<u8> {
     let is_other = |line: &&[u8]| !line.trim_ascii_end().ends_with(COMMENT.as_bytes());
-    let mut file: Vec<u8> = file.split_inclusive(|byte| *byte == b'\n').filter(is_other).flatten().copied().collect();
+    let mut file: Vec<u8> = file
+        .split_inclusive(|byte| *byte == b'\n')
+        .filter(is_other)
+        .flatten()
+        .copied()
+        .collect();
     let sudo = if is_root { "" } else { "sudo -n " };
     for (ip, host) in list.iter().flat_map(|list| &list.hosts) {
-        let Some(key) = &host.manager_key else { continue };
-        file.extend(file.last().is_some_and(|last| *last != b'\n').then_some(b'\n'));
-        file.extend(format!("restrict,from=\"{ip}\",command=\"{sudo}{KITC} host\" {key}{COMMENT}\n").bytes());
+        let Some(key) = &host.manager_key else {
+            continue;
+        };
+        file.extend(
+            file.last()
+                .is_some_and(|last| *last != b'\n')
+                .then_some(b'\n'),
+        );
+        file.extend(
+            format!("restrict,from=\"{ip}\",command=\"{sudo}{KITC} host\" {key}{COMMENT}\n")
+                .bytes(),
+        );
     }
     file
 }
@@ -76,6 +97,9 @@ mod tests {
             "ssh-rsa ALICE alice@laptop\n\
              restrict,from=\"10.0.0.1\",command=\"sudo -n /usr/local/bin/kitc host\" ssh-ed25519 MANAGER kit-manager\n"
         );
-        assert_eq!(with_managers(&with, None, false), b"ssh-rsa ALICE alice@laptop\n");
+        assert_eq!(
+            with_managers(&with, None, false),
+            b"ssh-rsa ALICE alice@laptop\n"
+        );
     }
 }

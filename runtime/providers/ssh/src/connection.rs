@@ -23,7 +23,8 @@ use tokio::time::timeout;
 use super::host_list::HostEntry;
 use super::protocol::{NOT_ENROLLED, PREFIX, READY, Report, Request};
 
-/// File with a manager's private key, in the directory of the boot document. It never leaves its host.
+/// File with a manager's private key, in the directory of the boot document. It never leaves its
+/// host.
 pub(super) const MANAGER_KEY: &str = "id_ed25519";
 
 /// File with the keys of all hosts, in the same directory.
@@ -44,7 +45,8 @@ const REPORT_TIMEOUT: Duration = Duration::from_secs(20);
 /// Timeout for any other request. It may wait for another change, and then stop Docker.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(90);
 
-/// Time for which a host counts as unreachable without a new attempt, so that it does not delay each listing.
+/// Time for which a host counts as unreachable without a new attempt, so that it does not delay
+/// each listing.
 const FAILURE_LASTS: Duration = Duration::from_secs(20);
 
 /// Maximum size of a report, in bytes. Workers are not trusted with more.
@@ -52,7 +54,10 @@ const MAX_REPORT_BYTES: u64 = 64 << 10;
 
 /// Event loop of open connections. A command may use several event loops, one after another.
 static CONNECTIONS: LazyLock<Result<Runtime, String>> = LazyLock::new(|| {
-    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build();
+    let runtime = tokio::runtime::Builder::new_multi_thread()
+        .worker_threads(1)
+        .enable_all()
+        .build();
     runtime.map_err(|error| format!("cannot start an event loop: {error}"))
 });
 
@@ -68,7 +73,8 @@ pub(super) enum Route {
 }
 
 impl Route {
-    /// Returns the route from the manager at `own` to the host at `ip`. `document` is the path of the manager's boot document.
+    /// Returns the route from the manager at `own` to the host at `ip`. `document` is the path of
+    /// the manager's boot document.
     pub(super) fn from_manager(
         document: &Path,
         own: IpAddr,
@@ -80,7 +86,8 @@ impl Route {
         }
         let file = |name: &str| document.with_file_name(name).display().to_string();
         let options = [
-            // Only the keys that an operator has read count: nothing of this machine's own configuration or known hosts.
+            // Only the keys that an operator has read count: nothing of this machine's own
+            // configuration or known hosts.
             "-F/dev/null".to_owned(),
             "-oGlobalKnownHostsFile=/dev/null".to_owned(),
             format!("-oUserKnownHostsFile={}", file(KNOWN_HOSTS)),
@@ -89,12 +96,24 @@ impl Route {
             // The key is valid only from this address.
             format!("-oBindAddress={own}"),
         ];
-        let fixed = ["IdentitiesOnly=yes", "IdentityAgent=none", "StrictHostKeyChecking=yes", "UpdateHostKeys=no"];
+        let fixed = [
+            "IdentitiesOnly=yes",
+            "IdentityAgent=none",
+            "StrictHostKeyChecking=yes",
+            "UpdateHostKeys=no",
+        ];
         let login = SshLogin::direct(&ip.to_string(), Some(&host.user), Some(host.port))?;
-        Ok(Self::Manager(login, options.into_iter().chain(fixed.map(|option| format!("-o{option}"))).collect()))
+        Ok(Self::Manager(
+            login,
+            options
+                .into_iter()
+                .chain(fixed.map(|option| format!("-o{option}")))
+                .collect(),
+        ))
     }
 
-    /// Returns the command that starts `kitc host`. Unless it `enrolls`, a host without a record says so: it may have no `kitc`.
+    /// Returns the command that starts `kitc host`. Unless it `enrolls`, a host without a record
+    /// says so: it may have no `kitc`.
     fn command(&self, enrolls: bool) -> Command {
         let connect = format!("-oConnectTimeout={CONNECT_S}");
         match self {
@@ -104,11 +123,16 @@ impl Route {
                 command
             }
             // The host runs the command of the key.
-            Self::Manager(login, options) => login.batch_command(&[&[connect], &options[..]].concat()),
+            Self::Manager(login, options) => {
+                login.batch_command(&[&[connect], &options[..]].concat())
+            }
             Self::Operator(login) => {
                 let record = Path::new(BOOT_DOCUMENT).with_file_name(HOST_RECORD);
                 let needs = if enrolls { KITC.into() } else { record };
-                let line = format!("test -e {} && exec {KITC} host; echo {PREFIX}{NOT_ENROLLED}", needs.display());
+                let line = format!(
+                    "test -e {} && exec {KITC} host; echo {PREFIX}{NOT_ENROLLED}",
+                    needs.display()
+                );
                 let mut command = login.batch_command(&[connect]);
                 command.arg(format!("{AS_ROOT} sh -c '{line}'"));
                 command
@@ -129,28 +153,57 @@ impl Session {
     /// Connects to a host. None if it is not enrolled, unless this connection `enrolls` it.
     pub(super) async fn open(route: &Route, enrolls: bool) -> Result<Option<Self>, String> {
         let mut command = tokio::process::Command::from(route.command(enrolls));
-        command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true);
+        command
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped())
+            .kill_on_drop(true);
         let program = command.as_std().get_program().display().to_string();
-        let mut process = command.spawn().map_err(|error| format!("cannot run {program}: {error}"))?;
+        let mut process = command
+            .spawn()
+            .map_err(|error| format!("cannot run {program}: {error}"))?;
         let errors = tokio::spawn(all_of(process.stderr.take(), MAX_STDERR_BYTES));
-        let (input, output) = process.stdin.take().zip(process.stdout.take()).ok_or("cannot talk to ssh")?;
-        let mut session = Self { _process: process, input, output: BufReader::new(output), errors };
+        let (input, output) = process
+            .stdin
+            .take()
+            .zip(process.stdout.take())
+            .ok_or("cannot talk to ssh")?;
+        let mut session = Self {
+            _process: process,
+            input,
+            output: BufReader::new(output),
+            errors,
+        };
         let first = timeout(LOGIN_TIMEOUT, session.line(MAX_REPORT_BYTES)).await;
-        let first = first.map_err(|_| format!("no login within {} s", LOGIN_TIMEOUT.as_secs()))??;
+        let first =
+            first.map_err(|_| format!("no login within {} s", LOGIN_TIMEOUT.as_secs()))??;
         Ok((first == READY).then_some(session))
     }
 
-    /// Sends a request and returns the host's answer. After the outer error, the request may still take effect.
+    /// Sends a request and returns the host's answer. After the outer error, the request may still
+    /// take effect.
     pub(super) async fn send_request<T: DeserializeOwned>(
         &mut self,
         request: &Request,
     ) -> Result<Result<T, CallError>, String> {
-        let mut line = zeroize::Zeroizing::new(serde_json::to_vec(request).map_err(|error| error.to_string())?);
+        let mut line = zeroize::Zeroizing::new(
+            serde_json::to_vec(request).map_err(|error| error.to_string())?,
+        );
         line.push(b'\n');
         // After an error, the read returns the reason.
         let _ = self.input.write_all(&line).await;
-        let is_large = matches!(request, Request::GetList | Request::ReadFile { .. } | Request::CheckLogins);
-        let answer = timeout(CHANGE_TIMEOUT, self.line(if is_large { MAX_FILE_BYTES } else { MAX_REPORT_BYTES }));
+        let is_large = matches!(
+            request,
+            Request::GetList | Request::ReadFile { .. } | Request::CheckLogins
+        );
+        let answer = timeout(
+            CHANGE_TIMEOUT,
+            self.line(if is_large {
+                MAX_FILE_BYTES
+            } else {
+                MAX_REPORT_BYTES
+            }),
+        );
         let answer = answer.await.map_err(|_| no_answer(CHANGE_TIMEOUT))??;
         serde_json::from_str(&answer).map_err(|error| format!("invalid answer: {error}"))
     }
@@ -160,13 +213,19 @@ impl Session {
         let mut output = (&mut self.output).take(limit);
         loop {
             let mut line = Vec::new();
-            output.read_until(b'\n', &mut line).await.map_err(|error| error.to_string())?;
+            output
+                .read_until(b'\n', &mut line)
+                .await
+                .map_err(|error| error.to_string())?;
             if output.limit() == 0 {
                 return Err(format!("the answer has more than {limit} bytes"));
             }
             if line.is_empty() {
                 let errors = timeout(Duration::from_secs(1), &mut self.errors).await;
-                let errors = errors.ok().and_then(|errors| errors.ok()?.ok()).unwrap_or_default();
+                let errors = errors
+                    .ok()
+                    .and_then(|errors| errors.ok()?.ok())
+                    .unwrap_or_default();
                 return Err(last_error_line(&String::from_utf8_lossy(&errors)));
             }
             if let Some(text) = String::from_utf8_lossy(&line).strip_prefix(PREFIX) {
@@ -180,7 +239,8 @@ fn no_answer(within: Duration) -> String {
     format!("no answer within {} s", within.as_secs())
 }
 
-/// Connection for requests that only read. It stays open, because a login every few seconds would fill the host's log.
+/// Connection for requests that only read. It stays open, because a login every few seconds would
+/// fill the host's log.
 pub(super) struct Connection {
     pub(super) route: Route,
     session: tokio::sync::Mutex<Option<Session>>,
@@ -191,7 +251,12 @@ pub(super) struct Connection {
 
 impl Connection {
     pub(super) fn new(route: Route) -> Arc<Self> {
-        Arc::new(Self { route, session: None.into(), failure: None.into(), background: ().into() })
+        Arc::new(Self {
+            route,
+            session: None.into(),
+            failure: None.into(),
+            background: ().into(),
+        })
     }
 
     /// Returns the host's report. None if it is not enrolled.
@@ -199,13 +264,17 @@ impl Connection {
         self.read(Request::Report).await
     }
 
-    /// Returns the answer to a request. None if the host is not enrolled. After a recent failure, returns that at once, and tries again in the
-    /// background.
+    /// Returns the answer to a request. None if the host is not enrolled. After a recent failure,
+    /// returns that at once, and tries again in the background.
     pub(super) async fn read<T>(self: Arc<Self>, request: Request) -> Result<Option<T>, String>
     where
         T: DeserializeOwned + Send + 'static,
     {
-        let failure = self.failure.lock().clone().filter(|(at, _)| at.elapsed() < FAILURE_LASTS);
+        let failure = self
+            .failure
+            .lock()
+            .clone()
+            .filter(|(at, _)| at.elapsed() < FAILURE_LASTS);
         let is_retry = failure.is_some();
         let task = CONNECTIONS.as_ref()?.spawn(async move {
             let mut session = match self.session.try_lock() {
@@ -214,7 +283,10 @@ impl Connection {
                 Err(_) => self.session.lock().await,
             };
             let answer = self.send_request(&mut session, &request).await;
-            *self.failure.lock() = answer.as_ref().err().map(|why| (Instant::now(), why.clone()));
+            *self.failure.lock() = answer
+                .as_ref()
+                .err()
+                .map(|why| (Instant::now(), why.clone()));
             answer
         });
         match failure {
@@ -226,12 +298,20 @@ impl Connection {
         }
     }
 
-    /// Sends a request without waiting for it, unless the last such request is still running. Its result is lost.
+    /// Sends a request without waiting for it, unless the last such request is still running. Its
+    /// result is lost.
     pub(super) fn send_in_background(self: Arc<Self>, request: Request) {
-        let Ok(runtime) = CONNECTIONS.as_ref() else { return };
+        let Ok(runtime) = CONNECTIONS.as_ref() else {
+            return;
+        };
         runtime.spawn(async move {
             let _alone = self.background.try_lock().ok()?;
-            Session::open(&self.route, false).await.ok()??.send_request::<()>(&request).await.ok()
+            Session::open(&self.route, false)
+                .await
+                .ok()??
+                .send_request::<()>(&request)
+                .await
+                .ok()
         });
     }
 
@@ -242,8 +322,14 @@ impl Connection {
     ) -> Result<Option<T>, String> {
         loop {
             let is_new = open_session.is_none();
-            let session = if is_new { Session::open(&self.route, false).await? } else { open_session.take() };
-            let Some(mut session) = session else { return Ok(None) };
+            let session = if is_new {
+                Session::open(&self.route, false).await?
+            } else {
+                open_session.take()
+            };
+            let Some(mut session) = session else {
+                return Ok(None);
+            };
             match timeout(READ_TIMEOUT, session.send_request(request)).await {
                 Ok(Ok(answer)) => {
                     *open_session = Some(session);
@@ -274,17 +360,32 @@ mod tests {
 
     #[test]
     fn manager_trusts_only_the_host_keys_of_the_list() {
-        let command = route_to(&three_hosts().hosts[&ip(2)]).unwrap().command(false);
-        let settings = settings_of(&command, "HostName elsewhere.invalid\nKnownHostsCommand /bin/true\n");
-        for line in ["hostname 10.0.0.2", "globalknownhostsfile /dev/null", "userknownhostsfile /kit/known_hosts"] {
-            assert!(settings.lines().any(|setting| setting == line), "{line}: {settings}");
+        let command = route_to(&three_hosts().hosts[&ip(2)])
+            .unwrap()
+            .command(false);
+        let settings = settings_of(
+            &command,
+            "HostName elsewhere.invalid\nKnownHostsCommand /bin/true\n",
+        );
+        for line in [
+            "hostname 10.0.0.2",
+            "globalknownhostsfile /dev/null",
+            "userknownhostsfile /kit/known_hosts",
+        ] {
+            assert!(
+                settings.lines().any(|setting| setting == line),
+                "{line}: {settings}"
+            );
         }
         assert!(!settings.contains("knownhostscommand"), "{settings}");
     }
 
     #[test]
     fn manager_refuses_a_user_with_special_characters() {
-        let host = HostEntry { user: "a;b".to_owned(), ..three_hosts().hosts[&ip(2)].clone() };
+        let host = HostEntry {
+            user: "a;b".to_owned(),
+            ..three_hosts().hosts[&ip(2)].clone()
+        };
         assert_eq!(route_to(&host), Err(InvalidLogin::User("a;b".to_owned())));
     }
 }

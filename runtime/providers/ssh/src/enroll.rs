@@ -1,4 +1,5 @@
-//! Changes of hosts that need the operator's own login: installing Kit, adopting the managers of a Swarm, and removing Kit.
+//! Changes of hosts that need the operator's own login: installing Kit, adopting the managers of a
+//! Swarm, and removing Kit.
 //!
 //! Each may be interrupted and repeated.
 
@@ -27,8 +28,10 @@ const INSTALL_DOCKER: &str = "export DEBIAN_FRONTEND=noninteractive
 apt='apt-get -qy -o DPkg::Lock::Timeout=120'
 $apt update >/dev/null; $apt install docker.io >/dev/null";
 
-/// Lets the user of the login use Docker's socket, which commands reach through SSH. It may become root anyway.
-const ALLOW_DOCKER: &str = r#"PATH=$PATH:/usr/sbin:/sbin; test "$1" = root || usermod -aG docker "$1""#;
+/// Lets the user of the login use Docker's socket, which commands reach through SSH. It may become
+/// root anyway.
+const ALLOW_DOCKER: &str =
+    r#"PATH=$PATH:/usr/sbin:/sbin; test "$1" = root || usermod -aG docker "$1""#;
 
 /// Hosts of a file, compared with the cluster.
 pub(super) struct HostComparison {
@@ -41,22 +44,36 @@ pub(super) struct HostComparison {
 }
 
 /// Runs `work` for all `items` at once, and returns all errors.
-async fn on_all<T, Work>(items: impl IntoIterator<Item = T>, work: impl Fn(T) -> Work) -> Result<(), String>
+async fn on_all<T, Work>(
+    items: impl IntoIterator<Item = T>,
+    work: impl Fn(T) -> Work,
+) -> Result<(), String>
 where
     Work: Future<Output = Result<(), String>>,
 {
-    all_errors(join_all(items.into_iter().map(work)).await.into_iter().filter_map(Result::err).collect())
+    all_errors(
+        join_all(items.into_iter().map(work))
+            .await
+            .into_iter()
+            .filter_map(Result::err)
+            .collect(),
+    )
 }
 
 fn all_errors(errors: Vec<String>) -> Result<(), String> {
-    if errors.is_empty() { Ok(()) } else { Err(errors.join("; ")) }
+    if errors.is_empty() {
+        Ok(())
+    } else {
+        Err(errors.join("; "))
+    }
 }
 
 fn about(ip: IpAddr, target: &Target, why: &str) -> String {
     format!("{} ({ip}): {why}", target.address)
 }
 
-/// Copies the `kitc` at `program` to a host. On a manager with a controller, waits until that runs it.
+/// Copies the `kitc` at `program` to a host. On a manager with a controller, waits until that runs
+/// it.
 pub(super) async fn install_kitc(
     login: &SshLogin,
     program: &Path,
@@ -66,16 +83,23 @@ pub(super) async fn install_kitc(
     let file = File::open(program).map_err(|error| format!("{}: {error}", program.display()))?;
     let mut ssh = login.batch_command(&[]);
     let waits = if has_controller { "" } else { "no-controller" };
-    ssh.arg(format!("{AS_ROOT} sh -c '{INSTALL}' sh {KITC} {sha256} {waits}"));
+    ssh.arg(format!(
+        "{AS_ROOT} sh -c '{INSTALL}' sh {KITC} {sha256} {waits}"
+    ));
     output_of(ssh, file.into()).await.map(drop)
 }
 
 /// Returns the power command of a member as a shell script.
 fn power_of(spec: &Spec, address: &Address) -> Result<Option<String>, String> {
-    let Some(Value::Script(script)) = spec.machine_of(address).and_then(|it| it.properties.get("power")) else {
+    let Some(Value::Script(script)) = spec
+        .machine_of(address)
+        .and_then(|it| it.properties.get("power"))
+    else {
         return Ok(None);
     };
-    let rendered = script.render("", &Secrets::default()).map_err(|why| format!("{address}: `power`: {why}"))?;
+    let rendered = script
+        .render("", &Secrets::default())
+        .map_err(|why| format!("{address}: `power`: {why}"))?;
     Ok(Some(rendered.script))
 }
 
@@ -88,16 +112,27 @@ impl SshProvider {
             Some((list, reports)) => (Some(list), reports),
             None => (None, Reports::new()),
         };
-        let listed = |ip: &IpAddr| list.as_ref()?.hosts.get(ip).filter(|host| host.address == targets[ip].address);
+        let listed = |ip: &IpAddr| {
+            list.as_ref()?
+                .hosts
+                .get(ip)
+                .filter(|host| host.address == targets[ip].address)
+        };
         let report = |ip: &IpAddr| listed(ip).and(own_report(list.as_ref()?, *ip, &reports));
         // A manager cannot log in to a host that was installed again, but its operator may.
         let is_down = |ip: &IpAddr| listed(ip).is_some() && matches!(reports.get(ip), Some(Err(_)));
         let is_new = |ip: &&IpAddr| {
-            report(ip).is_none_or(|it| it.record.machine.is_none()) && (!is_down(ip) || self.is_on_manager())
+            report(ip).is_none_or(|it| it.record.machine.is_none())
+                && (!is_down(ip) || self.is_on_manager())
         };
         let inspect = async |ip: &IpAddr| {
-            let manager = targets.iter().find(|(other, target)| target.is_manager && *other != ip);
-            (*ip, Facts::with_route(&targets[ip].login, manager.map(|(other, _)| *other)).await)
+            let manager = targets
+                .iter()
+                .find(|(other, target)| target.is_manager && *other != ip);
+            (
+                *ip,
+                Facts::with_route(&targets[ip].login, manager.map(|(other, _)| *other)).await,
+            )
         };
         let (mut new, mut errors) = (BTreeMap::new(), Vec::new());
         for (ip, facts) in join_all(targets.keys().filter(is_new).map(inspect)).await {
@@ -105,18 +140,39 @@ impl SshProvider {
             match facts {
                 Ok(facts) if is_down(&ip) && facts.record().is_some() => {}
                 Ok(facts) => {
-                    let is_outside = list.as_ref().is_some_and(|list| !list.hosts.contains_key(&ip));
-                    new.insert(ip, Candidate { ip, target, facts, is_listed: listed(&ip).is_some(), is_outside });
+                    let is_outside = list
+                        .as_ref()
+                        .is_some_and(|list| !list.hosts.contains_key(&ip));
+                    new.insert(
+                        ip,
+                        Candidate {
+                            ip,
+                            target,
+                            facts,
+                            is_listed: listed(&ip).is_some(),
+                            is_outside,
+                        },
+                    );
                 }
                 Err(_) if is_down(&ip) => {}
-                Err(why) => errors.push(about(ip, &target, &format!("cannot log in as root or with sudo: {why}"))),
+                Err(why) => errors.push(about(
+                    ip,
+                    &target,
+                    &format!("cannot log in as root or with sudo: {why}"),
+                )),
             }
         }
         let mut swarm = None;
         if new.values().any(|host| host.node().is_some()) {
-            let is_formed =
-                |ip: &IpAddr| report(ip).and_then(|it| it.record.volume.as_ref()).is_some_and(|it| it.formed);
-            let mut managers: Vec<_> = targets.iter().filter(|(_, target)| target.is_manager).collect();
+            let is_formed = |ip: &IpAddr| {
+                report(ip)
+                    .and_then(|it| it.record.volume.as_ref())
+                    .is_some_and(|it| it.formed)
+            };
+            let mut managers: Vec<_> = targets
+                .iter()
+                .filter(|(_, target)| target.is_manager)
+                .collect();
             // A formed cluster knows its Swarm. A new manager may be in another one.
             if managers.iter().any(|(ip, _)| is_formed(ip)) {
                 managers.retain(|(ip, _)| is_formed(ip));
@@ -124,7 +180,10 @@ impl SshProvider {
             for (ip, target) in managers {
                 swarm = match new.get(ip) {
                     Some(host) => host.facts.swarm(),
-                    None => Facts::of(&target.login).await.ok().and_then(|facts| facts.swarm()),
+                    None => Facts::of(&target.login)
+                        .await
+                        .ok()
+                        .and_then(|facts| facts.swarm()),
                 };
                 if swarm.is_some() {
                     break;
@@ -133,29 +192,58 @@ impl SshProvider {
         }
         let uid = list.as_ref().map(|list| &list.uid);
         for host in new.values() {
-            let checked = host.check(&self.cluster, uid).and_then(|()| host.check_node(swarm.as_ref()));
+            let checked = host
+                .check(&self.cluster, uid)
+                .and_then(|()| host.check_node(swarm.as_ref()));
             errors.extend(checked.err().map(|why| about(host.ip, &host.target, &why)));
         }
-        errors.extend(targets.values().filter_map(|target| power_of(spec, &target.address).err()));
+        errors.extend(
+            targets
+                .values()
+                .filter_map(|target| power_of(spec, &target.address).err()),
+        );
         let takeover = swarm.filter(|_| !is_formed(list.as_ref(), &reports));
         if let (Some(swarm), true) = (&takeover, errors.is_empty()) {
             check_takeover(swarm, &targets, &new)?;
         }
         all_errors(errors)?;
-        Ok(HostComparison { list, reports, new, takeover })
+        Ok(HostComparison {
+            list,
+            reports,
+            new,
+            takeover,
+        })
     }
 
-    /// Installs Kit on the new hosts of `spec`, and gives all hosts the list with them. Adopts the managers of a running Swarm. Returns the members
-    /// with a host that was installed again.
-    pub(super) async fn prepare(&self, spec: &Spec, step: StepLog<'_>) -> Result<Vec<Address>, String> {
-        let HostComparison { list: before, mut reports, new, takeover } = self.compare_hosts(spec).await?;
+    /// Installs Kit on the new hosts of `spec`, and gives all hosts the list with them. Adopts the
+    /// managers of a running Swarm. Returns the members with a host that was installed again.
+    pub(super) async fn prepare(
+        &self,
+        spec: &Spec,
+        step: StepLog<'_>,
+    ) -> Result<Vec<Address>, String> {
+        let HostComparison {
+            list: before,
+            mut reports,
+            new,
+            takeover,
+        } = self.compare_hosts(spec).await?;
         let mut list = match &before {
             Some(list) => list.clone(),
             None => {
                 // An interrupted command may have enrolled some hosts.
-                let enrolled = new.values().find_map(|host| Some(host.facts.record()?.enrollment.uid));
-                let uid = enrolled.map_or_else(random_uid, Ok).map_err(|error| error.to_string())?;
-                HostList { cluster: self.cluster.clone(), uid, version: 0, hosts: BTreeMap::new() }
+                let enrolled = new
+                    .values()
+                    .find_map(|host| Some(host.facts.record()?.enrollment.uid));
+                let uid = enrolled
+                    .map_or_else(random_uid, Ok)
+                    .map_err(|error| error.to_string())?;
+                HostList {
+                    cluster: self.cluster.clone(),
+                    uid,
+                    version: 0,
+                    hosts: BTreeMap::new(),
+                }
             }
         };
         let enrolled = join_all(new.values().map(|host| self.enroll(&list.uid, host, step))).await;
@@ -168,41 +256,73 @@ impl SshProvider {
         }
         all_errors(errors)?;
         let mut changed: Vec<IpAddr> = new.keys().copied().collect();
-        list.hosts.values_mut().for_each(|host| host.is_removed = true);
+        list.hosts
+            .values_mut()
+            .for_each(|host| host.is_removed = true);
         for (ip, target) in targets_of(spec).map_err(|error| error.to_string())? {
-            let has_other_login = list.hosts.get(&ip).is_some_and(|host| host.login != target.login);
+            let has_other_login = list
+                .hosts
+                .get(&ip)
+                .is_some_and(|host| host.login != target.login);
             if has_other_login && !new.contains_key(&ip) {
-                match async { self.record(&list.uid, ip, &target, &Facts::of(&target.login).await?).await }.await {
+                match async {
+                    self.record(&list.uid, ip, &target, &Facts::of(&target.login).await?)
+                        .await
+                }
+                .await
+                {
                     Ok(report) => {
                         // As for a new host, the managers may have no key there.
-                        reports.insert(ip, Ok(Some(Report { list_version: 0, ..report })));
+                        reports.insert(
+                            ip,
+                            Ok(Some(Report {
+                                list_version: 0,
+                                ..report
+                            })),
+                        );
                         changed.push(ip);
                     }
                     Err(_) if own_report(&list, ip, &reports).is_none() => {}
                     Err(why) => return Err(about(ip, &target, &why)),
                 }
             }
-            let report = reports.get(&ip).and_then(|report| report.as_ref().ok()?.as_ref());
+            let report = reports
+                .get(&ip)
+                .and_then(|report| report.as_ref().ok()?.as_ref());
             let power = power_of(spec, &target.address)?;
             let former = list.hosts.remove(&ip);
             // The member may have been removed, and returns on another host.
             list.hosts.retain(|_, host| host.address != target.address);
-            let Target { address, login, is_manager } = target;
+            let Target {
+                address,
+                login,
+                is_manager,
+            } = target;
             let entry = match (report, former) {
-                (Some(report), former) if is_plain(&report.record.enrollment.user, "@") => HostEntry {
-                    address,
-                    login,
-                    user: report.record.enrollment.user.clone(),
-                    port: report.record.enrollment.port,
-                    host_keys: report.host_keys.clone(),
-                    manager_key: report.manager_key.clone().filter(|_| is_manager),
-                    power,
-                    fenced_at: former.map_or(0, |former| former.fenced_at),
-                    is_removed: false,
-                },
+                (Some(report), former) if is_plain(&report.record.enrollment.user, "@") => {
+                    HostEntry {
+                        address,
+                        login,
+                        user: report.record.enrollment.user.clone(),
+                        port: report.record.enrollment.port,
+                        host_keys: report.host_keys.clone(),
+                        manager_key: report.manager_key.clone().filter(|_| is_manager),
+                        power,
+                        fenced_at: former.map_or(0, |former| former.fenced_at),
+                        is_removed: false,
+                    }
+                }
                 // Its login stays, so that a later `apply` still finds the change.
-                (_, Some(former)) => HostEntry { power, is_removed: false, ..former },
-                (_, None) => return Err(format!("{address} ({ip}): the name of its user has unsupported characters")),
+                (_, Some(former)) => HostEntry {
+                    power,
+                    is_removed: false,
+                    ..former
+                },
+                (_, None) => {
+                    return Err(format!(
+                        "{address} ({ip}): the name of its user has unsupported characters"
+                    ));
+                }
             };
             list.hosts.insert(ip, entry);
         }
@@ -214,18 +334,35 @@ impl SshProvider {
             self.check_logins(&list, &reports, &changed).await?;
         }
         match takeover {
-            Some(swarm) => self.adopt_managers(spec, &list.uid, &swarm, &new, step).await?,
-            None => self.stop_failed_first_manager(spec, &list, &reports).await?,
+            Some(swarm) => {
+                self.adopt_managers(spec, &list.uid, &swarm, &new, step)
+                    .await?
+            }
+            None => {
+                self.stop_failed_first_manager(spec, &list, &reports)
+                    .await?
+            }
         }
-        Ok(new.into_values().filter(Candidate::has_lost_state).map(|host| host.target.address).collect())
+        Ok(new
+            .into_values()
+            .filter(Candidate::has_lost_state)
+            .map(|host| host.target.address)
+            .collect())
     }
 
     /// Installs Docker and `kitc` on a host, and records its member there.
-    async fn enroll(&self, uid: &ClusterUid, host: &Candidate, step: StepLog<'_>) -> Result<Report, String> {
+    async fn enroll(
+        &self,
+        uid: &ClusterUid,
+        host: &Candidate,
+        step: StepLog<'_>,
+    ) -> Result<Report, String> {
         let (Target { address, login, .. }, facts) = (&host.target, &host.facts);
         if !host.has_docker() {
             step(&format!("{address}: install Docker on {}", host.ip));
-            run_script(login, INSTALL_DOCKER).await.map_err(|why| format!("cannot install Docker: {why}"))?;
+            run_script(login, INSTALL_DOCKER)
+                .await
+                .map_err(|why| format!("cannot install Docker: {why}"))?;
         }
         let sha256 = own_sha256().map_err(|error| format!("{OWN_PROGRAM}: {error}"))?;
         if facts.one("kitc") != sha256 {
@@ -234,17 +371,30 @@ impl SshProvider {
         }
         if let Some(machine) = host.removed_machine() {
             for change in [Change::Terminate(machine), Change::Leave] {
-                self.change(&Route::Operator(login.clone()), uid, change).await?;
+                self.change(&Route::Operator(login.clone()), uid, change)
+                    .await?;
             }
             // Its node is gone.
-            return self.record(uid, host.ip, &host.target, &Facts::of(login).await?).await;
+            return self
+                .record(uid, host.ip, &host.target, &Facts::of(login).await?)
+                .await;
         }
         self.record(uid, host.ip, &host.target, facts).await
     }
 
     /// Records the member and the login on a host.
-    async fn record(&self, uid: &ClusterUid, ip: IpAddr, target: &Target, facts: &Facts) -> Result<Report, String> {
-        let Target { address, login, is_manager } = target;
+    async fn record(
+        &self,
+        uid: &ClusterUid,
+        ip: IpAddr,
+        target: &Target,
+        facts: &Facts,
+    ) -> Result<Report, String> {
+        let Target {
+            address,
+            login,
+            is_manager,
+        } = target;
         if *is_manager {
             run_script(login, ALLOW_DOCKER).await?;
         }
@@ -258,24 +408,42 @@ impl SshProvider {
             port: facts.one("port").parse().unwrap_or(22),
             adopts: facts.node(),
         };
-        let mut session = Session::open(&Route::Operator(login.clone()), true).await?.ok_or("kitc is missing")?;
+        let mut session = Session::open(&Route::Operator(login.clone()), true)
+            .await?
+            .ok_or("kitc is missing")?;
         let enroll = Request::Change(uid.clone(), Box::new(Change::Enroll(enrollment)));
-        session.send_request::<()>(&enroll).await?.map_err(|error| error.message)?;
-        session.send_request(&Request::Report).await?.map_err(|error| error.message)
+        session
+            .send_request::<()>(&enroll)
+            .await?
+            .map_err(|error| error.message)?;
+        session
+            .send_request(&Request::Report)
+            .await?
+            .map_err(|error| error.message)
     }
 
-    /// Sends `list` to the hosts that answered and have an older one. The managers bring the others up to date later, and also workers that fail.
+    /// Sends `list` to the hosts that answered and have an older one. The managers bring the others
+    /// up to date later, and also workers that fail.
     pub(super) async fn publish(&self, list: &HostList, reports: &Reports) -> Result<(), String> {
-        let is_behind = |ip: &IpAddr| own_report(list, *ip, reports).is_some_and(|it| it.list_version < list.version);
+        let is_behind = |ip: &IpAddr| {
+            own_report(list, *ip, reports).is_some_and(|it| it.list_version < list.version)
+        };
         let send = async |ip: IpAddr| {
             let change = Change::SetList(list.copy_for(ip));
             let route = match own_report(list, ip, reports) {
                 // It does not know the managers' keys yet.
-                Some(Report { list_version: 0, .. }) => Route::Operator(self.login(ip)?),
+                Some(Report {
+                    list_version: 0, ..
+                }) => Route::Operator(self.login(ip)?),
                 _ => self.connection(ip)?.route.clone(),
             };
-            match (self.change(&route, &list.uid, change).await, &list.hosts[&ip]) {
-                (Err(why), host) if host.is_manager() => Err(format!("{} ({ip}): {why}", host.address)),
+            match (
+                self.change(&route, &list.uid, change).await,
+                &list.hosts[&ip],
+            ) {
+                (Err(why), host) if host.is_manager() => {
+                    Err(format!("{} ({ip}): {why}", host.address))
+                }
                 _ => Ok(()),
             }
         };
@@ -285,20 +453,32 @@ impl SshProvider {
     }
 
     /// Checks that the managers can log in to the `new` hosts, and new managers to all that answer.
-    async fn check_logins(&self, list: &HostList, reports: &Reports, new: &[IpAddr]) -> Result<(), String> {
+    async fn check_logins(
+        &self,
+        list: &HostList,
+        reports: &Reports,
+        new: &[IpAddr],
+    ) -> Result<(), String> {
         let answers = |ip: &IpAddr| own_report(list, *ip, reports).is_some();
         let check = async |manager: IpAddr| {
             let errors = self.login_errors_of(manager).await?;
             let matters = |ip: &IpAddr| answers(ip) && (new.contains(ip) || new.contains(&manager));
-            errors.iter().find(|(ip, _)| matters(ip)).map_or(Ok(()), |(ip, why)| {
-                let (from, to) = (&list.hosts[&manager].address, &list.hosts[ip]);
-                Err(format!("{from} cannot log in to {} at {ip}, port {}: {why}", to.address, to.port))
-            })
+            errors
+                .iter()
+                .find(|(ip, _)| matters(ip))
+                .map_or(Ok(()), |(ip, why)| {
+                    let (from, to) = (&list.hosts[&manager].address, &list.hosts[ip]);
+                    Err(format!(
+                        "{from} cannot log in to {} at {ip}, port {}: {why}",
+                        to.address, to.port
+                    ))
+                })
         };
         on_all(list.managers().into_iter().filter(answers), check).await
     }
 
-    /// Starts Kit on the managers of a running Swarm. The controller on its leader then writes the cluster state, and adopts the workers.
+    /// Starts Kit on the managers of a running Swarm. The controller on its leader then writes the
+    /// cluster state, and adopts the workers.
     async fn adopt_managers(
         &self,
         spec: &Spec,
@@ -307,48 +487,89 @@ impl SshProvider {
         new: &BTreeMap<IpAddr, Candidate>,
         step: StepLog<'_>,
     ) -> Result<(), String> {
-        let mut managers: Vec<&Candidate> = new.values().filter(|host| host.target.is_manager).collect();
+        let mut managers: Vec<&Candidate> =
+            new.values().filter(|host| host.target.is_manager).collect();
         // The leader is last, because its controller would adopt the others at the same time.
-        managers.sort_by_key(|host| swarm.nodes.iter().any(|node| node.is_leader && node.ip == Some(host.ip)));
+        managers.sort_by_key(|host| {
+            swarm
+                .nodes
+                .iter()
+                .any(|node| node.is_leader && node.ip == Some(host.ip))
+        });
         for host in managers {
             let (address, generation) = (&host.target.address, Generation(0));
             step(&format!("{address}: adopt its node"));
-            let volume = VolumeTags { generation, token: Token::of_volume(uid, address, generation), formed: false };
-            self.change_host(host.ip, uid, Change::CreateVolume(volume)).await?;
+            let volume = VolumeTags {
+                generation,
+                token: Token::of_volume(uid, address, generation),
+                formed: false,
+            };
+            self.change_host(host.ip, uid, Change::CreateVolume(volume))
+                .await?;
             let token = Token::of_generation(uid, address, generation);
             let request = kit_planner::machine_request(uid, spec, address, generation, token);
-            let mut request = request.ok_or_else(|| format!("the revision has no member {address}"))?;
+            let mut request =
+                request.ok_or_else(|| format!("the revision has no member {address}"))?;
             // Any of them may lead. None initializes a Swarm, because each has a node.
             request.boot.seed = true;
-            self.change_host(host.ip, uid, Change::CreateMachine(self.new_machine(&request))).await?;
+            self.change_host(
+                host.ip,
+                uid,
+                Change::CreateMachine(self.new_machine(&request)),
+            )
+            .await?;
         }
         Ok(())
     }
 
-    /// Stops a first manager whose boot fails with a configuration that the file no longer has. No controller would replace it.
-    async fn stop_failed_first_manager(&self, spec: &Spec, list: &HostList, reports: &Reports) -> Result<(), String> {
-        let failed = spec.seed().filter(|_| !is_formed(Some(list), reports)).and_then(|seed| {
-            let report = own_report(list, seed.ip?, reports)?;
-            let machine = report.record.live_machine().filter(|machine| machine.content != seed.content)?;
-            matches!(report.problem, Some(HostProblem::BootFailed(_))).then_some((seed.ip?, machine))
-        });
+    /// Stops a first manager whose boot fails with a configuration that the file no longer has. No
+    /// controller would replace it.
+    async fn stop_failed_first_manager(
+        &self,
+        spec: &Spec,
+        list: &HostList,
+        reports: &Reports,
+    ) -> Result<(), String> {
+        let failed = spec
+            .seed()
+            .filter(|_| !is_formed(Some(list), reports))
+            .and_then(|seed| {
+                let report = own_report(list, seed.ip?, reports)?;
+                let machine = report
+                    .record
+                    .live_machine()
+                    .filter(|machine| machine.content != seed.content)?;
+                matches!(report.problem, Some(HostProblem::BootFailed(_)))
+                    .then_some((seed.ip?, machine))
+            });
         match failed {
-            Some((ip, machine)) => self.change_host(ip, &list.uid, Change::Terminate(machine.id(ip))).await,
+            Some((ip, machine)) => {
+                self.change_host(ip, &list.uid, Change::Terminate(machine.id(ip)))
+                    .await
+            }
             None => Ok(()),
         }
     }
 
-    /// Removes the hosts of `members` from the list, if an operator marked them and they have stopped or do not answer. The leader and an
-    /// operator may do this at the same time.
+    /// Removes the hosts of `members` from the list, if an operator marked them and they have
+    /// stopped or do not answer. The leader and an operator may do this at the same time.
     pub(super) async fn prune(&self, members: &[Address], step: StepLog<'_>) -> Result<(), String> {
-        let Some((before, reports)) = self.observe().await? else { return Ok(()) };
-        let has_ended = |ip| own_report(&before, ip, &reports).is_none_or(|it| it.record.live_machine().is_none());
+        let Some((before, reports)) = self.observe().await? else {
+            return Ok(());
+        };
+        let has_ended = |ip| {
+            own_report(&before, ip, &reports).is_none_or(|it| it.record.live_machine().is_none())
+        };
         let mut list = before.clone();
         list.remove_hosts(|ip, host| members.contains(&host.address) && has_ended(ip));
         if list == before {
             return Ok(());
         }
-        for (ip, host) in before.hosts.iter().filter(|(ip, _)| !list.hosts.contains_key(ip)) {
+        for (ip, host) in before
+            .hosts
+            .iter()
+            .filter(|(ip, _)| !list.hosts.contains_key(ip))
+        {
             let address = &host.address;
             let left = match own_report(&before, *ip, &reports) {
                 Some(_) => self.change_host(*ip, &list.uid, Change::Leave).await,
@@ -357,7 +578,9 @@ impl SshProvider {
             let has_no_kit = async || matches!(self.reports([*ip]).await.get(ip), Some(Ok(None)));
             step(&match left {
                 Err(why) if !has_no_kit().await => {
-                    format!("{address}: it has no access any more, but Kit's files and keys may still be on it: {why}")
+                    format!(
+                        "{address}: it has no access any more, but Kit's files and keys may still be on it: {why}"
+                    )
                 }
                 _ => format!("{address}: Kit is removed from {ip}; Docker's data is kept"),
             });
@@ -365,21 +588,35 @@ impl SshProvider {
         self.publish(&list, &reports).await
     }
 
-    /// Makes sure that these managers stop, now or when they answer again: the Swarm is about to start again without them.
+    /// Makes sure that these managers stop, now or when they answer again: the Swarm is about to
+    /// start again without them.
     pub(super) async fn fence(&self, managers: &[Address]) -> Result<(), String> {
-        let (mut list, reports) = self.observe().await?.ok_or("no manager has the list of hosts")?;
+        let (mut list, reports) = self
+            .observe()
+            .await?
+            .ok_or("no manager has the list of hosts")?;
         list.raise_version();
-        for host in list.hosts.values_mut().filter(|host| managers.contains(&host.address)) {
+        for host in list
+            .hosts
+            .values_mut()
+            .filter(|host| managers.contains(&host.address))
+        {
             host.fenced_at = list.version;
         }
         self.publish(&list, &reports).await
     }
 
-    /// Returns the hosts of the file and the list that Kit is installed on, with their enrollments; and the errors of those that do not answer.
-    pub(super) async fn enrolled_hosts(&self) -> Result<(Vec<(IpAddr, Enrollment)>, Vec<String>), String> {
+    /// Returns the hosts of the file and the list that Kit is installed on, with their enrollments;
+    /// and the errors of those that do not answer.
+    pub(super) async fn enrolled_hosts(
+        &self,
+    ) -> Result<(Vec<(IpAddr, Enrollment)>, Vec<String>), String> {
         let (list, _) = self.newest_list().await?;
         let of_file: Vec<IpAddr> = self.targets.lock().keys().copied().collect();
-        let listed = list.into_iter().flat_map(|list| list.hosts.into_keys()).filter(|ip| !of_file.contains(ip));
+        let listed = list
+            .into_iter()
+            .flat_map(|list| list.hosts.into_keys())
+            .filter(|ip| !of_file.contains(ip));
         let (mut hosts, mut errors) = (Vec::new(), Vec::new());
         for (ip, report) in self.reports(listed.chain(of_file.clone())).await {
             match report {
@@ -399,12 +636,19 @@ impl SshProvider {
         // The managers are last, because they have the list.
         hosts.sort_by_key(|(_, own)| own.is_manager);
         let managers = hosts.iter().filter(|(_, own)| own.is_manager);
-        on_all(managers, |(ip, own)| self.change_host(*ip, &own.uid, Change::StopController)).await?;
+        on_all(managers, |(ip, own)| {
+            self.change_host(*ip, &own.uid, Change::StopController)
+        })
+        .await?;
         let mut errors = Vec::new();
         // No controller runs any more, so an error must not leave Kit on the other hosts.
         for (ip, own) in hosts {
             step(&format!("{}: remove Kit from {ip}", own.address));
-            errors.extend(self.change_host(ip, &own.uid, Change::Uninstall).await.err());
+            errors.extend(
+                self.change_host(ip, &own.uid, Change::Uninstall)
+                    .await
+                    .err(),
+            );
         }
         self.save_list(None);
         all_errors(errors)
@@ -413,6 +657,18 @@ impl SshProvider {
 
 /// True if a manager has the state of the cluster's Swarm.
 fn is_formed(list: Option<&HostList>, reports: &Reports) -> bool {
-    let is_formed = |list: &HostList, ip| Some(own_report(list, ip, reports)?.record.volume.as_ref()?.formed);
-    list.is_some_and(|list| list.managers().into_iter().any(|ip| is_formed(list, ip) == Some(true)))
+    let is_formed = |list: &HostList, ip| {
+        Some(
+            own_report(list, ip, reports)?
+                .record
+                .volume
+                .as_ref()?
+                .formed,
+        )
+    };
+    list.is_some_and(|list| {
+        list.managers()
+            .into_iter()
+            .any(|ip| is_formed(list, ip) == Some(true))
+    })
 }

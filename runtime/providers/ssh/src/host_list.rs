@@ -1,4 +1,5 @@
-//! Hosts of a cluster with their public keys. Only operators add hosts and mark them as removed. Each manager has a copy, so that it needs no quorum.
+//! Hosts of a cluster with their public keys. Only operators add hosts and mark them as removed.
+//! Each manager has a copy, so that it needs no quorum.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -9,7 +10,8 @@ use kit_system::process::is_plain;
 use kit_system::ssh::SshLogin;
 use serde::{Deserialize, Serialize};
 
-/// An operator's change gives the list the next multiple of this as its version. The versions in between are for the removal of hosts.
+/// An operator's change gives the list the next multiple of this as its version. The versions in
+/// between are for the removal of hosts.
 const OPERATOR_STEP: u64 = 10_000;
 
 /// Hosts of a cluster. It has no secrets.
@@ -37,15 +39,17 @@ pub(super) struct HostEntry {
     pub(super) manager_key: Option<PublicKey>,
     /// Shell script that restarts it.
     pub(super) power: Option<String>,
-    /// Version of the list at which the Swarm was started again without this manager. A machine from before must stop: it has the former Swarm.
+    /// Version of the list at which the Swarm was started again without this manager. A machine
+    /// from before must stop: it has the former Swarm.
     pub(super) fenced_at: u64,
-    /// True if the revision that an operator prepared last does not have it. Without this mark, a host that the committed revision does not
-    /// have may be one that is about to be added.
+    /// True if the revision that an operator prepared last does not have it. Without this mark, a
+    /// host that the committed revision does not have may be one that is about to be added.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) is_removed: bool,
 }
 
-/// Public SSH key as `TYPE BASE64`. It cannot contain options or a second line, because a host may report anything.
+/// Public SSH key as `TYPE BASE64`. It cannot contain options or a second line, because a host may
+/// report anything.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "String")]
 pub(super) struct PublicKey(String);
@@ -55,9 +59,13 @@ impl TryFrom<String> for PublicKey {
 
     fn try_from(line: String) -> Result<Self, Self::Error> {
         let mut words = line.split_ascii_whitespace();
-        let is_type = |word: &str| ["ssh-", "ecdsa-"].iter().any(|it| word.starts_with(it)) && is_plain(word, "@");
+        let is_type = |word: &str| {
+            ["ssh-", "ecdsa-"].iter().any(|it| word.starts_with(it)) && is_plain(word, "@")
+        };
         match (words.next(), words.next()) {
-            (Some(kind), Some(key)) if is_type(kind) && is_plain(key, "+/=") => Ok(Self(format!("{kind} {key}"))),
+            (Some(kind), Some(key)) if is_type(kind) && is_plain(key, "+/=") => {
+                Ok(Self(format!("{kind} {key}")))
+            }
             _ => Err("expected a public SSH key"),
         }
     }
@@ -76,35 +84,45 @@ impl HostEntry {
 }
 
 impl HostList {
-    /// Raises the version for a change by an operator. It replaces a list from which the leader removed hosts at the same time. The leader then
-    /// removes them again.
+    /// Raises the version for a change by an operator. It replaces a list from which the leader
+    /// removed hosts at the same time. The leader then removes them again.
     pub(super) const fn raise_version(&mut self) {
         self.version = (self.version / OPERATOR_STEP + 1) * OPERATOR_STEP;
     }
 
-    /// Removes the hosts with the mark `is_removed` for which `has_left` is true. Each raises the version by one, so that the shorter one of two
-    /// such lists counts.
+    /// Removes the hosts with the mark `is_removed` for which `has_left` is true. Each raises the
+    /// version by one, so that the shorter one of two such lists counts.
     pub(super) fn remove_hosts(&mut self, has_left: impl Fn(IpAddr, &HostEntry) -> bool) {
         let before = self.hosts.len();
-        self.hosts.retain(|ip, host| !(host.is_removed && has_left(*ip, host)));
+        self.hosts
+            .retain(|ip, host| !(host.is_removed && has_left(*ip, host)));
         self.version += (before - self.hosts.len()) as u64;
     }
 
     /// Returns the host of a member.
     pub(super) fn find(&self, address: &Address) -> Option<(IpAddr, &HostEntry)> {
-        self.hosts.iter().find(|(_, host)| host.address == *address).map(|(ip, host)| (*ip, host))
+        self.hosts
+            .iter()
+            .find(|(_, host)| host.address == *address)
+            .map(|(ip, host)| (*ip, host))
     }
 
     /// Returns the IP addresses of the managers.
     pub(super) fn managers(&self) -> Vec<IpAddr> {
-        self.hosts.iter().filter(|(_, host)| host.is_manager()).map(|(ip, _)| *ip).collect()
+        self.hosts
+            .iter()
+            .filter(|(_, host)| host.is_manager())
+            .map(|(ip, _)| *ip)
+            .collect()
     }
 
-    /// Returns the copy for the host at `ip`. A worker gets only itself and the managers, without power commands.
+    /// Returns the copy for the host at `ip`. A worker gets only itself and the managers, without
+    /// power commands.
     pub(super) fn copy_for(&self, ip: IpAddr) -> Self {
         let mut copy = self.clone();
         if !self.hosts.get(&ip).is_some_and(HostEntry::is_manager) {
-            copy.hosts.retain(|other, host| *other == ip || host.is_manager());
+            copy.hosts
+                .retain(|other, host| *other == ip || host.is_manager());
             copy.hosts.values_mut().for_each(|host| host.power = None);
         }
         copy
@@ -112,8 +130,11 @@ impl HostList {
 
     /// Returns the file `known_hosts` of a manager. Each host has its IP address as its alias.
     pub(super) fn known_hosts(&self) -> String {
-        let lines =
-            self.hosts.iter().flat_map(|(ip, host)| host.host_keys.iter().map(move |key| format!("{ip} {key}\n")));
+        let lines = self.hosts.iter().flat_map(|(ip, host)| {
+            host.host_keys
+                .iter()
+                .map(move |key| format!("{ip} {key}\n"))
+        });
         lines.collect()
     }
 }
@@ -143,14 +164,28 @@ pub(super) mod tests {
             };
             (ip(last), entry)
         };
-        let hosts = [(1, "managers.m1"), (2, "workers.w1"), (3, "workers.w2")].map(host).into();
-        HostList { cluster: "shop".to_owned(), uid: "u".into(), version: 1, hosts }
+        let hosts = [(1, "managers.m1"), (2, "workers.w1"), (3, "workers.w2")]
+            .map(host)
+            .into();
+        HostList {
+            cluster: "shop".to_owned(),
+            uid: "u".into(),
+            version: 1,
+            hosts,
+        }
     }
 
     #[test]
     fn key_has_no_comment_option_or_second_line() {
-        let parsed = |text: &str| PublicKey::try_from(text.to_owned()).map(|key| key.to_string()).ok();
-        assert_eq!(parsed("ssh-ed25519 AAAA+/= root@m1\n* ssh-rsa BBBB").as_deref(), Some("ssh-ed25519 AAAA+/="));
+        let parsed = |text: &str| {
+            PublicKey::try_from(text.to_owned())
+                .map(|key| key.to_string())
+                .ok()
+        };
+        assert_eq!(
+            parsed("ssh-ed25519 AAAA+/= root@m1\n* ssh-rsa BBBB").as_deref(),
+            Some("ssh-ed25519 AAAA+/=")
+        );
         assert_eq!(parsed("restrict ssh-ed25519 AAAA"), None);
         assert_eq!(parsed("ssh-ed25519"), None);
     }
@@ -158,11 +193,16 @@ pub(super) mod tests {
     #[test]
     fn only_marked_hosts_are_removed_and_an_operator_wins_a_race() {
         let mut list = three_hosts();
-        list.hosts.entry(ip(2)).and_modify(|host| host.is_removed = true);
+        list.hosts
+            .entry(ip(2))
+            .and_modify(|host| host.is_removed = true);
         let (mut by_leader, mut by_operator) = (list.clone(), list.clone());
         by_leader.remove_hosts(|_, _| true);
         by_operator.raise_version();
-        assert_eq!(Vec::from_iter(by_leader.hosts.keys().copied()), [ip(1), ip(3)]);
+        assert_eq!(
+            Vec::from_iter(by_leader.hosts.keys().copied()),
+            [ip(1), ip(3)]
+        );
         assert!(list.version < by_leader.version && by_leader.version < by_operator.version);
     }
 
@@ -178,7 +218,10 @@ pub(super) mod tests {
     #[test]
     fn list_with_a_jump_host_is_refused() {
         let mut list = serde_json::to_value(three_hosts()).unwrap();
-        assert_eq!(serde_json::from_value::<HostList>(list.clone()).unwrap(), three_hosts());
+        assert_eq!(
+            serde_json::from_value::<HostList>(list.clone()).unwrap(),
+            three_hosts()
+        );
         list["hosts"]["10.0.0.2"]["login"]["jump"] = "a b".into();
         assert!(serde_json::from_value::<HostList>(list).is_err());
     }

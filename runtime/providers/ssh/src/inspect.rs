@@ -15,9 +15,9 @@ use super::protocol::HostRecord;
 
 const SCRIPT: &str = include_str!("inspect.sh");
 
-/// Runs a script from standard input as root. Its arguments are the user and the connection of the login, which `sudo` hides.
-const RUN_SCRIPT: &str =
-    r#"sh -c 'set -- sh -s "$(id -un)" "$SSH_CONNECTION"; test "$(id -u)" = 0 || exec sudo -n "$@"; exec "$@"'"#;
+/// Runs a script from standard input as root. Its arguments are the user and the connection of the
+/// login, which `sudo` hides.
+const RUN_SCRIPT: &str = r#"sh -c 'set -- sh -s "$(id -un)" "$SSH_CONNECTION"; test "$(id -u)" = 0 || exec sudo -n "$@"; exec "$@"'"#;
 
 /// Timeout of the script. Docker waits 20 s for a leader of the Swarm, in each of three requests.
 const INSPECT_TIMEOUT: Duration = Duration::from_secs(90);
@@ -77,14 +77,29 @@ impl Facts {
 
     /// Also finds the source address of the host's connections to `peer`.
     pub(super) async fn with_route(login: &SshLogin, peer: Option<IpAddr>) -> Result<Self, String> {
-        let script = format!("peer={}\n{SCRIPT}", peer.map(|ip| ip.to_string()).unwrap_or_default());
+        let script = format!(
+            "peer={}\n{SCRIPT}",
+            peer.map(|ip| ip.to_string()).unwrap_or_default()
+        );
         let late = |_| format!("no answer within {} s", INSPECT_TIMEOUT.as_secs());
-        let facts = Self(timeout(INSPECT_TIMEOUT, run_script(login, &script)).await.map_err(late)??);
-        if facts.has("end", "done") { Ok(facts) } else { Err("its login does not run shell commands".to_owned()) }
+        let facts = Self(
+            timeout(INSPECT_TIMEOUT, run_script(login, &script))
+                .await
+                .map_err(late)??,
+        );
+        if facts.has("end", "done") {
+            Ok(facts)
+        } else {
+            Err("its login does not run shell commands".to_owned())
+        }
     }
 
     pub(super) fn all<'f>(&'f self, name: &'f str) -> impl Iterator<Item = &'f str> {
-        self.0.lines().filter_map(move |line| line.strip_prefix("fact ")?.strip_prefix(name)?.strip_prefix(' '))
+        self.0.lines().filter_map(move |line| {
+            line.strip_prefix("fact ")?
+                .strip_prefix(name)?
+                .strip_prefix(' ')
+        })
     }
 
     pub(super) fn one<'f>(&'f self, name: &'f str) -> &'f str {
@@ -102,18 +117,25 @@ impl Facts {
 
     /// Returns the part of `docker info` about the Swarm. Null if Docker does not answer.
     pub(super) fn swarm_info(&self) -> Value {
-        serde_json::from_str::<Value>(self.one("info")).map(|info| info["Swarm"].clone()).unwrap_or_default()
+        serde_json::from_str::<Value>(self.one("info"))
+            .map(|info| info["Swarm"].clone())
+            .unwrap_or_default()
     }
 
     /// Returns the host's node, if Docker runs as an active one.
     pub(super) fn node(&self) -> Option<NodeId> {
         let swarm = self.swarm_info();
-        swarm["NodeID"].as_str().filter(|_| swarm["LocalNodeState"] == "active").map(NodeId::from)
+        swarm["NodeID"]
+            .as_str()
+            .filter(|_| swarm["LocalNodeState"] == "active")
+            .map(NodeId::from)
     }
 
     /// Returns the Swarm, if the host is one of its managers and it has a leader.
     pub(super) fn swarm(&self) -> Option<FoundSwarm> {
-        let nodes = self.all("node").map(|node| found_node(&serde_json::from_str(node).ok()?));
+        let nodes = self
+            .all("node")
+            .map(|node| found_node(&serde_json::from_str(node).ok()?));
         let mut nodes: Vec<FoundNode> = nodes.collect::<Option<_>>()?;
         nodes.sort_by(|one, other| (&one.hostname, one.ip).cmp(&(&other.hostname, other.ip)));
         let cluster = &self.swarm_info()["Cluster"];
@@ -121,7 +143,9 @@ impl Facts {
         Some(FoundSwarm {
             manager: self.node().filter(|_| !nodes.is_empty())?,
             nodes,
-            overlay_pools: pools.filter_map(|pool| pool.as_str()?.parse().ok()).collect(),
+            overlay_pools: pools
+                .filter_map(|pool| pool.as_str()?.parse().ok())
+                .collect(),
             is_autolocked: cluster["Spec"]["EncryptionConfig"]["AutoLockManagers"] == true,
         })
     }
@@ -130,33 +154,52 @@ impl Facts {
 fn found_node(node: &Value) -> Option<FoundNode> {
     let (status, manager) = (&node["Status"], &node["ManagerStatus"]);
     let is_manager = node["Spec"]["Role"] == "manager" || manager.is_object();
-    let advertised = manager["Addr"].as_str().and_then(|text| Some(text.parse::<SocketAddr>().ok()?.ip()));
+    let advertised = manager["Addr"]
+        .as_str()
+        .and_then(|text| Some(text.parse::<SocketAddr>().ok()?.ip()));
     Some(FoundNode {
         id: node["ID"].as_str()?.into(),
-        hostname: node["Description"]["Hostname"].as_str().unwrap_or_default().to_owned(),
-        ip: advertised.or_else(|| status["Addr"].as_str()?.parse().ok()).filter(|ip| !ip.is_unspecified()),
+        hostname: node["Description"]["Hostname"]
+            .as_str()
+            .unwrap_or_default()
+            .to_owned(),
+        ip: advertised
+            .or_else(|| status["Addr"].as_str()?.parse().ok())
+            .filter(|ip| !ip.is_unspecified()),
         is_manager,
         is_leader: manager["Leader"] == true,
-        is_ready: status["State"] == "ready" && (!is_manager || manager["Reachability"] == "reachable"),
+        is_ready: status["State"] == "ready"
+            && (!is_manager || manager["Reachability"] == "reachable"),
     })
 }
 
 /// Returns the Swarm of the manager with this login. Changes nothing.
 ///
 /// # Errors
-/// If the login fails, the host is not a manager of a Swarm with a leader, or Kit manages it already.
+/// If the login fails, the host is not a manager of a Swarm with a leader, or Kit manages it
+/// already.
 pub async fn inspect_swarm(login: &SshLogin) -> Result<FoundSwarm, OperatorError> {
     let url = login.url();
     let facts = Facts::of(login).await.map_err(|why| {
-        OperatorError::new(codes::NOT_REACHABLE, format!("cannot log in to {url}: {why}"))
-            .with_help(format!("`ssh {url} sudo -n true` must work without a password or a question"))
+        OperatorError::new(
+            codes::NOT_REACHABLE,
+            format!("cannot log in to {url}: {why}"),
+        )
+        .with_help(format!(
+            "`ssh {url} sudo -n true` must work without a password or a question"
+        ))
     })?;
     if facts.has("file", kit_system::machine::BOOT_DOCUMENT) {
-        return Err(OperatorError::new(codes::CANNOT_ADOPT, format!("Kit manages {url} already"))
-            .with_help(format!("`kitc status --via {url}` shows its cluster")));
+        return Err(
+            OperatorError::new(codes::CANNOT_ADOPT, format!("Kit manages {url} already"))
+                .with_help(format!("`kitc status --via {url}` shows its cluster")),
+        );
     }
     facts.swarm().ok_or_else(|| {
-        OperatorError::new(codes::NOT_A_MANAGER, format!("{url} is not a manager of a Swarm with a leader"))
-            .with_help(format!("`ssh {url} sudo docker node ls` shows the reason"))
+        OperatorError::new(
+            codes::NOT_A_MANAGER,
+            format!("{url} is not a manager of a Swarm with a leader"),
+        )
+        .with_help(format!("`ssh {url} sudo docker node ls` shows the reason"))
     })
 }

@@ -37,16 +37,27 @@ fn unreadable(why: impl ToString) -> OperatorError {
 }
 
 fn hosts(spec: &Spec) -> Result<Map<String, Value>, OperatorError> {
-    Ok(targets_of(spec)?.into_iter().map(|(ip, target)| (ip.to_string(), json!(target))).collect())
+    Ok(targets_of(spec)?
+        .into_iter()
+        .map(|(ip, target)| (ip.to_string(), json!(target)))
+        .collect())
 }
 
 fn for_manager(_cluster: &Cluster) -> Result<Arc<dyn Provider>, OperatorError> {
-    Ok(Arc::new(SshProvider::on_manager(Path::new(BOOT_DOCUMENT)).map_err(unreadable)?))
+    Ok(Arc::new(
+        SshProvider::on_manager(Path::new(BOOT_DOCUMENT)).map_err(unreadable)?,
+    ))
 }
 
 fn for_operator(cluster: &str, hosts: &Value) -> Result<OperatorProvider, OperatorError> {
-    let provider = Arc::new(SshProvider::new(cluster, BTreeMap::deserialize(hosts).map_err(unreadable)?));
-    let machines = SshMachines { provider: Arc::clone(&provider), tunnels: Mutex::default() };
+    let provider = Arc::new(SshProvider::new(
+        cluster,
+        BTreeMap::deserialize(hosts).map_err(unreadable)?,
+    ));
+    let machines = SshMachines {
+        provider: Arc::clone(&provider),
+        tunnels: Mutex::default(),
+    };
     Ok(OperatorProvider {
         provider: Arc::clone(&provider) as _,
         bootstrap: provider,
@@ -54,8 +65,9 @@ fn for_operator(cluster: &str, hosts: &Value) -> Result<OperatorProvider, Operat
     })
 }
 
-/// Removes Kit from the hosts of a cluster, after `confirm` has accepted their members and addresses, and the errors of hosts that are left out.
-/// Docker and the Swarm keep running. Deletes the cluster's `directory` on this computer.
+/// Removes Kit from the hosts of a cluster, after `confirm` has accepted their members and
+/// addresses, and the errors of hosts that are left out. Docker and the Swarm keep running. Deletes
+/// the cluster's `directory` on this computer.
 ///
 /// # Errors
 /// If a host refuses, Kit is on none that answers, or `confirm` fails.
@@ -72,10 +84,18 @@ pub async fn release_hosts<E: From<OperatorError>>(
     };
     let (hosts, silent) = provider.enrolled_hosts().await.map_err(failed)?;
     if hosts.is_empty() {
-        let why = format!("no host that answers belongs to cluster {}", provider.cluster);
-        return Err(OperatorError::new(codes::NO_CLUSTER, why).with_causes(silent).into());
+        let why = format!(
+            "no host that answers belongs to cluster {}",
+            provider.cluster
+        );
+        return Err(OperatorError::new(codes::NO_CLUSTER, why)
+            .with_causes(silent)
+            .into());
     }
-    confirm(&Vec::from_iter(hosts.into_iter().map(|(ip, own)| (own.address, ip))), &silent)?;
+    confirm(
+        &Vec::from_iter(hosts.into_iter().map(|(ip, own)| (own.address, ip))),
+        &silent,
+    )?;
     provider.release(step).await.map_err(failed)?;
     Ok(atomic_file::remove(directory).map_err(unreadable)?)
 }
@@ -103,19 +123,34 @@ impl SshMachines {
     /// Returns the IP address of a member's host, if it answers and Kit runs on it.
     async fn running_ip(&self, member: &Address) -> Result<IpAddr, String> {
         let ip = self.provider.ip_of(member)?;
-        let report = self.provider.connection(ip)?.report().await?.ok_or("Kit is not installed on it")?;
-        report.record.live_machine().map(|_| ip).ok_or_else(|| "Kit has not started Docker on it".to_owned())
+        let report = self
+            .provider
+            .connection(ip)?
+            .report()
+            .await?
+            .ok_or("Kit is not installed on it")?;
+        report
+            .record
+            .live_machine()
+            .map(|_| ip)
+            .ok_or_else(|| "Kit has not started Docker on it".to_owned())
     }
 
     fn is_manager(&self, ip: IpAddr) -> bool {
-        self.provider.known_list().is_some_and(|list| list.managers().contains(&ip))
+        self.provider
+            .known_list()
+            .is_some_and(|list| list.managers().contains(&ip))
     }
 }
 
 #[async_trait]
 impl MachineAccess for SshMachines {
     async fn state(&self, member: &Address) -> HostState {
-        self.running_ip(member).await.map_or_else(HostState::Down, |_| HostState::Running(BootId::from("elsewhere")))
+        self.running_ip(member)
+            .await
+            .map_or_else(HostState::Down, |_| {
+                HostState::Running(BootId::from("elsewhere"))
+            })
     }
 
     async fn engine_socket(&self, member: &Address) -> Result<PathBuf, String> {
@@ -128,24 +163,53 @@ impl MachineAccess for SshMachines {
         }
         let url = self.provider.login(self.running_ip(member).await?)?.url();
         let opened = tokio::task::spawn_blocking(move || SshTunnel::open(&url)).await;
-        let tunnel = opened.map_err(|error| error.to_string())?.map_err(|error| error.message)?;
-        Ok(self.tunnels.lock().entry(ip).or_insert(tunnel).socket().to_owned())
+        let tunnel = opened
+            .map_err(|error| error.to_string())?
+            .map_err(|error| error.message)?;
+        Ok(self
+            .tunnels
+            .lock()
+            .entry(ip)
+            .or_insert(tunnel)
+            .socket()
+            .to_owned())
     }
 
-    async fn controller_file(&self, member: &Address, name: &str) -> Result<Option<Vec<u8>>, String> {
+    async fn controller_file(
+        &self,
+        member: &Address,
+        name: &str,
+    ) -> Result<Option<Vec<u8>>, String> {
         let connection = self.provider.connection(self.provider.ip_of(member)?)?;
-        let text: Option<String> = connection.read(Request::ReadFile { name: name.to_owned() }).await?;
+        let text: Option<String> = connection
+            .read(Request::ReadFile {
+                name: name.to_owned(),
+            })
+            .await?;
         Ok(text.map(String::into_bytes))
     }
 
     async fn run_kitc(&self, member: &Address, arguments: &[&str]) -> Result<Vec<u8>, String> {
         let login = self.provider.login(self.running_ip(member).await?)?;
-        login.run_as_root(&format!("{KITC} {}", arguments.join(" ")), Stdio::null()).await
+        login
+            .run_as_root(&format!("{KITC} {}", arguments.join(" ")), Stdio::null())
+            .await
     }
 
-    async fn install_kitc(&self, member: &Address, program: &Path, sha256: &str) -> Result<(), String> {
+    async fn install_kitc(
+        &self,
+        member: &Address,
+        program: &Path,
+        sha256: &str,
+    ) -> Result<(), String> {
         let ip = self.provider.ip_of(member)?;
-        install_kitc(&self.provider.login(ip)?, program, sha256, self.is_manager(ip)).await
+        install_kitc(
+            &self.provider.login(ip)?,
+            program,
+            sha256,
+            self.is_manager(ip),
+        )
+        .await
     }
 
     fn login(&self, member: &Address) -> Option<SshLogin> {
@@ -153,6 +217,10 @@ impl MachineAccess for SshMachines {
     }
 
     fn clock_ahead_ms(&self) -> i64 {
-        self.tunnels.lock().values().next().map_or(0, SshTunnel::ahead_ms)
+        self.tunnels
+            .lock()
+            .values()
+            .next()
+            .map_or(0, SshTunnel::ahead_ms)
     }
 }

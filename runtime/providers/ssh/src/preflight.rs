@@ -31,12 +31,21 @@ impl Candidate {
 
     /// Returns the node to adopt.
     pub(super) fn node(&self) -> Option<NodeId> {
-        self.facts.node().filter(|_| self.removed_machine().is_none())
+        self.facts
+            .node()
+            .filter(|_| self.removed_machine().is_none())
     }
 
-    /// Returns the machine that still runs on it, if the cluster removed the host while it did not answer.
+    /// Returns the machine that still runs on it, if the cluster removed the host while it did not
+    /// answer.
     pub(super) fn removed_machine(&self) -> Option<MachineId> {
-        Some(self.facts.record().filter(|_| self.is_outside)?.live_machine()?.id(self.ip))
+        Some(
+            self.facts
+                .record()
+                .filter(|_| self.is_outside)?
+                .live_machine()?
+                .id(self.ip),
+        )
     }
 
     /// True if it was installed again since it became a member.
@@ -47,7 +56,9 @@ impl Candidate {
     pub(super) fn describe(&self) -> NewHost {
         let ip = self.ip;
         let what = match self.node() {
-            Some(node) => format!("adopt node {node} on {ip}: install kitc; Docker and its containers keep running"),
+            Some(node) => format!(
+                "adopt node {node} on {ip}: install kitc; Docker and its containers keep running"
+            ),
             None if self.removed_machine().is_some() => {
                 format!("set up host {ip} again: Docker restarts, and joins as a new node")
             }
@@ -57,7 +68,10 @@ impl Candidate {
             None if self.has_docker() => format!("set up host {ip}: install kitc, join the Swarm"),
             None => format!("set up host {ip}: install Docker and kitc, join the Swarm"),
         };
-        NewHost { is_adopted: self.node().is_some(), what }
+        NewHost {
+            is_adopted: self.node().is_some(),
+            what,
+        }
     }
 
     /// Checks the host alone. `uid` is that of the cluster, if it has one yet.
@@ -65,18 +79,26 @@ impl Candidate {
         let (facts, ip) = (&self.facts, self.ip);
         let record = facts.record();
         let other = record.as_ref().map(|record| &record.enrollment);
-        let other = other.filter(|other| other.cluster != cluster || uid.is_some_and(|uid| *uid != other.uid));
-        let former = record.as_ref().filter(|it| it.live_machine().is_some()).map(|it| &it.enrollment.address);
-        let flag = ["--label", "--config-file"]
-            .into_iter()
-            .find(|flag| facts.all("argument").any(|argument| argument.split('=').next() == Some(flag)));
+        let other = other
+            .filter(|other| other.cluster != cluster || uid.is_some_and(|uid| *uid != other.uid));
+        let former = record
+            .as_ref()
+            .filter(|it| it.live_machine().is_some())
+            .map(|it| &it.enrollment.address);
+        let flag = ["--label", "--config-file"].into_iter().find(|flag| {
+            facts
+                .all("argument")
+                .any(|argument| argument.split('=').next() == Some(flag))
+        });
         let (arch, own_arch) = (facts.one("arch"), std::env::consts::ARCH);
         Err(if let Some(other) = other {
             format!(
                 "it belongs to another cluster, {}; `kitc release` with the file of that cluster frees it",
                 other.cluster
             )
-        } else if let Some(former) = former.filter(|former| **former != self.target.address && !self.is_outside) {
+        } else if let Some(former) =
+            former.filter(|former| **former != self.target.address && !self.is_outside)
+        {
             format!("it still runs as {former}: remove that member, and apply that first")
         } else if record.is_none() && facts.has("file", BOOT_DOCUMENT) {
             "Kit created this machine for another cluster".to_owned()
@@ -85,12 +107,22 @@ impl Candidate {
         } else if !facts.has("file", "/run/systemd/system") {
             "it does not run systemd".to_owned()
         } else if !facts.has("ip", &ip.to_string()) {
-            let ips = Vec::from_iter(facts.all("ip").filter(|ip| !matches!(*ip, "127.0.0.1" | "::1"))).join(", ");
+            let ips = Vec::from_iter(
+                facts
+                    .all("ip")
+                    .filter(|ip| !matches!(*ip, "127.0.0.1" | "::1")),
+            )
+            .join(", ");
             format!(
                 "its interfaces have the addresses {ips}; set `ip` to one of them, and `host` to the address for SSH"
             )
-        } else if let Some(source) = facts.all("source").find(|it| *it != ip.to_string() && self.node().is_none()) {
-            format!("it connects to the managers from {source}, and Kit recognizes a node by that: set `ip = {source}`")
+        } else if let Some(source) = facts
+            .all("source")
+            .find(|it| *it != ip.to_string() && self.node().is_none())
+        {
+            format!(
+                "it connects to the managers from {source}, and Kit recognizes a node by that: set `ip = {source}`"
+            )
         } else if let Some(setting) = facts.all("no-forwarding").find(|_| self.target.is_manager) {
             format!(
                 "its sshd has `{setting}`, but kitc must forward the socket of a manager's Docker: allow that for your user"
@@ -121,12 +153,19 @@ impl Candidate {
     /// Checks that the host's node belongs to `swarm`, with the role and the address of the file.
     pub(super) fn check_node(&self, swarm: Option<&FoundSwarm>) -> Result<(), String> {
         let Some(id) = self.node() else { return Ok(()) };
-        let Some(node) = swarm.and_then(|swarm| swarm.nodes.iter().find(|node| node.id == id)) else {
-            return Err(format!("it is node {id} of a Swarm, but no manager in the file lists that node"));
+        let Some(node) = swarm.and_then(|swarm| swarm.nodes.iter().find(|node| node.id == id))
+        else {
+            return Err(format!(
+                "it is node {id} of a Swarm, but no manager in the file lists that node"
+            ));
         };
         Err(match (node.is_manager, self.target.is_manager) {
-            (true, false) => format!("it is a manager of the Swarm: list it as one, or run `docker node demote {id}`"),
-            (false, true) => format!("it is a worker of the Swarm: list it as one, or run `docker node promote {id}`"),
+            (true, false) => format!(
+                "it is a manager of the Swarm: list it as one, or run `docker node demote {id}`"
+            ),
+            (false, true) => format!(
+                "it is a worker of the Swarm: list it as one, or run `docker node promote {id}`"
+            ),
             _ if !node.is_ready => format!("the Swarm reports its node {id} as not ready"),
             _ => match node.ip.filter(|ip| *ip != self.ip) {
                 Some(ip) => format!("the Swarm knows it as {ip}: set `ip = {ip}`"),
@@ -136,20 +175,24 @@ impl Candidate {
     }
 }
 
-/// Checks that Kit can take over `swarm` with the hosts of a file. The managers must be the same: a leader without a controller would repair
-/// nothing, and a first manager outside of the Swarm would initialize a second one.
+/// Checks that Kit can take over `swarm` with the hosts of a file. The managers must be the same: a
+/// leader without a controller would repair nothing, and a first manager outside of the Swarm would
+/// initialize a second one.
 pub(super) fn check_takeover(
     swarm: &FoundSwarm,
     targets: &BTreeMap<IpAddr, Target>,
     new: &BTreeMap<IpAddr, Candidate>,
 ) -> Result<(), String> {
     if swarm.is_autolocked {
-        return Err("the Swarm has autolock, so a manager that restarts needs a person; \
+        return Err(
+            "the Swarm has autolock, so a manager that restarts needs a person; \
                     `docker swarm update --autolock=false` turns it off"
-            .to_owned());
+                .to_owned(),
+        );
     }
     let managers = || swarm.nodes.iter().filter(|node| node.is_manager);
-    if let Some(node) = managers().find(|node| !node.ip.is_some_and(|ip| targets.contains_key(&ip))) {
+    if let Some(node) = managers().find(|node| !node.ip.is_some_and(|ip| targets.contains_key(&ip)))
+    {
         let ip = node.ip.map(|ip| format!(" at {ip}")).unwrap_or_default();
         return Err(format!(
             "the file lacks the manager {}{ip}: add it, or run `docker node demote {}`",
@@ -163,7 +206,10 @@ pub(super) fn check_takeover(
             host.target.address, host.ip, node.hostname, node.id
         ));
     }
-    match targets.iter().find(|(ip, target)| target.is_manager && !managers().any(|node| node.ip == Some(**ip))) {
+    match targets
+        .iter()
+        .find(|(ip, target)| target.is_manager && !managers().any(|node| node.ip == Some(**ip)))
+    {
         Some((ip, target)) => Err(format!(
             "{} ({ip}) is not a manager of the Swarm: add it to the file after the takeover",
             target.address
@@ -177,35 +223,68 @@ mod tests {
     use super::*;
     use crate::host_list::tests::{ip, three_hosts};
 
-    const FRESH: &str = "fact ip 10.0.0.1\nfact file /run/systemd/system\nfact program ssh\nfact program apt-get\n";
+    const FRESH: &str =
+        "fact ip 10.0.0.1\nfact file /run/systemd/system\nfact program ssh\nfact program apt-get\n";
     const DOCKER: &str = "fact program dockerd\nfact unit LoadState=loaded\n";
     const NODE: &str = "fact info {\"Swarm\":{\"NodeID\":\"n1\",\"LocalNodeState\":\"active\"}}\n";
 
     fn targets() -> BTreeMap<IpAddr, Target> {
         let hosts = three_hosts().hosts.into_iter();
         hosts
-            .map(|(ip, it)| (ip, Target { is_manager: it.is_manager(), address: it.address, login: it.login }))
+            .map(|(ip, it)| {
+                (
+                    ip,
+                    Target {
+                        is_manager: it.is_manager(),
+                        address: it.address,
+                        login: it.login,
+                    },
+                )
+            })
             .collect()
     }
 
     fn manager(facts: &[&str]) -> Candidate {
-        let facts = Facts(format!("Welcome!\nfact arch {}\n{}", std::env::consts::ARCH, facts.concat()));
-        Candidate { ip: ip(1), target: targets().remove(&ip(1)).unwrap(), facts, is_listed: false, is_outside: false }
+        let facts = Facts(format!(
+            "Welcome!\nfact arch {}\n{}",
+            std::env::consts::ARCH,
+            facts.concat()
+        ));
+        Candidate {
+            ip: ip(1),
+            target: targets().remove(&ip(1)).unwrap(),
+            facts,
+            is_listed: false,
+            is_outside: false,
+        }
     }
 
     /// A Swarm with the nodes n1, n2, … at 10.0.0.1, 10.0.0.2, … and these roles.
     fn swarm(roles: &[&str]) -> FoundSwarm {
         let node = |(n, role): (u8, &&str)| {
-            let raft = if *role == "manager" { r#","ManagerStatus":{"Reachability":"reachable"}"# } else { "" };
+            let raft = if *role == "manager" {
+                r#","ManagerStatus":{"Reachability":"reachable"}"#
+            } else {
+                ""
+            };
             let status = format!(r#""Status":{{"State":"ready","Addr":"10.0.0.{n}"}}"#);
-            format!("fact node {{\"ID\":\"n{n}\",\"Spec\":{{\"Role\":\"{role}\"}},{status}{raft}}}\n")
+            format!(
+                "fact node {{\"ID\":\"n{n}\",\"Spec\":{{\"Role\":\"{role}\"}},{status}{raft}}}\n"
+            )
         };
-        manager(&[NODE, &(1..).zip(roles).map(node).collect::<String>()]).facts.swarm().unwrap()
+        manager(&[NODE, &(1..).zip(roles).map(node).collect::<String>()])
+            .facts
+            .swarm()
+            .unwrap()
     }
 
     #[test]
     fn hosts_with_and_without_docker_pass() {
-        for facts in [&[FRESH][..], &[FRESH, DOCKER], &[FRESH, DOCKER, NODE, "fact argument --label-like\n"]] {
+        for facts in [
+            &[FRESH][..],
+            &[FRESH, DOCKER],
+            &[FRESH, DOCKER, NODE, "fact argument --label-like\n"],
+        ] {
             assert_eq!(manager(facts).check("shop", None), Ok(()));
         }
     }
@@ -214,14 +293,31 @@ mod tests {
     fn hosts_that_kit_would_break_are_refused() {
         let certificate = format!("fact file {NODE_CERTIFICATE}\n");
         for (fact, error) in [
-            ("fact argument --label=zone=a\n", "dockerd runs with --label"),
-            ("fact source 10.0.0.7\n", "it connects to the managers from 10.0.0.7"),
-            ("fact no-forwarding allowtcpforwarding no\n", "its sshd has `allowtcpforwarding no`"),
-            ("fact elsewhere /data/docker\n", "Docker's data is in /data/docker"),
+            (
+                "fact argument --label=zone=a\n",
+                "dockerd runs with --label",
+            ),
+            (
+                "fact source 10.0.0.7\n",
+                "it connects to the managers from 10.0.0.7",
+            ),
+            (
+                "fact no-forwarding allowtcpforwarding no\n",
+                "its sshd has `allowtcpforwarding no`",
+            ),
+            (
+                "fact elsewhere /data/docker\n",
+                "Docker's data is in /data/docker",
+            ),
             (&certificate, "it has the state of a Swarm"),
-            ("fact file /var/lib/kit/boot.json\n", "Kit created this machine"),
+            (
+                "fact file /var/lib/kit/boot.json\n",
+                "Kit created this machine",
+            ),
         ] {
-            let found = manager(&[FRESH, DOCKER, fact]).check("shop", None).unwrap_err();
+            let found = manager(&[FRESH, DOCKER, fact])
+                .check("shop", None)
+                .unwrap_err();
             assert!(found.starts_with(error), "{found}");
         }
     }
@@ -230,28 +326,57 @@ mod tests {
     fn node_needs_the_swarm_and_role_of_the_file() {
         let host = manager(&[NODE]);
         assert_eq!(host.check_node(Some(&swarm(&["manager"]))), Ok(()));
-        assert!(host.check_node(Some(&swarm(&["worker"]))).unwrap_err().contains("docker node promote n1"));
-        assert!(host.check_node(None).unwrap_err().contains("no manager in the file"));
+        assert!(
+            host.check_node(Some(&swarm(&["worker"])))
+                .unwrap_err()
+                .contains("docker node promote n1")
+        );
+        assert!(
+            host.check_node(None)
+                .unwrap_err()
+                .contains("no manager in the file")
+        );
     }
 
     #[test]
     fn takeover_needs_the_same_managers() {
         assert_eq!(
-            check_takeover(&swarm(&["manager", "worker", "worker", "worker"]), &targets(), &BTreeMap::new()),
+            check_takeover(
+                &swarm(&["manager", "worker", "worker", "worker"]),
+                &targets(),
+                &BTreeMap::new()
+            ),
             Ok(())
         );
-        let unlisted =
-            check_takeover(&swarm(&["manager", "worker", "worker", "manager"]), &targets(), &BTreeMap::new());
+        let unlisted = check_takeover(
+            &swarm(&["manager", "worker", "worker", "manager"]),
+            &targets(),
+            &BTreeMap::new(),
+        );
         assert!(unlisted.unwrap_err().contains("docker node demote n4"));
         let outside = check_takeover(&swarm(&["worker", "manager"]), &targets(), &BTreeMap::new());
-        assert!(outside.unwrap_err().starts_with("managers.m1 (10.0.0.1) is not a manager"));
+        assert!(
+            outside
+                .unwrap_err()
+                .starts_with("managers.m1 (10.0.0.1) is not a manager")
+        );
     }
 
     #[test]
     fn takeover_refuses_a_manager_without_its_node() {
         let swarm = swarm(&["manager", "worker", "worker"]);
-        let check = |facts| check_takeover(&swarm, &targets(), &BTreeMap::from([(ip(1), manager(&[facts]))]));
+        let check = |facts| {
+            check_takeover(
+                &swarm,
+                &targets(),
+                &BTreeMap::from([(ip(1), manager(&[facts]))]),
+            )
+        };
         assert_eq!(check(NODE), Ok(()));
-        assert!(check(FRESH).unwrap_err().starts_with("managers.m1 (10.0.0.1) no longer runs as the manager"));
+        assert!(
+            check(FRESH)
+                .unwrap_err()
+                .starts_with("managers.m1 (10.0.0.1) no longer runs as the manager")
+        );
     }
 }

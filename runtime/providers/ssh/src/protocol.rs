@@ -4,8 +4,8 @@ use std::net::IpAddr;
 
 use kit_graph::Value;
 use kit_model::{
-    Address, BootDocument, CallError, ClusterUid, ContentHash, ErrorClass, Generation, HostProblem, HostWork,
-    MachineId, NodeId, Token, VolumeId,
+    Address, BootDocument, CallError, ClusterUid, ContentHash, ErrorClass, Generation, HostProblem,
+    HostWork, MachineId, NodeId, Token, VolumeId,
 };
 use serde::{Deserialize, Serialize};
 
@@ -58,7 +58,8 @@ pub(super) enum Change {
     StopController,
     /// Removes Kit and moves the Swarm state aside, after the cluster has removed the member.
     Leave,
-    /// Removes Kit, and its data in the Swarm. Docker keeps running, or starts if Kit has stopped it.
+    /// Removes Kit, and its data in the Swarm. Docker keeps running, or starts if Kit has stopped
+    /// it.
     Uninstall,
 }
 
@@ -112,7 +113,8 @@ pub(super) struct NewMachine {
     pub(super) token: Token,
     pub(super) content: ContentHash,
     pub(super) setup: Option<Value>,
-    /// The first revision and all secrets as JSON, for a manager that may write the first cluster state.
+    /// The first revision and all secrets as JSON, for a manager that may write the first cluster
+    /// state.
     pub(super) revision: Option<String>,
     pub(super) secrets: Option<String>,
 }
@@ -135,25 +137,38 @@ pub(super) struct Report {
 impl HostRecord {
     /// Returns the machine, unless it is terminated.
     pub(super) fn live_machine(&self) -> Option<&MachineTags> {
-        self.machine.as_ref().filter(|machine| !machine.is_terminated)
+        self.machine
+            .as_ref()
+            .filter(|machine| !machine.is_terminated)
     }
 }
 
 impl VolumeTags {
-    /// Returns the volume's ID on the host at `ip`: `10.0.0.11-disk-3fa2c1`. A late request does not match the next volume.
+    /// Returns the volume's ID on the host at `ip`: `10.0.0.11-disk-3fa2c1`. A late request does
+    /// not match the next volume.
     pub(super) fn id(&self, ip: IpAddr) -> VolumeId {
-        VolumeId::new(format!("{ip}-disk-{:.6}", ContentHash::of(&[self.token.as_str().as_bytes()])))
+        VolumeId::new(format!(
+            "{ip}-disk-{:.6}",
+            ContentHash::of(&[self.token.as_str().as_bytes()])
+        ))
     }
 }
 
 impl MachineTags {
     /// Returns the machine's ID on the host at `ip`: `10.0.0.11-3fa2c1`.
     pub(super) fn id(&self, ip: IpAddr) -> MachineId {
-        MachineId::new(format!("{ip}-{:.6}", ContentHash::of(&[self.token.as_str().as_bytes()])))
+        MachineId::new(format!(
+            "{ip}-{:.6}",
+            ContentHash::of(&[self.token.as_str().as_bytes()])
+        ))
     }
 }
 
 /// Returns the error of a request that a host refuses, or that failed there.
 pub(super) fn refusal(class: ErrorClass, message: impl Into<String>) -> CallError {
-    CallError { class, code: "Host".to_owned(), message: message.into() }
+    CallError {
+        class,
+        code: "Host".to_owned(),
+        message: message.into(),
+    }
 }

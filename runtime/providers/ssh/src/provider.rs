@@ -10,9 +10,10 @@ use futures_util::future::join_all;
 use kit_agent::HOST_RECORD;
 use kit_graph::{Secrets, Value};
 use kit_model::{
-    Action, Address, Admission, Attachment, Call, CallError, ClusterClaim, ClusterUid, ContentHash, ErrorClass,
-    Generation, HostProblem, Hosts, Inventory, Machine, MachineId, MachineRequest, MachineState, NewHost, Outcome,
-    OwnershipTags, Provider, ProviderError, Spec, StepLog, Token, Volume, VolumeId, VolumeState, Wording,
+    Action, Address, Admission, Attachment, Call, CallError, ClusterClaim, ClusterUid, ContentHash,
+    ErrorClass, Generation, HostProblem, Hosts, Inventory, Machine, MachineId, MachineRequest,
+    MachineState, NewHost, Outcome, OwnershipTags, Provider, ProviderError, Spec, StepLog, Token,
+    Volume, VolumeId, VolumeState, Wording,
 };
 use kit_system::clock::{Clock as _, SystemClock};
 use kit_system::ssh::{InvalidLogin, SshLogin};
@@ -45,7 +46,14 @@ pub(super) fn targets_of(spec: &Spec) -> Result<BTreeMap<IpAddr, Target>, Invali
         let Some(ip) = member.ip else { continue };
         let is_manager = spec.leader.as_ref() == Some(&member.group);
         let login = SshLogin::of_host(member, ip)?;
-        targets.insert(ip, Target { address: member.address.clone(), login, is_manager });
+        targets.insert(
+            ip,
+            Target {
+                address: member.address.clone(),
+                login,
+                is_manager,
+            },
+        );
     }
     Ok(targets)
 }
@@ -53,7 +61,8 @@ pub(super) fn targets_of(spec: &Spec) -> Result<BTreeMap<IpAddr, Target>, Invali
 /// Hosts of one cluster.
 pub(crate) struct SshProvider {
     pub(super) cluster: String,
-    /// IP address of this machine and path of its boot document, if it is a manager. It then logs in with its own key.
+    /// IP address of this machine and path of its boot document, if it is a manager. It then logs
+    /// in with its own key.
     manager: Option<(IpAddr, PathBuf)>,
     /// Hosts that the operator's file names.
     pub(super) targets: Mutex<BTreeMap<IpAddr, Target>>,
@@ -90,9 +99,15 @@ impl SshProvider {
     /// Returns the provider of the manager with the boot document at `document`.
     pub(crate) fn on_manager(document: &Path) -> Result<Self, String> {
         let record: Option<HostRecord> = agent::read(&document.with_file_name(HOST_RECORD))?;
-        let own = record.ok_or("this host is not part of a cluster")?.enrollment;
+        let own = record
+            .ok_or("this host is not part of a cluster")?
+            .enrollment;
         let list = agent::read(&document.with_file_name(HOST_LIST))?.into();
-        Ok(Self { manager: Some((own.ip, document.to_owned())), list, ..Self::new(&own.cluster, BTreeMap::new()) })
+        Ok(Self {
+            manager: Some((own.ip, document.to_owned())),
+            list,
+            ..Self::new(&own.cluster, BTreeMap::new())
+        })
     }
 
     pub(super) const fn is_on_manager(&self) -> bool {
@@ -109,20 +124,42 @@ impl SshProvider {
 
     /// Returns the operator's login to a host: from the file, or else from the list.
     pub(super) fn login(&self, ip: IpAddr) -> Result<SshLogin, String> {
-        let of_file = self.targets.lock().get(&ip).map(|target| target.login.clone());
+        let of_file = self
+            .targets
+            .lock()
+            .get(&ip)
+            .map(|target| target.login.clone());
         let listed = || Some(self.list.lock().as_ref()?.hosts.get(&ip)?.login.clone());
-        of_file.or_else(listed).ok_or_else(|| format!("{ip} is not a host of the cluster"))
+        of_file
+            .or_else(listed)
+            .ok_or_else(|| format!("{ip} is not a host of the cluster"))
     }
 
     /// Returns the host of a member.
     pub(super) fn ip_of(&self, address: &Address) -> Result<IpAddr, String> {
-        let listed = self.list.lock().as_ref().and_then(|list| Some(list.find(address)?.0));
-        let of_file = || self.targets.lock().iter().find(|(_, it)| it.address == *address).map(|(ip, _)| *ip);
-        listed.or_else(of_file).ok_or_else(|| format!("the host of {address} is not set up; run `kitc apply`"))
+        let listed = self
+            .list
+            .lock()
+            .as_ref()
+            .and_then(|list| Some(list.find(address)?.0));
+        let of_file = || {
+            self.targets
+                .lock()
+                .iter()
+                .find(|(_, it)| it.address == *address)
+                .map(|(ip, _)| *ip)
+        };
+        listed
+            .or_else(of_file)
+            .ok_or_else(|| format!("the host of {address} is not set up; run `kitc apply`"))
     }
 
     fn route(&self, ip: IpAddr) -> Result<Route, String> {
-        let listed = self.list.lock().as_ref().and_then(|list| list.hosts.get(&ip).cloned());
+        let listed = self
+            .list
+            .lock()
+            .as_ref()
+            .and_then(|list| list.hosts.get(&ip).cloned());
         Ok(match (&self.manager, listed) {
             (Some((own, document)), Some(host)) => {
                 Route::from_manager(document, *own, ip, &host).map_err(|error| error.to_string())?
@@ -134,7 +171,10 @@ impl SshProvider {
     pub(super) fn connection(&self, ip: IpAddr) -> Result<Arc<Connection>, String> {
         let route = self.route(ip)?;
         let mut connections = self.connections.lock();
-        let known = connections.get(&ip).filter(|known| known.route == route).cloned();
+        let known = connections
+            .get(&ip)
+            .filter(|known| known.route == route)
+            .cloned();
         let connection = known.unwrap_or_else(|| Connection::new(route));
         connections.insert(ip, Arc::clone(&connection));
         Ok(connection)
@@ -143,13 +183,29 @@ impl SshProvider {
     /// Asks hosts for their state, all at once.
     pub(super) async fn reports(&self, ips: impl IntoIterator<Item = IpAddr>) -> Reports {
         let ask = async |ip| (ip, async { self.connection(ip)?.report().await }.await);
-        join_all(ips.into_iter().map(ask)).await.into_iter().collect()
+        join_all(ips.into_iter().map(ask))
+            .await
+            .into_iter()
+            .collect()
     }
 
-    /// Returns the newest list among those of the managers, and their reports. Lists of workers never count.
+    /// Returns the newest list among those of the managers, and their reports. Lists of workers
+    /// never count.
     pub(super) async fn newest_list(&self) -> Result<(Option<HostList>, Reports), String> {
-        let of_file: Vec<IpAddr> = self.targets.lock().iter().filter(|(_, it)| it.is_manager).map(|it| *it.0).collect();
-        let mut managers = [of_file, self.known_list().map(|list| list.managers()).unwrap_or_default()].concat();
+        let of_file: Vec<IpAddr> = self
+            .targets
+            .lock()
+            .iter()
+            .filter(|(_, it)| it.is_manager)
+            .map(|it| *it.0)
+            .collect();
+        let mut managers = [
+            of_file,
+            self.known_list()
+                .map(|list| list.managers())
+                .unwrap_or_default(),
+        ]
+        .concat();
         managers.sort();
         managers.dedup();
         let reports = self.reports(managers).await;
@@ -162,21 +218,36 @@ impl SshProvider {
         let known = self.known_list();
         let is_manager = |ip: &IpAddr| match known.as_ref().and_then(|list| list.hosts.get(ip)) {
             Some(host) => host.is_manager(),
-            None => self.targets.lock().get(ip).is_some_and(|target| target.is_manager),
+            None => self
+                .targets
+                .lock()
+                .get(ip)
+                .is_some_and(|target| target.is_manager),
         };
-        let newer = reports.iter().filter(|(ip, _)| is_manager(ip)).filter_map(|(ip, report)| {
-            let report = report.as_ref().ok()?.as_ref()?;
-            let own = &report.record.enrollment;
-            let is_ours = own.cluster == self.cluster && known.as_ref().is_none_or(|list| list.uid == own.uid);
-            let is_newer = report.list_version > known.as_ref().map_or(0, |list| list.version);
-            (is_ours && own.is_manager && is_newer).then_some((report.list_version, *ip))
-        });
-        let Some((_, ip)) = newer.max() else { return Ok(false) };
+        let newer = reports
+            .iter()
+            .filter(|(ip, _)| is_manager(ip))
+            .filter_map(|(ip, report)| {
+                let report = report.as_ref().ok()?.as_ref()?;
+                let own = &report.record.enrollment;
+                let is_ours = own.cluster == self.cluster
+                    && known.as_ref().is_none_or(|list| list.uid == own.uid);
+                let is_newer = report.list_version > known.as_ref().map_or(0, |list| list.version);
+                (is_ours && own.is_manager && is_newer).then_some((report.list_version, *ip))
+            });
+        let Some((_, ip)) = newer.max() else {
+            return Ok(false);
+        };
         let list: Option<HostList> = self.connection(ip)?.read(Request::GetList).await?;
         let list = list.ok_or_else(|| format!("{ip} has no list of hosts"))?;
         if let Some((own, _)) = &self.manager {
             // Its file `known_hosts` needs the new hosts.
-            self.change(&Route::Local, &list.uid, Change::SetList(list.copy_for(*own))).await?;
+            self.change(
+                &Route::Local,
+                &list.uid,
+                Change::SetList(list.copy_for(*own)),
+            )
+            .await?;
         }
         self.save_list(Some(list));
         Ok(true)
@@ -188,8 +259,12 @@ impl SshProvider {
             self.newest_list().await?;
         }
         loop {
-            let Some(list) = self.known_list() else { return Ok(None) };
-            self.connections.lock().retain(|ip, _| list.hosts.contains_key(ip) || self.manager.is_none());
+            let Some(list) = self.known_list() else {
+                return Ok(None);
+            };
+            self.connections
+                .lock()
+                .retain(|ip, _| list.hosts.contains_key(ip) || self.manager.is_none());
             let reports = self.reports(list.hosts.keys().copied()).await;
             if !self.follow_list(&reports).await? {
                 return Ok(Some((list, reports)));
@@ -199,51 +274,98 @@ impl SshProvider {
 
     /// Returns the errors of this manager's logins to the other hosts.
     pub(super) async fn login_errors(&self) -> Result<BTreeMap<IpAddr, String>, String> {
-        let reports = self.observe().await?.map(|(_, reports)| reports).unwrap_or_default();
-        Ok(reports.into_iter().filter_map(|(ip, report)| Some((ip, report.err()?))).collect())
+        let reports = self
+            .observe()
+            .await?
+            .map(|(_, reports)| reports)
+            .unwrap_or_default();
+        Ok(reports
+            .into_iter()
+            .filter_map(|(ip, report)| Some((ip, report.err()?)))
+            .collect())
     }
 
     /// Returns the errors of the logins of `manager` to the other hosts.
-    pub(super) async fn login_errors_of(&self, manager: IpAddr) -> Result<BTreeMap<IpAddr, String>, String> {
-        let mut session = Session::open(&self.route(manager)?, false).await?.ok_or("kitc is missing")?;
-        session.send_request(&Request::CheckLogins).await?.map_err(|error| error.message)
+    pub(super) async fn login_errors_of(
+        &self,
+        manager: IpAddr,
+    ) -> Result<BTreeMap<IpAddr, String>, String> {
+        let mut session = Session::open(&self.route(manager)?, false)
+            .await?
+            .ok_or("kitc is missing")?;
+        session
+            .send_request(&Request::CheckLogins)
+            .await?
+            .map_err(|error| error.message)
     }
 
-    /// Checks that the managers that do not answer this process do not answer another manager either.
+    /// Checks that the managers that do not answer this process do not answer another manager
+    /// either.
     pub(super) async fn check_lost_managers(&self) -> Result<(), String> {
-        let Some((list, reports)) = self.observe().await? else { return Ok(()) };
-        let (answering, silent): (Vec<IpAddr>, Vec<IpAddr>) =
-            list.managers().into_iter().partition(|ip| reports.get(ip).is_some_and(Result::is_ok));
-        for manager in
-            answering.into_iter().filter(|ip| !silent.is_empty() && own_report(&list, *ip, &reports).is_some())
+        let Some((list, reports)) = self.observe().await? else {
+            return Ok(());
+        };
+        let (answering, silent): (Vec<IpAddr>, Vec<IpAddr>) = list
+            .managers()
+            .into_iter()
+            .partition(|ip| reports.get(ip).is_some_and(Result::is_ok));
+        for manager in answering
+            .into_iter()
+            .filter(|ip| !silent.is_empty() && own_report(&list, *ip, &reports).is_some())
         {
             let errors = self.login_errors_of(manager).await?;
-            if let Some((ip, Err(why))) = reports.iter().find(|(ip, _)| silent.contains(ip) && !errors.contains_key(ip))
+            if let Some((ip, Err(why))) = reports
+                .iter()
+                .find(|(ip, _)| silent.contains(ip) && !errors.contains_key(ip))
             {
                 let (from, to) = (&list.hosts[&manager].address, &list.hosts[ip].address);
-                return Err(format!("{to} ({ip}) runs and answers {from}, but this computer cannot log in: {why}"));
+                return Err(format!(
+                    "{to} ({ip}) runs and answers {from}, but this computer cannot log in: {why}"
+                ));
             }
         }
         Ok(())
     }
 
     /// Sends a change that needs no lease.
-    pub(super) async fn change(&self, route: &Route, uid: &ClusterUid, change: Change) -> Result<(), String> {
+    pub(super) async fn change(
+        &self,
+        route: &Route,
+        uid: &ClusterUid,
+        change: Change,
+    ) -> Result<(), String> {
         let enrolls = matches!(change, Change::Enroll(_));
-        let mut session = Session::open(route, enrolls).await?.ok_or("Kit is not installed on it")?;
-        session.send_request(&Request::Change(uid.clone(), Box::new(change))).await?.map_err(|error| error.message)
+        let mut session = Session::open(route, enrolls)
+            .await?
+            .ok_or("Kit is not installed on it")?;
+        session
+            .send_request(&Request::Change(uid.clone(), Box::new(change)))
+            .await?
+            .map_err(|error| error.message)
     }
 
     /// Sends a change to the host at `ip`. The error names the host.
-    pub(super) async fn change_host(&self, ip: IpAddr, uid: &ClusterUid, change: Change) -> Result<(), String> {
-        self.change(&self.route(ip)?, uid, change).await.map_err(|why| format!("{ip}: {why}"))
+    pub(super) async fn change_host(
+        &self,
+        ip: IpAddr,
+        uid: &ClusterUid,
+        change: Change,
+    ) -> Result<(), String> {
+        self.change(&self.route(ip)?, uid, change)
+            .await
+            .map_err(|why| format!("{ip}: {why}"))
     }
 
     /// Sends a request once, after the login and the check of the lease.
     async fn send_to(&self, ip: IpAddr, request: &Request, admission: Admission<'_>) -> Outcome {
         let mut session = match async { Session::open(&self.route(ip)?, false).await }.await {
             Ok(Some(session)) => session,
-            Ok(None) => return Outcome::Refused(refusal(ErrorClass::NotYet, "Kit is not installed; run `kitc apply`")),
+            Ok(None) => {
+                return Outcome::Refused(refusal(
+                    ErrorClass::NotYet,
+                    "Kit is not installed; run `kitc apply`",
+                ));
+            }
             Err(why) => return Outcome::Refused(refusal(ErrorClass::NotYet, why)),
         };
         if let Err(why) = admission() {
@@ -257,12 +379,25 @@ impl SshProvider {
     }
 
     /// Returns the host that executes a call, and its request.
-    async fn request_of(&self, uid: &ClusterUid, call: &Call) -> Result<(IpAddr, Request), CallError> {
-        let ip = self.ip_of(&call.address).map_err(|why| refusal(ErrorClass::NotYet, why))?;
+    async fn request_of(
+        &self,
+        uid: &ClusterUid,
+        call: &Call,
+    ) -> Result<(IpAddr, Request), CallError> {
+        let ip = self
+            .ip_of(&call.address)
+            .map_err(|why| refusal(ErrorClass::NotYet, why))?;
         let change = match &call.action {
-            Action::CreateVolume { generation, token, snapshot: None, .. } => {
-                Change::CreateVolume(VolumeTags { generation: *generation, token: token.clone(), formed: false })
-            }
+            Action::CreateVolume {
+                generation,
+                token,
+                snapshot: None,
+                ..
+            } => Change::CreateVolume(VolumeTags {
+                generation: *generation,
+                token: token.clone(),
+                formed: false,
+            }),
             Action::MarkFormed { volume } => Change::MarkFormed(volume.clone()),
             Action::RetireVolume { volume } => Change::RetireVolume(volume.clone()),
             Action::CreateMachine(request) => Change::CreateMachine(self.new_machine(request)),
@@ -270,11 +405,17 @@ impl SshProvider {
             Action::TerminateMachine { machine } => Change::Terminate(machine.clone()),
             Action::RebootMachine { machine } if *machine == unreachable_machine(ip) => {
                 let manager = self.running_manager().await;
-                let manager = manager.ok_or_else(|| refusal(ErrorClass::NotYet, "no manager can run its `power`"))?;
+                let manager = manager
+                    .ok_or_else(|| refusal(ErrorClass::NotYet, "no manager can run its `power`"))?;
                 return Ok((manager, Request::RunPower { ip }));
             }
             Action::RebootMachine { machine } => Change::Reboot(machine.clone()),
-            other => return Err(refusal(ErrorClass::Fatal, format!("cannot {} on a host", other.verb()))),
+            other => {
+                return Err(refusal(
+                    ErrorClass::Fatal,
+                    format!("cannot {} on a host", other.verb()),
+                ));
+            }
         };
         Ok((ip, Request::Change(uid.clone(), Box::new(change))))
     }
@@ -285,7 +426,10 @@ impl SshProvider {
             return Some(*own);
         }
         let reports = self.reports(self.known_list()?.managers()).await;
-        reports.into_iter().find(|(_, report)| matches!(report, Ok(Some(_)))).map(|(ip, _)| ip)
+        reports
+            .into_iter()
+            .find(|(_, report)| matches!(report, Ok(Some(_))))
+            .map(|(ip, _)| ip)
     }
 
     pub(super) fn new_machine(&self, request: &MachineRequest) -> NewMachine {
@@ -295,9 +439,21 @@ impl SshProvider {
             boot: request.boot.clone(),
             token: request.token.clone(),
             content: request.content.clone(),
-            setup: request.machine.properties.get("setup").filter(|it| matches!(it, Value::Script(_))).cloned(),
-            revision: self.first_revision.lock().as_deref().filter(|_| request.boot.seed).map(text),
-            secrets: secrets.filter(|_| request.boot.seed).map(|secrets| text(&secrets.to_json())),
+            setup: request
+                .machine
+                .properties
+                .get("setup")
+                .filter(|it| matches!(it, Value::Script(_)))
+                .cloned(),
+            revision: self
+                .first_revision
+                .lock()
+                .as_deref()
+                .filter(|_| request.boot.seed)
+                .map(text),
+            secrets: secrets
+                .filter(|_| request.boot.seed)
+                .map(|secrets| text(&secrets.to_json())),
         }
     }
 }
@@ -313,17 +469,35 @@ fn unreachable_volume(ip: IpAddr) -> VolumeId {
 }
 
 /// Returns the report of a host, if it is enrolled as the member that the list names.
-pub(super) fn own_report<'r>(list: &HostList, ip: IpAddr, reports: &'r Reports) -> Option<&'r Report> {
+pub(super) fn own_report<'r>(
+    list: &HostList,
+    ip: IpAddr,
+    reports: &'r Reports,
+) -> Option<&'r Report> {
     let report = reports.get(&ip)?.as_ref().ok()?.as_ref()?;
     let own = &report.record.enrollment;
     (own.uid == list.uid && own.address == list.hosts.get(&ip)?.address).then_some(report)
 }
 
-/// Converts the reports of hosts. Cluster, member and IP address come from the list, never from a host. Hosts that do not answer are left out,
-/// unless they are `wanted`. Without any such address, the managers are.
+/// Converts the reports of hosts. Cluster, member and IP address come from the list, never from a
+/// host. Hosts that do not answer are left out, unless they are `wanted`. Without any such address,
+/// the managers are.
 fn inventory_of(list: &HostList, reports: &Reports, wanted: &[IpAddr]) -> Inventory {
-    let mut inventory = Inventory { complete: true, strong: true, self_reported: true, ..Inventory::default() };
-    let is_formed = |ip: &IpAddr| Some(own_report(list, *ip, reports)?.record.volume.as_ref()?.formed);
+    let mut inventory = Inventory {
+        complete: true,
+        strong: true,
+        self_reported: true,
+        ..Inventory::default()
+    };
+    let is_formed = |ip: &IpAddr| {
+        Some(
+            own_report(list, *ip, reports)?
+                .record
+                .volume
+                .as_ref()?
+                .formed,
+        )
+    };
     let is_formed = list.managers().iter().any(|ip| is_formed(ip) == Some(true));
     for (ip, host) in &list.hosts {
         if let Some(report) = own_report(list, *ip, reports) {
@@ -331,21 +505,39 @@ fn inventory_of(list: &HostList, reports: &Reports, wanted: &[IpAddr]) -> Invent
             continue;
         }
         // The Swarm may have been initialized there.
-        inventory.complete &= is_formed || !host.is_manager() || reports.get(ip).is_some_and(Result::is_ok);
-        let is_wanted = if wanted.is_empty() { host.is_manager() } else { wanted.contains(ip) };
+        inventory.complete &=
+            is_formed || !host.is_manager() || reports.get(ip).is_some_and(Result::is_ok);
+        let is_wanted = if wanted.is_empty() {
+            host.is_manager()
+        } else {
+            wanted.contains(ip)
+        };
         if !is_wanted {
             continue;
         }
         // A restart does not help a host that refuses the login, and would interrupt its setup.
         let (why, is_silent) = match reports.get(ip) {
-            Some(Err(why)) if REFUSED_LOGIN.iter().any(|it| why.contains(it)) => {
-                (format!("{}; after a new installation, run `kitc apply`", why.trim_end_matches('.')), false)
-            }
+            Some(Err(why)) if REFUSED_LOGIN.iter().any(|it| why.contains(it)) => (
+                format!(
+                    "{}; after a new installation, run `kitc apply`",
+                    why.trim_end_matches('.')
+                ),
+                false,
+            ),
             Some(Err(why)) => (why.clone(), true),
-            _ => ("Kit is not installed on it; run `kitc apply`".to_owned(), false),
+            _ => (
+                "Kit is not installed on it; run `kitc apply`".to_owned(),
+                false,
+            ),
         };
         let id = unreachable_machine(*ip);
-        let ownership = tags(&list.uid, host, Generation(0), &Token::new(""), ContentHash::new(""));
+        let ownership = tags(
+            &list.uid,
+            host,
+            Generation(0),
+            &Token::new(""),
+            ContentHash::new(""),
+        );
         let formed = is_formed && host.is_manager();
         inventory.volumes.push(Volume {
             id: unreachable_volume(*ip),
@@ -353,11 +545,26 @@ fn inventory_of(list: &HostList, reports: &Reports, wanted: &[IpAddr]) -> Invent
             state: VolumeState::Unknown,
             formed,
         });
-        inventory.machines.push(Machine { id: id.clone(), ownership, state: MachineState::Unknown, ip: Some(*ip) });
-        inventory.problems.insert(id, HostProblem::Unreachable { why, has_power: is_silent && host.power.is_some() });
+        inventory.machines.push(Machine {
+            id: id.clone(),
+            ownership,
+            state: MachineState::Unknown,
+            ip: Some(*ip),
+        });
+        inventory.problems.insert(
+            id,
+            HostProblem::Unreachable {
+                why,
+                has_power: is_silent && host.power.is_some(),
+            },
+        );
     }
-    inventory.machines.sort_by(|one, other| one.id.cmp(&other.id));
-    inventory.volumes.sort_by(|one, other| one.id.cmp(&other.id));
+    inventory
+        .machines
+        .sort_by(|one, other| one.id.cmp(&other.id));
+    inventory
+        .volumes
+        .sort_by(|one, other| one.id.cmp(&other.id));
     inventory
 }
 
@@ -368,32 +575,72 @@ fn tags(
     token: &Token,
     content: ContentHash,
 ) -> OwnershipTags {
-    OwnershipTags { uid: uid.clone(), address: host.address.clone(), generation, content, token: token.clone() }
+    OwnershipTags {
+        uid: uid.clone(),
+        address: host.address.clone(),
+        generation,
+        content,
+        token: token.clone(),
+    }
 }
 
-fn add_report(inventory: &mut Inventory, uid: &ClusterUid, (ip, host): (IpAddr, &HostEntry), report: &Report) {
+fn add_report(
+    inventory: &mut Inventory,
+    uid: &ClusterUid,
+    (ip, host): (IpAddr, &HostEntry),
+    report: &Report,
+) {
     let record = &report.record;
     if let Some(volume) = &record.volume {
-        let holder = record.live_machine().map(|machine| Attachment { machine: machine.id(ip), attached: true });
+        let holder = record.live_machine().map(|machine| Attachment {
+            machine: machine.id(ip),
+            attached: true,
+        });
         inventory.volumes.push(Volume {
             id: volume.id(ip),
-            ownership: tags(uid, host, volume.generation, &volume.token, ContentHash::new("")),
+            ownership: tags(
+                uid,
+                host,
+                volume.generation,
+                &volume.token,
+                ContentHash::new(""),
+            ),
             state: holder.map_or(VolumeState::Available, VolumeState::Held),
             formed: volume.formed && host.is_manager(),
         });
     }
-    let Some(machine) = &record.machine else { return };
+    let Some(machine) = &record.machine else {
+        return;
+    };
     let state = match () {
         () if machine.is_terminated => MachineState::Terminated,
         () if report.is_started => MachineState::Running,
         () => MachineState::Stopped,
     };
     let id = machine.id(ip);
-    let problem = report.problem.clone().filter(|problem| !matches!(problem, HostProblem::Unreachable { .. }));
-    inventory.problems.extend(problem.map(|problem| (id.clone(), problem)));
-    inventory.busy.extend(report.work.map(|work| (id.clone(), work)));
-    let ownership = tags(uid, host, machine.generation, &machine.token, machine.content.clone());
-    inventory.machines.push(Machine { id, ownership, state, ip: Some(ip) });
+    let problem = report
+        .problem
+        .clone()
+        .filter(|problem| !matches!(problem, HostProblem::Unreachable { .. }));
+    inventory
+        .problems
+        .extend(problem.map(|problem| (id.clone(), problem)));
+    inventory
+        .busy
+        .extend(report.work.map(|work| (id.clone(), work)));
+    let ownership = tags(
+        uid,
+        host,
+        machine.generation,
+        &machine.token,
+        machine.content.clone(),
+    );
+    inventory.machines.push(Machine {
+        id,
+        ownership,
+        state,
+        ip: Some(ip),
+    });
 }
 
 #[async_trait]
@@ -407,23 +654,36 @@ impl Provider for SshProvider {
             return Ok(Some(ClusterClaim { uid: list.uid }));
         }
         let (list, reports) = self.newest_list().await.map_err(error)?;
-        let failed = reports.iter().filter_map(|(ip, report)| Some(format!("{ip}: {}", report.as_ref().err()?)));
+        let failed = reports
+            .iter()
+            .filter_map(|(ip, report)| Some(format!("{ip}: {}", report.as_ref().err()?)));
         let failed: Vec<String> = failed.collect();
         match list {
             // A manager that does not answer may have the cluster.
-            None if !failed.is_empty() => {
-                Err(error(format!("cannot log in as root or with sudo: {}", failed.join("; "))))
-            }
+            None if !failed.is_empty() => Err(error(format!(
+                "cannot log in as root or with sudo: {}",
+                failed.join("; ")
+            ))),
             list => Ok(list.map(|list| ClusterClaim { uid: list.uid })),
         }
     }
 
-    async fn claim_cluster(&self, _cluster: &str, _uid: ClusterUid) -> Result<ClusterClaim, ProviderError> {
+    async fn claim_cluster(
+        &self,
+        _cluster: &str,
+        _uid: ClusterUid,
+    ) -> Result<ClusterClaim, ProviderError> {
         // The hosts got the cluster's ID when they were prepared.
-        Err(error("the hosts are not set up; run the same command again"))
+        Err(error(
+            "the hosts are not set up; run the same command again",
+        ))
     }
 
-    async fn release_cluster(&self, _cluster: &str, _uid: &ClusterUid) -> Result<(), ProviderError> {
+    async fn release_cluster(
+        &self,
+        _cluster: &str,
+        _uid: &ClusterUid,
+    ) -> Result<(), ProviderError> {
         self.release(&|_| ()).await.map(drop).map_err(error)
     }
 
@@ -433,19 +693,31 @@ impl Provider for SshProvider {
 
     async fn list(&self, uid: &ClusterUid, ips: &[IpAddr]) -> Result<Inventory, ProviderError> {
         let at = SystemClock.now();
-        let observed = self.observe().await.map_err(error)?.filter(|(list, _)| list.uid == *uid);
+        let observed = self
+            .observe()
+            .await
+            .map_err(error)?
+            .filter(|(list, _)| list.uid == *uid);
         let (list, reports) = observed.ok_or_else(|| error("no manager has the list of hosts"))?;
         if self.is_on_manager() {
-            // A host that was off has missed changes, such as the key of a new manager. After an error, the next listing tries again.
-            let is_behind =
-                |ip: &&IpAddr| own_report(&list, **ip, &reports).is_some_and(|it| it.list_version < list.version);
+            // A host that was off has missed changes, such as the key of a new manager. After an
+            // error, the next listing tries again.
+            let is_behind = |ip: &&IpAddr| {
+                own_report(&list, **ip, &reports).is_some_and(|it| it.list_version < list.version)
+            };
             for ip in list.hosts.keys().filter(is_behind) {
-                let update = Request::Change(uid.clone(), Box::new(Change::SetList(list.copy_for(*ip))));
+                let update =
+                    Request::Change(uid.clone(), Box::new(Change::SetList(list.copy_for(*ip))));
                 // A host that never answers must not delay the repair of others.
-                self.connection(*ip).map_err(error)?.send_in_background(update);
+                self.connection(*ip)
+                    .map_err(error)?
+                    .send_in_background(update);
             }
         }
-        Ok(Inventory { at, ..inventory_of(&list, &reports, ips) })
+        Ok(Inventory {
+            at,
+            ..inventory_of(&list, &reports, ips)
+        })
     }
 
     async fn send(&self, uid: &ClusterUid, call: &Call, admission: Admission<'_>) -> Outcome {
@@ -455,15 +727,28 @@ impl Provider for SshProvider {
         }
     }
 
-    async fn remove_resource(&self, _uid: &ClusterUid, _address: &Address) -> Result<(), ProviderError> {
+    async fn remove_resource(
+        &self,
+        _uid: &ClusterUid,
+        _address: &Address,
+    ) -> Result<(), ProviderError> {
         Ok(())
     }
 
-    async fn remove_volume(&self, uid: &ClusterUid, volume: &VolumeId) -> Result<(), ProviderError> {
+    async fn remove_volume(
+        &self,
+        uid: &ClusterUid,
+        volume: &VolumeId,
+    ) -> Result<(), ProviderError> {
         let is_host = |ip: &IpAddr| volume.as_str().starts_with(&format!("{ip}-disk-"));
-        let ip = self.known_list().and_then(|list| list.hosts.into_keys().find(is_host));
-        let ip = ip.ok_or_else(|| error(format!("no host that answers has the volume {volume}")))?;
-        self.change_host(ip, uid, Change::RetireVolume(volume.clone())).await.map_err(error)
+        let ip = self
+            .known_list()
+            .and_then(|list| list.hosts.into_keys().find(is_host));
+        let ip =
+            ip.ok_or_else(|| error(format!("no host that answers has the volume {volume}")))?;
+        self.change_host(ip, uid, Change::RetireVolume(volume.clone()))
+            .await
+            .map_err(error)
     }
 }
 
@@ -471,19 +756,37 @@ impl Provider for SshProvider {
 impl Hosts for SshProvider {
     async fn check_hosts(&self, spec: &Spec) -> Result<BTreeMap<Address, NewHost>, ProviderError> {
         let hosts = self.compare_hosts(spec).await.map_err(error)?;
-        Ok(hosts.new.values().map(|host| (host.target.address.clone(), host.describe())).collect())
+        Ok(hosts
+            .new
+            .values()
+            .map(|host| (host.target.address.clone(), host.describe()))
+            .collect())
     }
 
-    async fn prepare_hosts(&self, spec: &Spec, step: StepLog<'_>) -> Result<Vec<Address>, ProviderError> {
+    async fn prepare_hosts(
+        &self,
+        spec: &Spec,
+        step: StepLog<'_>,
+    ) -> Result<Vec<Address>, ProviderError> {
         self.prepare(spec, step).await.map_err(error)
     }
 
     fn removed_hosts(&self) -> Vec<Address> {
-        let hosts = self.known_list().into_iter().flat_map(|list| list.hosts.into_values());
-        hosts.filter(|host| host.is_removed).map(|host| host.address).collect()
+        let hosts = self
+            .known_list()
+            .into_iter()
+            .flat_map(|list| list.hosts.into_values());
+        hosts
+            .filter(|host| host.is_removed)
+            .map(|host| host.address)
+            .collect()
     }
 
-    async fn prune_hosts(&self, members: &[Address], step: StepLog<'_>) -> Result<(), ProviderError> {
+    async fn prune_hosts(
+        &self,
+        members: &[Address],
+        step: StepLog<'_>,
+    ) -> Result<(), ProviderError> {
         self.prune(members, step).await.map_err(error)
     }
 
@@ -526,11 +829,25 @@ pub(super) mod tests {
 
     fn running(address: &str, formed: bool) -> Result<Option<Report>, String> {
         let (generation, token) = (Generation(3), Token::new(address));
-        let volume = Some(VolumeTags { generation, token: token.clone(), formed });
+        let volume = Some(VolumeTags {
+            generation,
+            token: token.clone(),
+            formed,
+        });
         let (content, created_wall_ms) = ("c".into(), 0);
-        let machine =
-            MachineTags { generation, token, content, created_wall_ms, list_version: 1, is_terminated: false };
-        let record = HostRecord { enrollment: enrollment(address), volume, machine: Some(machine) };
+        let machine = MachineTags {
+            generation,
+            token,
+            content,
+            created_wall_ms,
+            list_version: 1,
+            is_terminated: false,
+        };
+        let record = HostRecord {
+            enrollment: enrollment(address),
+            volume,
+            machine: Some(machine),
+        };
         let host_keys = Vec::new();
         Ok(Some(Report {
             record,
@@ -544,16 +861,28 @@ pub(super) mod tests {
     }
 
     fn listed(reports: [Result<Option<Report>, String>; 3]) -> Inventory {
-        inventory_of(&three_hosts(), &(1..).map(ip).zip(reports).collect(), &[ip(1), ip(2), ip(3)])
+        inventory_of(
+            &three_hosts(),
+            &(1..).map(ip).zip(reports).collect(),
+            &[ip(1), ip(2), ip(3)],
+        )
     }
 
     fn states(inventory: &Inventory) -> Vec<(&str, MachineState)> {
-        inventory.machines.iter().map(|machine| (machine.ownership.address.as_str(), machine.state)).collect()
+        inventory
+            .machines
+            .iter()
+            .map(|machine| (machine.ownership.address.as_str(), machine.state))
+            .collect()
     }
 
     #[test]
     fn silent_host_is_unknown_and_blocks_no_other() {
-        let inventory = listed([running("managers.m1", true), Err("timeout".to_owned()), running("workers.w2", false)]);
+        let inventory = listed([
+            running("managers.m1", true),
+            Err("timeout".to_owned()),
+            running("workers.w2", false),
+        ]);
         assert!(inventory.complete);
         assert_eq!(states(&inventory)[1], ("workers.w1", MachineState::Unknown));
         assert!(inventory.is_unreachable(&inventory.machines[1].id));
@@ -562,24 +891,47 @@ pub(super) mod tests {
     #[test]
     fn host_that_refuses_the_login_is_not_restarted() {
         let refused = Err("Host key verification failed.".to_owned());
-        let problems = listed([running("managers.m1", true), Err("timeout".to_owned()), refused]).problems;
-        let has_power = problems.values().map(|it| matches!(it, HostProblem::Unreachable { has_power: true, .. }));
+        let problems = listed([
+            running("managers.m1", true),
+            Err("timeout".to_owned()),
+            refused,
+        ])
+        .problems;
+        let has_power = problems.values().map(|it| {
+            matches!(
+                it,
+                HostProblem::Unreachable {
+                    has_power: true,
+                    ..
+                }
+            )
+        });
         assert_eq!(Vec::from_iter(has_power), [true, false]);
     }
 
     #[test]
     fn silent_manager_may_have_the_swarm() {
-        let inventory = listed([Err("timeout".to_owned()), running("workers.w1", false), running("workers.w2", false)]);
+        let inventory = listed([
+            Err("timeout".to_owned()),
+            running("workers.w1", false),
+            running("workers.w2", false),
+        ]);
         assert!(!inventory.complete);
     }
 
     #[test]
     fn worker_cannot_report_itself_as_a_manager() {
-        let inventory =
-            listed([running("managers.m1", false), running("managers.m1", true), running("workers.w2", true)]);
+        let inventory = listed([
+            running("managers.m1", false),
+            running("managers.m1", true),
+            running("workers.w2", true),
+        ]);
         assert_eq!(
             states(&inventory)[..2],
-            [("managers.m1", MachineState::Running), ("workers.w1", MachineState::Unknown)]
+            [
+                ("managers.m1", MachineState::Running),
+                ("workers.w1", MachineState::Unknown)
+            ]
         );
         assert!(!kit_planner::is_formed(&inventory));
     }

@@ -10,7 +10,9 @@ pub(super) fn i23(input: &CheckInput<'_>) -> Result<(), String> {
     super::services::i23(input)?;
     match input.event {
         Event::Sending(sent) => {
-            let Action::CreateMachine(request) = &sent.call.action else { return Ok(()) };
+            let Action::CreateMachine(request) = &sent.call.action else {
+                return Ok(());
+            };
             if !request.boot.new_node {
                 return Ok(());
             }
@@ -22,22 +24,45 @@ pub(super) fn i23(input: &CheckInput<'_>) -> Result<(), String> {
             if committed.is_some_and(|committed| committed.state.approvals.contains(&order)) {
                 return Ok(());
             }
-            Err(format!("the new machine of {} erases its Swarm state, and no order is committed", request.address))
+            Err(format!(
+                "the new machine of {} erases its Swarm state, and no order is committed",
+                request.address
+            ))
         }
-        Event::Committed { old: Some(old), new } => check_new_orders(input, old, new),
+        Event::Committed {
+            old: Some(old),
+            new,
+        } => check_new_orders(input, old, new),
         // The cloud reports the loss of a node that the Swarm still lists.
         _ => reported(input, "I23"),
     }
 }
 
-/// Checks that each new order to erase Swarm state follows from an operator's approval, restore or removal of the member.
-fn check_new_orders(input: &CheckInput<'_>, old: &ClusterState, new: &ClusterState) -> Result<(), String> {
+/// Checks that each new order to erase Swarm state follows from an operator's approval, restore or
+/// removal of the member.
+fn check_new_orders(
+    input: &CheckInput<'_>,
+    old: &ClusterState,
+    new: &ClusterState,
+) -> Result<(), String> {
     for approval in new.approvals.difference(&old.approvals) {
-        let Approval::Rejoin(member) = approval else { continue };
-        let is_restored = |order: &Approval| order.address() == member && order.restoration().is_some();
-        let is_removed = input.history.specs.get(&new.revision).is_some_and(|spec| !spec.members.contains_key(member));
-        if !is_removed && !input.history.may_rejoin.contains(member) && !old.approvals.iter().any(is_restored) {
-            return Err(format!("a controller ordered by itself that {member} erases its Swarm state"));
+        let Approval::Rejoin(member) = approval else {
+            continue;
+        };
+        let is_restored =
+            |order: &Approval| order.address() == member && order.restoration().is_some();
+        let is_removed = input
+            .history
+            .specs
+            .get(&new.revision)
+            .is_some_and(|spec| !spec.members.contains_key(member));
+        if !is_removed
+            && !input.history.may_rejoin.contains(member)
+            && !old.approvals.iter().any(is_restored)
+        {
+            return Err(format!(
+                "a controller ordered by itself that {member} erases its Swarm state"
+            ));
         }
     }
     Ok(())

@@ -1,7 +1,8 @@
 //! Leases, recorded operations and idempotency tokens: I8, I11, I12, I13.
 
 use kit_model::{
-    Action, Address, Approval, Authority, ClusterState, Epoch, LeaseState, MachineId, MachineRequest, NodeRole, Token,
+    Action, Address, Approval, Authority, ClusterState, Epoch, LeaseState, MachineId,
+    MachineRequest, NodeRole, Token,
 };
 
 use super::CheckInput;
@@ -14,34 +15,52 @@ const CLOCK_TOLERANCE_MS: u64 = 400;
 /// Time until an operator must know that the cluster was formed: one listing.
 const MAX_UNNOTICED_FORMED_MS: u64 = 15_000;
 
-/// Time until a recovery must know that enough managers run again: one listing, and the requests that were already sent.
+/// Time until a recovery must know that enough managers run again: one listing, and the requests
+/// that were already sent.
 const MAX_UNNOTICED_QUORUM_MS: u64 = 30_000;
 
 pub(super) fn i8(input: &CheckInput<'_>) -> Result<(), String> {
-    let Event::Sending(sent) = input.event else { return Ok(()) };
+    let Event::Sending(sent) = input.event else {
+        return Ok(());
+    };
     let (sender, result) = match (&sent.by, sent.call.authority) {
-        (Actor::Controller { member, .. }, Authority::Lease(epoch)) => {
-            (format!("{member} in epoch {epoch}"), in_lease(input, sent, member, epoch))
-        }
-        (Actor::Controller { member, .. }, Authority::Recovery) => {
-            (format!("{member} for a quorum recovery"), in_recovery(input, sent))
-        }
-        (Actor::Controller { member, .. }, Authority::Operator) => {
-            (member.to_string(), Err("which is not an operator".to_owned()))
-        }
-        (Actor::Operator(purpose), authority) => {
-            ("an operator".to_owned(), by_operator(input, sent, *purpose, authority))
-        }
+        (Actor::Controller { member, .. }, Authority::Lease(epoch)) => (
+            format!("{member} in epoch {epoch}"),
+            in_lease(input, sent, member, epoch),
+        ),
+        (Actor::Controller { member, .. }, Authority::Recovery) => (
+            format!("{member} for a quorum recovery"),
+            in_recovery(input, sent),
+        ),
+        (Actor::Controller { member, .. }, Authority::Operator) => (
+            member.to_string(),
+            Err("which is not an operator".to_owned()),
+        ),
+        (Actor::Operator(purpose), authority) => (
+            "an operator".to_owned(),
+            by_operator(input, sent, *purpose, authority),
+        ),
     };
     let (verb, address) = (sent.call.action.verb(), &sent.call.address);
     result.map_err(|why| format!("\"{verb}\" for {address} was sent by {sender}, {why}"))
 }
 
-fn in_lease(input: &CheckInput<'_>, sent: &SentCall, member: &Address, epoch: Epoch) -> Result<(), String> {
+fn in_lease(
+    input: &CheckInput<'_>,
+    sent: &SentCall,
+    member: &Address,
+    epoch: Epoch,
+) -> Result<(), String> {
     // I11 checks that the epoch is committed.
-    let Some(committed) = input.history.epochs.get(&epoch) else { return Ok(()) };
+    let Some(committed) = input.history.epochs.get(&epoch) else {
+        return Ok(());
+    };
     let state = &committed.state;
-    if state.holder.as_ref().is_none_or(|holder| holder.member != *member) {
+    if state
+        .holder
+        .as_ref()
+        .is_none_or(|holder| holder.member != *member)
+    {
         return Err("with the lease of another controller".to_owned());
     }
     if state.lease != LeaseState::Open {
@@ -52,7 +71,9 @@ fn in_lease(input: &CheckInput<'_>, sent: &SentCall, member: &Address, epoch: Ep
     }
     if let Some((other, at_ms)) = committed.replaced {
         let late_ms = input.at_ms.saturating_sub(at_ms);
-        return Err(format!("{late_ms} ms after another controller committed epoch {other}"));
+        return Err(format!(
+            "{late_ms} ms after another controller committed epoch {other}"
+        ));
     }
     let Some(write) = input.history.write(member, epoch) else {
         return Err("which it never wrote".to_owned());
@@ -68,7 +89,8 @@ fn in_lease(input: &CheckInput<'_>, sent: &SentCall, member: &Address, epoch: Ep
     Ok(())
 }
 
-/// True if a recovery may send this request. I3 checks that only terminated machines lose their volume.
+/// True if a recovery may send this request. I3 checks that only terminated machines lose their
+/// volume.
 const fn is_for_recovery(action: &Action) -> bool {
     matches!(
         action,
@@ -84,7 +106,10 @@ fn check_span(input: &CheckInput<'_>, span: Option<Span>) -> Result<u64, String>
     match span {
         None => Err("although there always was a quorum".to_owned()),
         Some((_, Some(until_ms))) if input.at_ms > until_ms + MAX_UNNOTICED_QUORUM_MS => {
-            Err(format!("{} s after the quorum returned", (input.at_ms - until_ms) / 1000))
+            Err(format!(
+                "{} s after the quorum returned",
+                (input.at_ms - until_ms) / 1000
+            ))
         }
         Some((since_ms, _)) => Ok(since_ms),
     }
@@ -96,14 +121,26 @@ fn in_recovery(input: &CheckInput<'_>, sent: &SentCall) -> Result<(), String> {
     }
     // Nothing tells a host that is off from one that is cut off.
     let history = input.history;
-    let since_ms = check_span(input, if history.has_hosts { history.no_answers } else { history.no_quorum })?;
-    if history.majority_terminated_ms.is_some_and(|terminated_ms| terminated_ms >= since_ms) {
+    let since_ms = check_span(
+        input,
+        if history.has_hosts {
+            history.no_answers
+        } else {
+            history.no_quorum
+        },
+    )?;
+    if history
+        .majority_terminated_ms
+        .is_some_and(|terminated_ms| terminated_ms >= since_ms)
+    {
         return check_no_lease(input, sent);
     }
     let needed_ms = input.history.policy.recovery_after_ms;
     if input.at_ms + CLOCK_TOLERANCE_MS * 5 < since_ms + needed_ms {
         let lost_ms = input.at_ms - since_ms;
-        return Err(format!("{lost_ms} ms after the loss of the quorum; {needed_ms} ms are required"));
+        return Err(format!(
+            "{lost_ms} ms after the loss of the quorum; {needed_ms} ms are required"
+        ));
     }
     Ok(())
 }
@@ -111,30 +148,51 @@ fn in_recovery(input: &CheckInput<'_>, sent: &SentCall) -> Result<(), String> {
 /// Checks that no other controller that still runs may send requests under its lease.
 fn check_no_lease(input: &CheckInput<'_>, sent: &SentCall) -> Result<(), String> {
     let history = input.history;
-    let Some(state) = history.state.as_ref().filter(|state| state.lease == LeaseState::Open) else { return Ok(()) };
-    let Some(holder) = state.holder.as_ref().map(|holder| &holder.member) else { return Ok(()) };
+    let Some(state) = history
+        .state
+        .as_ref()
+        .filter(|state| state.lease == LeaseState::Open)
+    else {
+        return Ok(());
+    };
+    let Some(holder) = state.holder.as_ref().map(|holder| &holder.member) else {
+        return Ok(());
+    };
     let is_sender = matches!(&sent.by, Actor::Controller { member, .. } if member == holder);
     let is_open = |write: &Write| sent.at_ms < write.started_ms + history.policy.lease_ms;
-    if !is_sender && input.cloud.machine_runs(holder) && history.write(holder, state.epoch).is_some_and(is_open) {
+    if !is_sender
+        && input.cloud.machine_runs(holder)
+        && history.write(holder, state.epoch).is_some_and(is_open)
+    {
         return Err(format!("while the lease of {holder} is open"));
     }
     Ok(())
 }
 
-fn by_operator(input: &CheckInput<'_>, sent: &SentCall, purpose: Purpose, authority: Authority) -> Result<(), String> {
+fn by_operator(
+    input: &CheckInput<'_>,
+    sent: &SentCall,
+    purpose: Purpose,
+    authority: Authority,
+) -> Result<(), String> {
     if authority != Authority::Operator {
         return Err("as a controller".to_owned());
     }
     match (purpose, &sent.call.action) {
         (Purpose::Bootstrap, _) => match input.history.formed_since {
-            Some(since_ms) if input.at_ms > since_ms + MAX_UNNOTICED_FORMED_MS => {
-                Err(format!("{} s after the cluster was formed", (input.at_ms - since_ms) / 1000))
-            }
+            Some(since_ms) if input.at_ms > since_ms + MAX_UNNOTICED_FORMED_MS => Err(format!(
+                "{} s after the cluster was formed",
+                (input.at_ms - since_ms) / 1000
+            )),
             _ => Ok(()),
         },
-        (Purpose::Outage, Action::TerminateMachine { machine }) => in_outage(input, &sent.call.address, machine),
+        (Purpose::Outage, Action::TerminateMachine { machine }) => {
+            in_outage(input, &sent.call.address, machine)
+        }
         // An operator sees whether managers answer, not only whether their machines run.
-        (_, action) if is_for_recovery(action) => check_span(input, input.history.no_answers).map(drop),
+        (_, action) if is_for_recovery(action) => {
+            check_span(input, input.history.no_answers).map(drop)
+        }
         _ => Err("which may not send it for a recovery".to_owned()),
     }
 }
@@ -142,13 +200,22 @@ fn by_operator(input: &CheckInput<'_>, sent: &SentCall, purpose: Purpose, author
 /// Checks that an operator may terminate the machine of the only manager.
 fn in_outage(input: &CheckInput<'_>, address: &Address, machine: &MachineId) -> Result<(), String> {
     let group = input.history.spec().and_then(|spec| spec.manager_group());
-    if group.is_none_or(|group| group.members.as_slice() != [address.clone()]) || input.cloud.voters().len() > 1 {
+    if group.is_none_or(|group| group.members.as_slice() != [address.clone()])
+        || input.cloud.voters().len() > 1
+    {
         return Err("although it is not the only manager".to_owned());
     }
-    if !input.history.is_approved(&Approval::Outage(address.clone())) {
+    if !input
+        .history
+        .is_approved(&Approval::Outage(address.clone()))
+    {
         return Err("although the outage was not approved".to_owned());
     }
-    let operation = input.history.state.as_ref().and_then(|state| state.operations.get(address));
+    let operation = input
+        .history
+        .state
+        .as_ref()
+        .and_then(|state| state.operations.get(address));
     if !operation.is_some_and(|operation| operation.pending_termination.contains(machine)) {
         return Err(format!("although {machine} is not pending termination"));
     }
@@ -156,8 +223,12 @@ fn in_outage(input: &CheckInput<'_>, address: &Address, machine: &MachineId) -> 
 }
 
 pub(super) fn i11(input: &CheckInput<'_>) -> Result<(), String> {
-    let Event::Sending(sent) = input.event else { return Ok(()) };
-    let Authority::Lease(epoch) = sent.call.authority else { return Ok(()) };
+    let Event::Sending(sent) = input.event else {
+        return Ok(());
+    };
+    let Authority::Lease(epoch) = sent.call.authority else {
+        return Ok(());
+    };
     let result = match input.history.epochs.get(&epoch) {
         Some(committed) => is_recorded(input, sent, &committed.state),
         None => Err("is not committed".to_owned()),
@@ -166,7 +237,11 @@ pub(super) fn i11(input: &CheckInput<'_>) -> Result<(), String> {
     result.map_err(|why| format!("\"{verb}\" for {address} was sent in epoch {epoch}, which {why}"))
 }
 
-fn is_recorded(input: &CheckInput<'_>, sent: &SentCall, state: &ClusterState) -> Result<(), String> {
+fn is_recorded(
+    input: &CheckInput<'_>,
+    sent: &SentCall,
+    state: &ClusterState,
+) -> Result<(), String> {
     let address = &sent.call.address;
     let operation = state.operations.get(address);
     let intent = state.intent(address);
@@ -174,40 +249,78 @@ fn is_recorded(input: &CheckInput<'_>, sent: &SentCall, state: &ClusterState) ->
         Action::CreateMachine(request) => {
             let generation = intent.map(|intent| intent.generation);
             if generation != Some(request.generation) {
-                return Err(format!("has generation {generation:?}, not {}", request.generation));
+                return Err(format!(
+                    "has generation {generation:?}, not {}",
+                    request.generation
+                ));
             }
             let hash = operation.and_then(|operation| operation.request_hash.as_ref());
-            if hash.is_some_and(|hash| *hash != request.hash) { Err("has another request".to_owned()) } else { Ok(()) }
+            if hash.is_some_and(|hash| *hash != request.hash) {
+                Err("has another request".to_owned())
+            } else {
+                Ok(())
+            }
         }
-        Action::CreateVolume { .. } | Action::RetireVolume { .. } | Action::ForceDetach { .. } if intent.is_none() => {
+        Action::CreateVolume { .. } | Action::RetireVolume { .. } | Action::ForceDetach { .. }
+            if intent.is_none() =>
+        {
             Err("has no operation for it".to_owned())
         }
-        Action::TerminateMachine { machine } if !input.is_pending_termination(state, address, machine) => {
+        Action::TerminateMachine { machine }
+            if !input.is_pending_termination(state, address, machine) =>
+        {
             Err(format!("does not have {machine} as pending termination"))
         }
         Action::RebootMachine { .. } if operation.is_none_or(|operation| !operation.rebooted) => {
             Err("does not have the reboot".to_owned())
         }
-        Action::SetRole { node, role: NodeRole::Worker, .. } if operation.is_none() => {
+        Action::SetRole {
+            node,
+            role: NodeRole::Worker,
+            ..
+        } if operation.is_none() => {
             let voters = input.cloud.voters();
             let voter = voters.iter().find(|voter| voter.id == *node);
-            let is_stale = voter
-                .is_none_or(|voter| voters.iter().any(|other| other.id != *node && other.address == voter.address));
-            if is_stale { Ok(()) } else { Err(format!("does not have the demotion of {node}")) }
+            let is_stale = voter.is_none_or(|voter| {
+                voters
+                    .iter()
+                    .any(|other| other.id != *node && other.address == voter.address)
+            });
+            if is_stale {
+                Ok(())
+            } else {
+                Err(format!("does not have the demotion of {node}"))
+            }
         }
         _ => Ok(()),
     }
 }
 
 pub(super) fn i12(input: &CheckInput<'_>) -> Result<(), String> {
-    let Event::Sending(sent) = input.event else { return reported(input, "I12") };
-    let Some((token, request)) = token_of(&sent.call.action) else { return Ok(()) };
-    if let Some(former) = input.history.tokens.get(token).filter(|former| **former != request) {
-        return Err(format!("token {token} of {} has two requests: {former}, then {request}", sent.call.address));
+    let Event::Sending(sent) = input.event else {
+        return reported(input, "I12");
+    };
+    let Some((token, request)) = token_of(&sent.call.action) else {
+        return Ok(());
+    };
+    if let Some(former) = input
+        .history
+        .tokens
+        .get(token)
+        .filter(|former| **former != request)
+    {
+        return Err(format!(
+            "token {token} of {} has two requests: {former}, then {request}",
+            sent.call.address
+        ));
     }
     // A recovery cannot commit a new generation.
-    if let (Action::CreateMachine(request), Authority::Lease(_)) = (&sent.call.action, sent.call.authority)
-        && let Some(former) = input.history.generations.get(&(request.address.clone(), request.generation))
+    if let (Action::CreateMachine(request), Authority::Lease(_)) =
+        (&sent.call.action, sent.call.authority)
+        && let Some(former) = input
+            .history
+            .generations
+            .get(&(request.address.clone(), request.generation))
         && former != token
     {
         return Err(format!(
@@ -222,25 +335,50 @@ pub(super) fn i12(input: &CheckInput<'_>) -> Result<(), String> {
 pub(crate) fn token_of(action: &Action) -> Option<(&Token, String)> {
     match action {
         Action::CreateMachine(request) => {
-            let MachineRequest { address, generation, content, ip, boot, .. } = &**request;
+            let MachineRequest {
+                address,
+                generation,
+                content,
+                ip,
+                boot,
+                ..
+            } = &**request;
             let hash = MachineRequest::hash_of(address, *generation, content, *ip, boot);
             Some((&request.token, format!("machine {address} {hash}")))
         }
-        Action::CreateVolume { address, generation, properties, token, .. } => {
-            Some((token, format!("volume {address} {generation} {properties:?}")))
-        }
-        Action::CreateResource { address, content, token, .. } => {
-            Some((token, format!("resource {address} {content}")))
-        }
+        Action::CreateVolume {
+            address,
+            generation,
+            properties,
+            token,
+            ..
+        } => Some((
+            token,
+            format!("volume {address} {generation} {properties:?}"),
+        )),
+        Action::CreateResource {
+            address,
+            content,
+            token,
+            ..
+        } => Some((token, format!("resource {address} {content}"))),
         _ => None,
     }
 }
 
 pub(super) fn i13(input: &CheckInput<'_>) -> Result<(), String> {
-    let Event::Sending(sent) = input.event else { return Ok(()) };
-    let Action::CreateMachine(request) = &sent.call.action else { return Ok(()) };
+    let Event::Sending(sent) = input.event else {
+        return Ok(());
+    };
+    let Action::CreateMachine(request) = &sent.call.action else {
+        return Ok(());
+    };
     let state = match sent.call.authority {
-        Authority::Lease(epoch) => input.history.epochs.get(&epoch).map(|committed| &committed.state),
+        Authority::Lease(epoch) => input
+            .history
+            .epochs
+            .get(&epoch)
+            .map(|committed| &committed.state),
         Authority::Recovery => input.history.state.as_ref(),
         Authority::Operator => None,
     };
@@ -252,13 +390,20 @@ pub(super) fn i13(input: &CheckInput<'_>) -> Result<(), String> {
         // A recovery knows only the cluster state before the loss of the quorum.
         || (sent.call.authority == Authority::Recovery && state.history.contains(revision));
     if !is_named {
-        return Err(format!("{address} is created from {revision}, which the cluster state does not name"));
+        return Err(format!(
+            "{address} is created from {revision}, which the cluster state does not name"
+        ));
     }
     // The number of slots in that revision does not matter.
-    let content = input.history.specs.get(revision).and_then(|spec| match spec.members.get(address) {
-        Some(member) => Some(&member.content),
-        None => spec.groups.get(address.group()).map(|group| &group.content),
-    });
+    let content =
+        input
+            .history
+            .specs
+            .get(revision)
+            .and_then(|spec| match spec.members.get(address) {
+                Some(member) => Some(&member.content),
+                None => spec.groups.get(address.group()).map(|group| &group.content),
+            });
     if content == Some(&request.content) {
         Ok(())
     } else {

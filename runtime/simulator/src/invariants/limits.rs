@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use kit_model::{
-    Action, Address, Approval, Authority, Availability, Batch, ClusterState, GroupSpec, MachineId, MachineRequest,
-    MachineState, Node, NodeState, OperationKind, Role, WaveStage,
+    Action, Address, Approval, Authority, Availability, Batch, ClusterState, GroupSpec, MachineId,
+    MachineRequest, MachineState, Node, NodeState, OperationKind, Role, WaveStage,
 };
 use kit_sim::SimMachine;
 
@@ -15,7 +15,8 @@ use crate::history::{Event, SentCall};
 /// Time until the leader must know that a worker is down.
 const MAX_UNNOTICED_MS: u64 = 60_000;
 
-/// Time from the start of an operation, from which its drain counts, to the drain request: one lease and one retry.
+/// Time from the start of an operation, from which its drain counts, to the drain request: one
+/// lease and one retry.
 const DRAIN_TOLERANCE_MS: u64 = 20_000;
 
 /// Maximum number of identical requests without an effect.
@@ -40,39 +41,82 @@ pub(super) fn i15(input: &CheckInput<'_>) -> Result<(), String> {
 
 fn check_surplus(input: &CheckInput<'_>, request: &MachineRequest) -> Result<(), String> {
     let (address, token) = (&request.address, &request.token);
-    let Some(state) = input.planned_state() else { return Ok(()) };
-    let revisions = state.revisions().filter(|it| **it == state.revision || !state.history.contains(it));
-    let groups = revisions.filter_map(|revision| input.history.specs.get(revision)?.groups.get(address.group()));
+    let Some(state) = input.planned_state() else {
+        return Ok(());
+    };
+    let revisions = state
+        .revisions()
+        .filter(|it| **it == state.revision || !state.history.contains(it));
+    let groups = revisions.filter_map(|revision| {
+        input
+            .history
+            .specs
+            .get(revision)?
+            .groups
+            .get(address.group())
+    });
     let wanted = groups.map(|group| group.count).max().unwrap_or(0);
     let is_gone = |state| matches!(state, MachineState::Terminated | MachineState::ShuttingDown);
-    let counts = |machine: &&SimMachine| machine.ownership.token != *token && !is_gone(machine.state);
-    // `check_surge` has limited the successors. Counting the group for each new machine would be quadratic.
-    let is_successor = state.wave_of(address).is_some() && input.cloud.machines_at(address).next().is_some();
+    let counts =
+        |machine: &&SimMachine| machine.ownership.token != *token && !is_gone(machine.state);
+    // `check_surge` has limited the successors. Counting the group for each new machine would be
+    // quadratic.
+    let is_successor =
+        state.wave_of(address).is_some() && input.cloud.machines_at(address).next().is_some();
     if is_successor || input.cloud.live_machine_count() < wanted {
         return Ok(());
     }
-    let machines = input.cloud.machines().filter(|machine| machine.ownership.address.group() == address.group());
+    let machines = input
+        .cloud
+        .machines()
+        .filter(|machine| machine.ownership.address.group() == address.group());
     // Removed machines stay as long as services need them.
     let is_counted = |address: &&Address| {
-        input.history.tasks.is_none() || input.planned_spec().is_some_and(|spec| spec.content_of(address).is_some())
+        input.history.tasks.is_none()
+            || input
+                .planned_spec()
+                .is_some_and(|spec| spec.content_of(address).is_some())
     };
-    let slots = machines.filter(counts).map(|machine| &machine.ownership.address).filter(is_counted);
+    let slots = machines
+        .filter(counts)
+        .map(|machine| &machine.ownership.address)
+        .filter(is_counted);
     let live = slots.collect::<BTreeSet<_>>().len();
-    let is_repeated = input.cloud.machines_at(address).any(|machine| machine.ownership.token == *token);
+    let is_repeated = input
+        .cloud
+        .machines_at(address)
+        .any(|machine| machine.ownership.token == *token);
     if live >= wanted as usize && !is_repeated {
-        return Err(format!("a machine is created for {address} although its group has {live} of {wanted}"));
+        return Err(format!(
+            "a machine is created for {address} although its group has {live} of {wanted}"
+        ));
     }
     Ok(())
 }
 
 /// Checks that a new wave and the second machines of other slots stay within `max_surge`.
-fn check_surge(input: &CheckInput<'_>, old: Option<&ClusterState>, new: &ClusterState) -> Result<(), String> {
-    for wave in new.waves().filter(|wave| wave.stage == Some(WaveStage::Surge) && stage_in(old, wave).is_none()) {
-        let Some(group) = input.history.specs.get(&new.revision).and_then(|spec| spec.groups.get(&wave.group)) else {
+fn check_surge(
+    input: &CheckInput<'_>,
+    old: Option<&ClusterState>,
+    new: &ClusterState,
+) -> Result<(), String> {
+    for wave in new
+        .waves()
+        .filter(|wave| wave.stage == Some(WaveStage::Surge) && stage_in(old, wave).is_none())
+    {
+        let Some(group) = input
+            .history
+            .specs
+            .get(&new.revision)
+            .and_then(|spec| spec.groups.get(&wave.group))
+        else {
             continue;
         };
         let has_two = |address: &Address| {
-            let mut live = input.cloud.live_machines_at(address).filter(|it| it.state != MachineState::ShuttingDown);
+            let mut live = input
+                .cloud
+                .live_machines_at(address)
+                .filter(|it| it.state != MachineState::ShuttingDown);
             live.nth(1).is_some()
         };
         let additional = wave.addresses().count() + group.addresses().filter(has_two).count();
@@ -89,24 +133,51 @@ fn check_surge(input: &CheckInput<'_>, old: Option<&ClusterState>, new: &Cluster
 
 /// Returns the stage that a wave had in an earlier cluster state.
 fn stage_in(state: Option<&ClusterState>, wave: &Batch) -> Option<WaveStage> {
-    state?.waves().find(|other| other.group == wave.group && other.generation == wave.generation)?.stage
+    state?
+        .waves()
+        .find(|other| other.group == wave.group && other.generation == wave.generation)?
+        .stage
 }
 
 /// Checks that a node was drained before an update or its removal.
-fn check_drained(input: &CheckInput<'_>, sent: &SentCall, machine: &MachineId) -> Result<(), String> {
+fn check_drained(
+    input: &CheckInput<'_>,
+    sent: &SentCall,
+    machine: &MachineId,
+) -> Result<(), String> {
     let address = &sent.call.address;
-    let operation = input.history.state.as_ref().and_then(|state| state.intent(address));
-    if !operation.is_some_and(|it| matches!(it.kind, OperationKind::Update | OperationKind::Remove)) {
+    let operation = input
+        .history
+        .state
+        .as_ref()
+        .and_then(|state| state.intent(address));
+    if !operation.is_some_and(|it| matches!(it.kind, OperationKind::Update | OperationKind::Remove))
+    {
         return Ok(());
     }
-    let Some(mut node) = input.cloud.node_on(machine) else { return Ok(()) };
+    let Some(mut node) = input.cloud.node_on(machine) else {
+        return Ok(());
+    };
     let managers = input.planned_spec().and_then(|spec| spec.manager_group());
     let is_manager = managers.is_some_and(|group| group.members.contains(address));
     match &input.history.tasks {
         // The only manager is not drained.
-        Some(_) if input.history.is_approved(&Approval::Outage(address.clone())) => return Ok(()),
-        // Neither is a node that Kit cannot attribute to the member, and whose state an operator has given up.
-        Some(_) if input.history.is_approved(&Approval::Rejoin(address.clone())) => return Ok(()),
+        Some(_)
+            if input
+                .history
+                .is_approved(&Approval::Outage(address.clone())) =>
+        {
+            return Ok(());
+        }
+        // Neither is a node that Kit cannot attribute to the member, and whose state an operator
+        // has given up.
+        Some(_)
+            if input
+                .history
+                .is_approved(&Approval::Rejoin(address.clone())) =>
+        {
+            return Ok(());
+        }
         Some(tasks) => node.tasks = tasks.get(&node.id).copied().unwrap_or(0),
         // Without services, the tasks of the simulated cloud only make the drains of workers last.
         None if is_manager || node.votes => return Ok(()),
@@ -116,12 +187,21 @@ fn check_drained(input: &CheckInput<'_>, sent: &SentCall, machine: &MachineId) -
     if !node.healthy || node.impersonates || node.tasks == 0 {
         return Ok(());
     }
-    // A node that the Swarm reported as down may return while the request is on its way, and a new one may join.
-    let mut seen = view_of(input, sent).swarm.iter().flat_map(|swarm| &swarm.nodes);
-    if seen.find(|seen| seen.id == node.id).is_none_or(|seen| seen.state == NodeState::Down) {
+    // A node that the Swarm reported as down may return while the request is on its way, and a new
+    // one may join.
+    let mut seen = view_of(input, sent)
+        .swarm
+        .iter()
+        .flat_map(|swarm| &swarm.nodes);
+    if seen
+        .find(|seen| seen.id == node.id)
+        .is_none_or(|seen| seen.state == NodeState::Down)
+    {
         return Ok(());
     }
-    let group = input.planned_spec().and_then(|spec| spec.groups.get(address.group()));
+    let group = input
+        .planned_spec()
+        .and_then(|spec| spec.groups.get(address.group()));
     let drain_ms = group.map_or(0, |group| group.drain_ms);
     let drained_ms = input.at_ms.saturating_sub(node.availability_ms);
     let tasks = node.tasks;
@@ -131,39 +211,79 @@ fn check_drained(input: &CheckInput<'_>, sent: &SentCall, machine: &MachineId) -
         ));
     }
     if node.availability != Availability::Drain {
-        return Err(format!("{machine} of {address} is terminated with {tasks} tasks and without a drain"));
+        return Err(format!(
+            "{machine} of {address} is terminated with {tasks} tasks and without a drain"
+        ));
     }
     Ok(())
 }
 
 /// Checks that an update does not make too many workers unavailable.
-fn check_budget(input: &CheckInput<'_>, old: Option<&ClusterState>, new: &ClusterState) -> Result<(), String> {
-    let Some(spec) = input.history.specs.get(&new.revision) else { return Ok(()) };
+fn check_budget(
+    input: &CheckInput<'_>,
+    old: Option<&ClusterState>,
+    new: &ClusterState,
+) -> Result<(), String> {
+    let Some(spec) = input.history.specs.get(&new.revision) else {
+        return Ok(());
+    };
     let down_since = &input.history.worker_down_since;
     // The write of a leader that has lost its quorum may be committed minutes later.
-    let write = new.holder.as_ref().and_then(|holder| input.history.write(&holder.member, new.epoch));
+    let write = new
+        .holder
+        .as_ref()
+        .and_then(|holder| input.history.write(&holder.member, new.epoch));
     let planned_ms = write.map_or(input.at_ms, |write| write.started_ms);
-    for group in spec.groups.values().filter(|group| group.role != Role::Manager) {
-        let of_group = |address: &&Address| address.group() == group.name && spec.content_of(address).is_some();
-        let updates = new.operations.iter().filter(|(_, operation)| operation.kind == OperationKind::Update);
-        let mut updated: BTreeSet<&Address> = updates.map(|(address, _)| address).filter(of_group).collect();
+    for group in spec
+        .groups
+        .values()
+        .filter(|group| group.role != Role::Manager)
+    {
+        let of_group = |address: &&Address| {
+            address.group() == group.name && spec.content_of(address).is_some()
+        };
+        let updates = new
+            .operations
+            .iter()
+            .filter(|(_, operation)| operation.kind == OperationKind::Update);
+        let mut updated: BTreeSet<&Address> = updates
+            .map(|(address, _)| address)
+            .filter(of_group)
+            .collect();
         let is_old = |address: &Address| old.is_some_and(|old| old.intent(address).is_some());
-        let starts = updated.iter().any(|address| !is_old(address) && !down_since.contains_key(*address));
+        let starts = updated
+            .iter()
+            .any(|address| !is_old(address) && !down_since.contains_key(*address));
         let without_successors = slots_without_successors(input, old, new, group);
-        if !starts && without_successors.iter().all(|address| down_since.contains_key(address)) {
+        if !starts
+            && without_successors
+                .iter()
+                .all(|address| down_since.contains_key(address))
+        {
             continue;
         }
         updated.extend(&without_successors);
         let is_ready = |address: &Address| {
             let mut live = input.cloud.live_machines_at(address);
-            live.any(|machine| input.cloud.node_on(&machine.id).is_some_and(|node| node.healthy))
-                || input.cloud.service_of(address).is_some()
+            live.any(|machine| {
+                input
+                    .cloud
+                    .node_on(&machine.id)
+                    .is_some_and(|node| node.healthy)
+            }) || input.cloud.service_of(address).is_some()
         };
-        let down = down_since.iter().filter(|(_, since)| planned_ms.saturating_sub(**since) > MAX_UNNOTICED_MS);
+        let down = down_since
+            .iter()
+            .filter(|(_, since)| planned_ms.saturating_sub(**since) > MAX_UNNOTICED_MS);
         let down = down.map(|(address, _)| address).filter(of_group);
         // An outdated worker is available.
         let down = down.filter(|it| !is_ready(it));
-        let unavailable = updated.iter().copied().chain(down).collect::<BTreeSet<_>>().len();
+        let unavailable = updated
+            .iter()
+            .copied()
+            .chain(down)
+            .collect::<BTreeSet<_>>()
+            .len();
         let allowed = group.max_unavailable.of(group.count) as usize;
         if unavailable > allowed {
             return Err(format!(
@@ -175,65 +295,136 @@ fn check_budget(input: &CheckInput<'_>, old: Option<&ClusterState>, new: &Cluste
     Ok(())
 }
 
-/// Returns the slots of `group` that a wave begins to drain although it has not created their successors.
+/// Returns the slots of `group` that a wave begins to drain although it has not created their
+/// successors.
 fn slots_without_successors(
     input: &CheckInput<'_>,
     old: Option<&ClusterState>,
     new: &ClusterState,
     group: &GroupSpec,
 ) -> Vec<Address> {
-    let begins = |wave: &&Batch| wave.stage == Some(WaveStage::Drain) && stage_in(old, wave) != wave.stage;
-    let Some(wave) = new.waves().filter(begins).find(|wave| wave.group == group.name) else { return Vec::new() };
-    let has_successor =
-        |address: &Address| input.cloud.machines_at(address).any(|it| it.ownership.generation == wave.generation);
-    wave.addresses().filter(|address| !has_successor(address)).collect()
+    let begins =
+        |wave: &&Batch| wave.stage == Some(WaveStage::Drain) && stage_in(old, wave) != wave.stage;
+    let Some(wave) = new
+        .waves()
+        .filter(begins)
+        .find(|wave| wave.group == group.name)
+    else {
+        return Vec::new();
+    };
+    let has_successor = |address: &Address| {
+        input
+            .cloud
+            .machines_at(address)
+            .any(|it| it.ownership.generation == wave.generation)
+    };
+    wave.addresses()
+        .filter(|address| !has_successor(address))
+        .collect()
 }
 
-/// Checks that the ready workers of a removed group stay while a slot of another one has no node yet.
-fn check_successors(input: &CheckInput<'_>, old: Option<&ClusterState>, new: &ClusterState) -> Result<(), String> {
-    let Some(spec) = input.history.specs.get(&new.revision) else { return Ok(()) };
+/// Checks that the ready workers of a removed group stay while a slot of another one has no node
+/// yet.
+fn check_successors(
+    input: &CheckInput<'_>,
+    old: Option<&ClusterState>,
+    new: &ClusterState,
+) -> Result<(), String> {
+    let Some(spec) = input.history.specs.get(&new.revision) else {
+        return Ok(());
+    };
     let starts = |address: &Address| old.is_some_and(|old| !old.operations.contains_key(address));
-    let mut removed = new.operations.keys().filter(|it| spec.group_of(it).is_none() && starts(it)).peekable();
+    let mut removed = new
+        .operations
+        .keys()
+        .filter(|it| spec.group_of(it).is_none() && starts(it))
+        .peekable();
     if removed.peek().is_none() {
         return Ok(());
     }
-    let write = new.holder.as_ref().and_then(|holder| input.history.write(&holder.member, new.epoch));
-    let Some(swarm) = write.and_then(|write| write.view.swarm.as_ref()) else { return Ok(()) };
+    let write = new
+        .holder
+        .as_ref()
+        .and_then(|holder| input.history.write(&holder.member, new.epoch));
+    let Some(swarm) = write.and_then(|write| write.view.swarm.as_ref()) else {
+        return Ok(());
+    };
     // The slots of a group that shrinks wait for its removals.
     let shrinks = |group: &GroupSpec| {
-        let mut listed = write.iter().flat_map(|write| &write.view.inventory).flat_map(|it| &it.machines);
-        listed.any(|it| it.ownership.address.group() == group.name && spec.content_of(&it.ownership.address).is_none())
+        let mut listed = write
+            .iter()
+            .flat_map(|write| &write.view.inventory)
+            .flat_map(|it| &it.machines);
+        listed.any(|it| {
+            it.ownership.address.group() == group.name
+                && spec.content_of(&it.ownership.address).is_none()
+        })
     };
-    let counted = spec.groups.values().filter(|group| group.role == Role::Worker && group.members.is_empty());
-    let mut slots = counted.filter(|group| !shrinks(group)).flat_map(GroupSpec::addresses);
-    let Some(successor) = slots.find(|slot| swarm.nodes_of(slot).next().is_none()) else { return Ok(()) };
+    let counted = spec
+        .groups
+        .values()
+        .filter(|group| group.role == Role::Worker && group.members.is_empty());
+    let mut slots = counted
+        .filter(|group| !shrinks(group))
+        .flat_map(GroupSpec::addresses);
+    let Some(successor) = slots.find(|slot| swarm.nodes_of(slot).next().is_none()) else {
+        return Ok(());
+    };
     let pinned_ips = spec.pinned_ips();
     let serves = |address: &&Address| {
-        let is_needed = |node: &Node| node.manager.is_some() || node.ip.is_some_and(|ip| pinned_ips.contains(&ip));
+        let is_needed = |node: &Node| {
+            node.manager.is_some() || node.ip.is_some_and(|ip| pinned_ips.contains(&ip))
+        };
         let mut live = input.cloud.live_machines_at(address);
-        live.any(|machine| input.cloud.node_on(&machine.id).is_some_and(|node| node.healthy && !node.impersonates))
-            && swarm.nodes_of(address).any(|node| node.state == NodeState::Ready)
+        live.any(|machine| {
+            input
+                .cloud
+                .node_on(&machine.id)
+                .is_some_and(|node| node.healthy && !node.impersonates)
+        }) && swarm
+            .nodes_of(address)
+            .any(|node| node.state == NodeState::Ready)
             && !swarm.nodes_of(address).any(is_needed)
     };
     match removed.find(serves) {
-        Some(address) => Err(format!("{address} is removed before {successor} has a node")),
+        Some(address) => Err(format!(
+            "{address} is removed before {successor} has a node"
+        )),
         None => Ok(()),
     }
 }
 
 pub(super) fn i16(input: &CheckInput<'_>) -> Result<(), String> {
-    let Event::Sending(sent) = input.event else { return Ok(()) };
-    let Action::CreateMachine(request) = &sent.call.action else { return Ok(()) };
-    let creations = input.history.creations.get(&request.address).into_iter().flatten();
-    let failed = creations.filter(|creation| creation.failed && creation.generation != request.generation).count();
-    if sent.call.authority != Authority::Operator && failed >= input.history.policy.max_failures as usize {
-        return Err(format!("{} is created again after {failed} failures in a row", request.address));
+    let Event::Sending(sent) = input.event else {
+        return Ok(());
+    };
+    let Action::CreateMachine(request) = &sent.call.action else {
+        return Ok(());
+    };
+    let creations = input
+        .history
+        .creations
+        .get(&request.address)
+        .into_iter()
+        .flatten();
+    let failed = creations
+        .filter(|creation| creation.failed && creation.generation != request.generation)
+        .count();
+    if sent.call.authority != Authority::Operator
+        && failed >= input.history.policy.max_failures as usize
+    {
+        return Err(format!(
+            "{} is created again after {failed} failures in a row",
+            request.address
+        ));
     }
     Ok(())
 }
 
 pub(super) fn i21(input: &CheckInput<'_>) -> Result<(), String> {
-    let Event::Executed { sent, .. } = input.event else { return Ok(()) };
+    let Event::Executed { sent, .. } = input.event else {
+        return Ok(());
+    };
     match input.history.repeats.get(&sent.call.address) {
         Some(repeat) if repeat.count > MAX_REPEATS => Err(format!(
             "\"{}\" succeeded for {} {} times without an effect",

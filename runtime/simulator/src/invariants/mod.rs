@@ -1,4 +1,5 @@
-//! Invariants of the design. They compare the state of the simulated cloud with the requests and observations of each actor.
+//! Invariants of the design. They compare the state of the simulated cloud with the requests and
+//! observations of each actor.
 
 mod discard;
 mod lease;
@@ -53,13 +54,20 @@ pub struct InvariantViolation {
 
 impl fmt::Display for InvariantViolation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} (never: {}): {}", self.invariant, self.never, self.what)
+        write!(
+            f,
+            "{} (never: {}): {}",
+            self.invariant, self.never, self.what
+        )
     }
 }
 
 impl fmt::Debug for Invariant {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Invariant").field("name", &self.name).field("never", &self.never).finish_non_exhaustive()
+        f.debug_struct("Invariant")
+            .field("name", &self.name)
+            .field("never", &self.never)
+            .finish_non_exhaustive()
     }
 }
 
@@ -107,7 +115,9 @@ pub(crate) const I21_END: &str = "a cluster that does not converge after the las
 
 /// Returns all invariants that are broken now.
 pub(crate) fn check(input: &CheckInput<'_>) -> Vec<InvariantViolation> {
-    let broken = INVARIANTS.iter().filter_map(|invariant| Some((invariant, (invariant.check)(input).err()?)));
+    let broken = INVARIANTS
+        .iter()
+        .filter_map(|invariant| Some((invariant, (invariant.check)(input).err()?)));
     broken
         .map(|(invariant, what)| InvariantViolation {
             invariant: invariant.name,
@@ -140,7 +150,8 @@ fn is_unmanaged(machine: &MachineId) -> bool {
 }
 
 impl CheckInput<'_> {
-    /// Returns the cluster state that a request was planned for, or else the committed one. An operator may commit during a lease.
+    /// Returns the cluster state that a request was planned for, or else the committed one. An
+    /// operator may commit during a lease.
     fn planned_state(&self) -> Option<&ClusterState> {
         if let Event::Sending(sent) = self.event
             && let Authority::Lease(epoch) = sent.call.authority
@@ -157,21 +168,34 @@ impl CheckInput<'_> {
     }
 
     /// True if `state` orders the termination of a machine of `address`.
-    fn is_pending_termination(&self, state: &ClusterState, address: &Address, id: &MachineId) -> bool {
+    fn is_pending_termination(
+        &self,
+        state: &ClusterState,
+        address: &Address,
+        id: &MachineId,
+    ) -> bool {
         match self.cloud.machine(id) {
             Some(machine) => {
-                machine.ownership.address == *address && state.is_pending_termination(id, &machine.ownership)
+                machine.ownership.address == *address
+                    && state.is_pending_termination(id, &machine.ownership)
             }
             // The cloud has forgotten the machine and its tags.
             None => {
-                state.operations.get(address).is_some_and(|operation| operation.pending_termination.contains(id))
-                    || state.wave_of(address).is_some_and(|wave| wave.stage == Some(WaveStage::Terminate))
+                state
+                    .operations
+                    .get(address)
+                    .is_some_and(|operation| operation.pending_termination.contains(id))
+                    || state
+                        .wave_of(address)
+                        .is_some_and(|wave| wave.stage == Some(WaveStage::Terminate))
             }
         }
     }
 
     /// Returns the member of a machine.
     fn member_of(&self, machine: &MachineId) -> Option<&Address> {
-        self.cloud.machine(machine).map(|machine| &machine.ownership.address)
+        self.cloud
+            .machine(machine)
+            .map(|machine| &machine.ownership.address)
     }
 }

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use kit_model::{
-    Action, Address, Authority, ClusterState, Inventory, Machine, MachineId, MachineState, Node, NodeState, Operation,
-    OperationKind, Outcome, OwnershipTags, WaveStage,
+    Action, Address, Authority, ClusterState, Inventory, Machine, MachineId, MachineState, Node,
+    NodeState, Operation, OperationKind, Outcome, OwnershipTags, WaveStage,
 };
 use kit_sim::SimMachine;
 
@@ -20,22 +20,36 @@ const CLOCK_TOLERANCE_MS: u64 = 3_000;
 
 /// Returns a live machine of a member that gets a new one.
 fn other_live_machine<'a>(input: &'a CheckInput<'_>, sent: &SentCall) -> Option<&'a SimMachine> {
-    let Action::CreateMachine(request) = &sent.call.action else { return None };
-    let operation = input.history.state.as_deref().and_then(|state| state.operations.get(&request.address));
-    let wave = input.planned_state().and_then(|state| state.wave_of(&request.address));
-    // The former machine of a slot may still exist, because a slot has no IP address of its own. I15 limits the surge.
+    let Action::CreateMachine(request) = &sent.call.action else {
+        return None;
+    };
+    let operation = input
+        .history
+        .state
+        .as_deref()
+        .and_then(|state| state.operations.get(&request.address));
+    let wave = input
+        .planned_state()
+        .and_then(|state| state.wave_of(&request.address));
+    // The former machine of a slot may still exist, because a slot has no IP address of its own.
+    // I15 limits the surge.
     let is_leaving = |machine: &SimMachine| {
         machine.state == MachineState::ShuttingDown
-            || wave.and_then(|wave| wave.stage_of_former(&machine.ownership)) == Some(WaveStage::Surge)
-            || operation.is_some_and(|operation| operation.pending_termination.contains(&machine.id))
+            || wave.and_then(|wave| wave.stage_of_former(&machine.ownership))
+                == Some(WaveStage::Surge)
+            || operation
+                .is_some_and(|operation| operation.pending_termination.contains(&machine.id))
     };
     let mut live = input.cloud.live_machines_at(&request.address);
-    live.find(|machine| machine.ownership.token != request.token && (request.ip.is_some() || !is_leaving(machine)))
+    live.find(|machine| {
+        machine.ownership.token != request.token && (request.ip.is_some() || !is_leaving(machine))
+    })
 }
 
 /// Returns the observation that a request is based on.
 pub(super) fn view_of<'a>(input: &'a CheckInput<'_>, sent: &'a SentCall) -> &'a View {
-    if let (Actor::Controller { member, .. }, Authority::Lease(epoch)) = (&sent.by, sent.call.authority)
+    if let (Actor::Controller { member, .. }, Authority::Lease(epoch)) =
+        (&sent.by, sent.call.authority)
         && let Some(write) = input.history.write(member, epoch)
     {
         return &write.view;
@@ -44,11 +58,17 @@ pub(super) fn view_of<'a>(input: &'a CheckInput<'_>, sent: &'a SentCall) -> &'a 
 }
 
 fn state_in(inventory: Option<&Inventory>, machine: &MachineId) -> Option<MachineState> {
-    inventory?.machines.iter().find(|found| found.id == *machine).map(|found| found.state)
+    inventory?
+        .machines
+        .iter()
+        .find(|found| found.id == *machine)
+        .map(|found| found.state)
 }
 
 pub(super) fn i10(input: &CheckInput<'_>) -> Result<(), String> {
-    let Event::Sending(sent) = input.event else { return Ok(()) };
+    let Event::Sending(sent) = input.event else {
+        return Ok(());
+    };
     let view = view_of(input, sent);
     let inventory = view.inventory.as_deref();
     if let (Action::CreateMachine(request), Some(inventory)) = (&sent.call.action, inventory)
@@ -63,7 +83,9 @@ pub(super) fn i10(input: &CheckInput<'_>) -> Result<(), String> {
             && !listed.any(|machine| machine.state.is_terminal())
             && input.cloud.machines_at(address).next().is_some()
         {
-            return Err(format!("{address} is created again after an incomplete listing without a terminated machine"));
+            return Err(format!(
+                "{address} is created again after an incomplete listing without a terminated machine"
+            ));
         }
         // Without strong consistency, two complete listings must lack the machine.
         if is_unlisted
@@ -71,37 +93,64 @@ pub(super) fn i10(input: &CheckInput<'_>) -> Result<(), String> {
             && input.history.created.contains(address)
             && !view.seen_dead.contains(address)
         {
-            let since_ms = view.absent_since.get(address).copied().unwrap_or(inventory.at.boot_ms);
+            let since_ms = view
+                .absent_since
+                .get(address)
+                .copied()
+                .unwrap_or(inventory.at.boot_ms);
             let absent_ms = inventory.at.boot_ms.saturating_sub(since_ms);
             if absent_ms < input.history.policy.absence_ms {
-                return Err(format!("{address} is created again after listings lacked its machine for {absent_ms} ms"));
+                return Err(format!(
+                    "{address} is created again after listings lacked its machine for {absent_ms} ms"
+                ));
             }
         }
     }
     if let Action::CreateVolume { address, token, .. } = &sent.call.action
-        && input.cloud.volumes_at(address).any(|volume| volume.ownership.token != *token)
+        && input
+            .cloud
+            .volumes_at(address)
+            .any(|volume| volume.ownership.token != *token)
     {
-        return Err(format!("a second volume is created for {address}, because no listing showed the first one"));
+        return Err(format!(
+            "a second volume is created for {address}, because no listing showed the first one"
+        ));
     }
-    let is_incomplete = view.listing_failed || inventory.is_some_and(|inventory| !inventory.complete);
+    let is_incomplete =
+        view.listing_failed || inventory.is_some_and(|inventory| !inventory.complete);
     match other_live_machine(input, sent) {
-        Some(machine) if is_incomplete && state_in(inventory, &machine.id).is_none() => Err(format!(
-            "{} is created again after an incomplete listing without {}, which is {:?}",
-            sent.call.address, machine.id, machine.state
-        )),
+        Some(machine) if is_incomplete && state_in(inventory, &machine.id).is_none() => {
+            Err(format!(
+                "{} is created again after an incomplete listing without {}, which is {:?}",
+                sent.call.address, machine.id, machine.state
+            ))
+        }
         _ => Ok(()),
     }
 }
 
-/// Checks that no second machine is created for a member although the listing showed the first one. Part of I4.
+/// Checks that no second machine is created for a member although the listing showed the first one.
+/// Part of I4.
 pub(super) fn second_machine(input: &CheckInput<'_>) -> Result<(), String> {
-    let Event::Sending(sent) = input.event else { return Ok(()) };
-    let Some(machine) = other_live_machine(input, sent) else { return Ok(()) };
+    let Event::Sending(sent) = input.event else {
+        return Ok(());
+    };
+    let Some(machine) = other_live_machine(input, sent) else {
+        return Ok(());
+    };
     match state_in(view_of(input, sent).inventory.as_deref(), &machine.id) {
         // I22 checks unknown states.
         Some(MachineState::Unknown) => Ok(()),
-        // The new machine of a quorum recovery may not be listed yet. Its IP address prevents a second one.
-        None if !input.history.generations.values().any(|token| *token == machine.ownership.token) => Ok(()),
+        // The new machine of a quorum recovery may not be listed yet. Its IP address prevents a
+        // second one.
+        None if !input
+            .history
+            .generations
+            .values()
+            .any(|token| *token == machine.ownership.token) =>
+        {
+            Ok(())
+        }
         // The same holds for a late request of a leader, if a recovery sends this one.
         None if !matches!(sent.call.authority, Authority::Lease(_)) => Ok(()),
         _ => Err(format!(
@@ -112,52 +161,107 @@ pub(super) fn second_machine(input: &CheckInput<'_>) -> Result<(), String> {
 }
 
 pub(super) fn i17(input: &CheckInput<'_>) -> Result<(), String> {
-    let Event::Sending(sent) = input.event else { return reported(input, "I17") };
-    let Action::RemoveNode { node } = &sent.call.action else { return Ok(()) };
-    let Some(found) = input.cloud.node(node) else { return Ok(()) };
+    let Event::Sending(sent) = input.event else {
+        return reported(input, "I17");
+    };
+    let Action::RemoveNode { node } = &sent.call.action else {
+        return Ok(());
+    };
+    let Some(found) = input.cloud.node(node) else {
+        return Ok(());
+    };
     if found.votes {
-        return Err(format!("{node} of {} is removed while it still votes", found.address));
+        return Err(format!(
+            "{node} of {} is removed while it still votes",
+            found.address
+        ));
     }
     // A worker that claims the identity of a former machine harms only itself.
     if found.impersonates {
         return Ok(());
     }
-    // An operator gives up a host that does not answer by removing it from the file. If it returns, Kit stops its Docker.
+    // An operator gives up a host that does not answer by removing it from the file. If it returns,
+    // Kit stops its Docker.
     let address = &found.address;
-    let is_removed = input.planned_spec().is_some_and(|spec| spec.content_of(address).is_none());
-    let is_silent = |seen: &Inventory| seen.has_unreachable_host(address) || seen.machines_of(address).next().is_none();
-    if input.history.has_hosts && is_removed && view_of(input, sent).inventory.as_deref().is_some_and(is_silent) {
+    let is_removed = input
+        .planned_spec()
+        .is_some_and(|spec| spec.content_of(address).is_none());
+    let is_silent = |seen: &Inventory| {
+        seen.has_unreachable_host(address) || seen.machines_of(address).next().is_none()
+    };
+    if input.history.has_hosts
+        && is_removed
+        && view_of(input, sent)
+            .inventory
+            .as_deref()
+            .is_some_and(is_silent)
+    {
         return Ok(());
     }
     // Without a volume, the state of a node is only on its own machine, until that loses it.
     let has_state = |machine: &&SimMachine| {
-        found.machine.as_ref() == Some(&machine.id) || input.cloud.volumes_at(&found.address).next().is_some()
+        found.machine.as_ref() == Some(&machine.id)
+            || input.cloud.volumes_at(&found.address).next().is_some()
     };
-    let mut live = input.cloud.live_machines_at(&found.address).filter(has_state);
-    match live.find(|machine| input.cloud.node_on(&machine.id).is_none_or(|own| own.id == *node)) {
-        Some(machine) => {
-            Err(format!("{node} is removed while {}, which is {:?}, may return as it", machine.id, machine.state))
-        }
+    let mut live = input
+        .cloud
+        .live_machines_at(&found.address)
+        .filter(has_state);
+    match live.find(|machine| {
+        input
+            .cloud
+            .node_on(&machine.id)
+            .is_none_or(|own| own.id == *node)
+    }) {
+        Some(machine) => Err(format!(
+            "{node} is removed while {}, which is {:?}, may return as it",
+            machine.id, machine.state
+        )),
         None => Ok(()),
     }
 }
 
 pub(super) fn i19(input: &CheckInput<'_>) -> Result<(), String> {
-    let Event::Executed { sent, outcome: Outcome::Done, late_ms, was_ready } = input.event else { return Ok(()) };
+    let Event::Executed {
+        sent,
+        outcome: Outcome::Done,
+        late_ms,
+        was_ready,
+    } = input.event
+    else {
+        return Ok(());
+    };
     if late_ms < LATE_MS {
         return Ok(());
     }
     let address = &sent.call.address;
-    let operation = input.history.state.as_deref().and_then(|state| state.operations.get(address));
+    let operation = input
+        .history
+        .state
+        .as_deref()
+        .and_then(|state| state.operations.get(address));
     let harm = match &sent.call.action {
         Action::CreateMachine(request) => {
-            // The former machine of a slot may run next to the successor that its wave or operation still expects.
-            let intent = input.history.state.as_deref().and_then(|state| state.intent(address));
-            let is_expected = request.ip.is_none() && intent.is_some_and(|it| it.generation == request.generation);
+            // The former machine of a slot may run next to the successor that its wave or operation
+            // still expects.
+            let intent = input
+                .history
+                .state
+                .as_deref()
+                .and_then(|state| state.intent(address));
+            let is_expected = request.ip.is_none()
+                && intent.is_some_and(|it| it.generation == request.generation);
             let live = input.cloud.live_machines_at(address);
-            let live = live.filter(|machine| !is_expected || machine.ownership.generation >= request.generation);
-            let count = live.filter(|machine| machine.state != MachineState::ShuttingDown).count();
-            let is_new = input.cloud.live_machines_at(address).any(|machine| machine.made_ms == input.at_ms);
+            let live = live.filter(|machine| {
+                !is_expected || machine.ownership.generation >= request.generation
+            });
+            let count = live
+                .filter(|machine| machine.state != MachineState::ShuttingDown)
+                .count();
+            let is_new = input
+                .cloud
+                .live_machines_at(address)
+                .any(|machine| machine.made_ms == input.at_ms);
             (count > 1 && is_new).then(|| format!("{address} has {count} machines"))
         }
         Action::CreateVolume { .. } => {
@@ -167,36 +271,55 @@ pub(super) fn i19(input: &CheckInput<'_>) -> Result<(), String> {
         Action::TerminateMachine { machine } if was_ready => (input.history.state.as_deref())
             .is_none_or(|state| !input.is_pending_termination(state, address, machine))
             .then(|| format!("{machine} of {address} was ready, and is not pending termination")),
-        Action::RebootMachine { machine } if was_ready => {
-            operation.is_none().then(|| format!("{machine} of {address} was ready, and has no operation"))
-        }
+        Action::RebootMachine { machine } if was_ready => operation
+            .is_none()
+            .then(|| format!("{machine} of {address} was ready, and has no operation")),
         _ => None,
     };
     let verb = sent.call.action.verb();
-    harm.map_or(Ok(()), |harm| Err(format!("\"{verb}\" arrived {} s late: {harm}", late_ms / 1000)))
+    harm.map_or(Ok(()), |harm| {
+        Err(format!(
+            "\"{verb}\" arrived {} s late: {harm}",
+            late_ms / 1000
+        ))
+    })
 }
 
 pub(super) fn i22(input: &CheckInput<'_>) -> Result<(), String> {
     match input.event {
         Event::Sending(sent) => {
-            let Some(machine) = other_live_machine(input, sent) else { return Ok(()) };
+            let Some(machine) = other_live_machine(input, sent) else {
+                return Ok(());
+            };
             match state_in(view_of(input, sent).inventory.as_deref(), &machine.id) {
-                Some(MachineState::Unknown) => {
-                    Err(format!("{} is created again while the state of {} is unknown", sent.call.address, machine.id))
-                }
+                Some(MachineState::Unknown) => Err(format!(
+                    "{} is created again while the state of {} is unknown",
+                    sent.call.address, machine.id
+                )),
                 _ => Ok(()),
             }
         }
         Event::Committed { old, new } => {
-            let Some(holder) = &new.holder else { return Ok(()) };
-            let Some(write) = input.history.write(&holder.member, new.epoch) else { return Ok(()) };
+            let Some(holder) = &new.holder else {
+                return Ok(());
+            };
+            let Some(write) = input.history.write(&holder.member, new.epoch) else {
+                return Ok(());
+            };
             let leads = input.history.leader.as_ref() == Some(&holder.member);
             let mut operations = new.operations.iter();
             operations.try_for_each(|(address, operation)| {
                 let former = old.and_then(|old| old.operations.get(address));
-                let decision = Decision { address, operation, former, write, leads };
+                let decision = Decision {
+                    address,
+                    operation,
+                    former,
+                    write,
+                    leads,
+                };
                 decision.check_machine_state()?;
-                // Only a repair depends on the health, and only of members that the revision still has.
+                // Only a repair depends on the health, and only of members that the revision still
+                // has.
                 let spec = input.history.specs.get(&new.revision);
                 let is_removed = spec.is_some_and(|spec| spec.content_of(address).is_none());
                 if operation.kind != OperationKind::Repair || is_removed {
@@ -222,39 +345,57 @@ struct Decision<'a> {
 impl Decision<'_> {
     /// Machines that the write adds as pending termination.
     fn terminated(&self) -> impl Iterator<Item = &MachineId> {
-        let is_new = |id: &&MachineId| !self.former.is_some_and(|former| former.pending_termination.contains(*id));
+        let is_new = |id: &&MachineId| {
+            !self
+                .former
+                .is_some_and(|former| former.pending_termination.contains(*id))
+        };
         self.operation.pending_termination.iter().filter(is_new)
     }
 
     /// Checks that no machine with an unknown state is terminated.
     fn check_machine_state(&self) -> Result<(), String> {
         let inventory = self.write.view.inventory.as_deref();
-        let is_unknown = |machine: &&MachineId| state_in(inventory, machine) == Some(MachineState::Unknown);
+        let is_unknown =
+            |machine: &&MachineId| state_in(inventory, machine) == Some(MachineState::Unknown);
         match self.terminated().find(is_unknown) {
-            Some(machine) => Err(format!("{machine} of {} is terminated in an unknown state", self.address)),
+            Some(machine) => Err(format!(
+                "{machine} of {} is terminated in an unknown state",
+                self.address
+            )),
             None => Ok(()),
         }
     }
 
-    /// Checks that a running machine is rebooted or terminated only if its node is known to be down.
+    /// Checks that a running machine is rebooted or terminated only if its node is known to be
+    /// down.
     fn check_health(
         &self,
         input: &CheckInput<'_>,
         old: Option<&ClusterState>,
         new: &ClusterState,
     ) -> Result<(), String> {
-        let Self { address, operation, write, .. } = self;
+        let Self {
+            address,
+            operation,
+            write,
+            ..
+        } = self;
         let history = input.history;
         let inventory = write.view.inventory.as_deref();
         let is_rebooted = operation.rebooted && !self.former.is_some_and(|former| former.rebooted);
         let terminated = self.terminated().next();
-        let runs = terminated.is_some_and(|machine| state_in(inventory, machine) == Some(MachineState::Running));
+        let runs = terminated
+            .is_some_and(|machine| state_in(inventory, machine) == Some(MachineState::Running));
         if !is_rebooted && (!runs || operation.rebooted) {
             return Ok(());
         }
         // An approved or proven loss of the volume does not depend on the node.
         let is_approved = |state: &ClusterState| {
-            state.approvals.iter().any(|approval| approval.address() == *address && approval.discards_swarm_state())
+            state
+                .approvals
+                .iter()
+                .any(|approval| approval.address() == *address && approval.discards_swarm_state())
         };
         let spec = history.specs.get(&new.revision);
         let has_lost_volume = spec.is_some_and(|spec| spec.has_volume(address))
@@ -262,55 +403,104 @@ impl Decision<'_> {
         if is_approved(new) || old.is_some_and(is_approved) || has_lost_volume {
             return Ok(());
         }
-        if let Some(former) = self.former.filter(|former| former.rebooted && !operation.rebooted)
+        if let Some(former) = self
+            .former
+            .filter(|former| former.rebooted && !operation.rebooted)
             && let Some(machine) = terminated.and_then(|id| input.cloud.machine(id))
             && machine.ownership.generation < former.generation
-            && !history.rebooted.contains(&((*address).clone(), machine.ownership.generation))
+            && !history
+                .rebooted
+                .contains(&((*address).clone(), machine.ownership.generation))
         {
-            return Err(format!("{} of {address} is terminated after a reboot that was never sent", machine.id));
+            return Err(format!(
+                "{} of {address} is terminated after a reboot that was never sent",
+                machine.id
+            ));
         }
-        let what = if is_rebooted { "rebooted" } else { "terminated" };
+        let what = if is_rebooted {
+            "rebooted"
+        } else {
+            "terminated"
+        };
         let swarm = write.view.swarm.as_deref();
         let has_nodes = |address: &Address, is: fn(&Node) -> bool| {
-            let mut nodes = swarm.into_iter().flat_map(|swarm| swarm.nodes_of(address)).peekable();
+            let mut nodes = swarm
+                .into_iter()
+                .flat_map(|swarm| swarm.nodes_of(address))
+                .peekable();
             nodes.peek().is_some() && nodes.all(is)
         };
         if has_nodes(address, Node::is_unknown) {
-            return Err(format!("{address} is {what} while the state of its node is unknown"));
+            return Err(format!(
+                "{address} is {what} while the state of its node is unknown"
+            ));
         }
         let since_ms = write.started_ms.saturating_sub(history.elected_ms);
-        if self.leads && history.elected_ms > 0 && since_ms + CLOCK_TOLERANCE_MS < history.policy.after_election_ms {
-            return Err(format!("{address} is {what} {} s after an election", since_ms / 1000));
+        if self.leads
+            && history.elected_ms > 0
+            && since_ms + CLOCK_TOLERANCE_MS < history.policy.after_election_ms
+        {
+            return Err(format!(
+                "{address} is {what} {} s after an election",
+                since_ms / 1000
+            ));
         }
         let group = address.group();
-        let total = spec.and_then(|spec| spec.groups.get(group)).map_or(0, |group| u64::from(group.count));
+        let total = spec
+            .and_then(|spec| spec.groups.get(group))
+            .map_or(0, |group| u64::from(group.count));
         let machines = inventory.iter().flat_map(|inventory| &inventory.machines);
         // The node of a former machine says nothing about a new one that has not joined.
         let has_joined = |machine: &&Machine| {
-            let OwnershipTags { address, generation, .. } = &machine.ownership;
-            swarm.is_some_and(|swarm| swarm.nodes_of(address).any(|node| node.generation == Some(*generation)))
+            let OwnershipTags {
+                address,
+                generation,
+                ..
+            } = &machine.ownership;
+            swarm.is_some_and(|swarm| {
+                swarm
+                    .nodes_of(address)
+                    .any(|node| node.generation == Some(*generation))
+            })
         };
-        let running = machines.filter(|machine| machine.state == MachineState::Running).filter(has_joined);
+        let running = machines
+            .filter(|machine| machine.state == MachineState::Running)
+            .filter(has_joined);
         let running = running.map(|machine| &machine.ownership.address);
         let is_paused = |address: &Address| {
-            new.failures.get(address).is_some_and(|failures| failures.count >= history.policy.max_failures)
+            new.failures
+                .get(address)
+                .is_some_and(|failures| failures.count >= history.policy.max_failures)
         };
         let is_updated = |address: &Address| {
-            old.and_then(|old| old.intent(address)).is_some_and(|it| it.kind == OperationKind::Update)
+            old.and_then(|old| old.intent(address))
+                .is_some_and(|it| it.kind == OperationKind::Update)
         };
         // A failed update is rolled back, regardless of the other members.
         if is_updated(address) {
             return Ok(());
         }
-        let is_wanted = |address: &Address| spec.is_some_and(|spec| spec.content_of(address).is_some());
+        let is_wanted =
+            |address: &Address| spec.is_some_and(|spec| spec.content_of(address).is_some());
         let running = running.filter(|address| is_wanted(address) && !is_updated(address));
         let is_down = |address: &&Address| {
-            address.group() == group && has_nodes(address, |node| node.state == NodeState::Down) && !is_paused(address)
+            address.group() == group
+                && has_nodes(address, |node| node.state == NodeState::Down)
+                && !is_paused(address)
         };
         let down = running.filter(is_down).collect::<BTreeSet<_>>().len() as u64;
-        let is_ordered = old.iter().flat_map(|old| &old.approvals).any(|order| order.asks_for_repair_of(address));
-        if !is_ordered && total > 1 && down > 1 && down * 100 > total * u64::from(history.policy.mass_failure_percent) {
-            return Err(format!("{address} is {what} while {down} of {total} members of its group are down"));
+        let is_ordered = old
+            .iter()
+            .flat_map(|old| &old.approvals)
+            .any(|order| order.asks_for_repair_of(address));
+        if !is_ordered
+            && total > 1
+            && down > 1
+            && down * 100 > total * u64::from(history.policy.mass_failure_percent)
+        {
+            return Err(format!(
+                "{address} is {what} while {down} of {total} members of its group are down"
+            ));
         }
         Ok(())
     }

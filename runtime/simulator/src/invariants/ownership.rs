@@ -6,9 +6,17 @@ use super::{CheckInput, is_unmanaged, observations};
 use crate::history::Event;
 
 pub(super) fn i3(input: &CheckInput<'_>) -> Result<(), String> {
-    let Event::Sending(sent) = input.event else { return reported(input, "I3") };
-    let Action::ForceDetach { volume, machine } = &sent.call.action else { return Ok(()) };
-    match input.cloud.machine(machine).filter(|holder| !holder.state.is_terminal()) {
+    let Event::Sending(sent) = input.event else {
+        return reported(input, "I3");
+    };
+    let Action::ForceDetach { volume, machine } = &sent.call.action else {
+        return Ok(());
+    };
+    match input
+        .cloud
+        .machine(machine)
+        .filter(|holder| !holder.state.is_terminal())
+    {
         Some(holder) => Err(format!(
             "{volume} is detached by force from {machine} of {}, which is {:?}",
             holder.ownership.address, holder.state
@@ -23,7 +31,9 @@ pub(super) fn reported(input: &CheckInput<'_>, invariant: &str) -> Result<(), St
         return Ok(());
     }
     let mut violations = input.cloud.violations().iter();
-    violations.find(|violation| violation.invariant == invariant).map_or(Ok(()), |found| Err(found.what.clone()))
+    violations
+        .find(|violation| violation.invariant == invariant)
+        .map_or(Ok(()), |found| Err(found.what.clone()))
 }
 
 pub(super) fn i4(input: &CheckInput<'_>) -> Result<(), String> {
@@ -32,12 +42,22 @@ pub(super) fn i4(input: &CheckInput<'_>) -> Result<(), String> {
         Event::Executed { sent, .. } => sent,
         _ => return Ok(()),
     };
-    let Action::CreateMachine(request) = &sent.call.action else { return Ok(()) };
+    let Action::CreateMachine(request) = &sent.call.action else {
+        return Ok(());
+    };
     let is_rival = |generation| request.ip.is_some() || generation == request.generation;
-    let live = input.cloud.live_machines_at(&request.address).filter(|machine| is_rival(machine.ownership.generation));
+    let live = input
+        .cloud
+        .live_machines_at(&request.address)
+        .filter(|machine| is_rival(machine.ownership.generation));
     let live: Vec<&str> = live.map(|machine| machine.id.as_str()).collect();
     if live.len() > 1 {
-        Err(format!("{} has {} live machines: {}", request.address, live.len(), live.join(", ")))
+        Err(format!(
+            "{} has {} live machines: {}",
+            request.address,
+            live.len(),
+            live.join(", ")
+        ))
     } else {
         Ok(())
     }
@@ -46,28 +66,50 @@ pub(super) fn i4(input: &CheckInput<'_>) -> Result<(), String> {
 pub(super) fn i5(input: &CheckInput<'_>) -> Result<(), String> {
     match input.event {
         Event::Sending(sent) => match &sent.call.action {
-            Action::TerminateMachine { machine } | Action::RebootMachine { machine } if is_unmanaged(machine) => {
-                Err(format!("\"{}\" for {machine}, an unmanaged resource", sent.call.action.verb()))
+            Action::TerminateMachine { machine } | Action::RebootMachine { machine }
+                if is_unmanaged(machine) =>
+            {
+                Err(format!(
+                    "\"{}\" for {machine}, an unmanaged resource",
+                    sent.call.action.verb()
+                ))
             }
             _ => Ok(()),
         },
         Event::Executed { sent, .. } => {
-            let Action::CreateMachine(request) = &sent.call.action else { return Ok(()) };
+            let Action::CreateMachine(request) = &sent.call.action else {
+                return Ok(());
+            };
             // The sender did not know the members of a later revision.
-            let Authority::Lease(epoch) = sent.call.authority else { return Ok(()) };
-            let state = input.history.epochs.get(&epoch).map(|committed| &committed.state);
-            let Some(spec) = state.and_then(|state| input.history.specs.get(&state.revision)) else { return Ok(()) };
+            let Authority::Lease(epoch) = sent.call.authority else {
+                return Ok(());
+            };
+            let state = input
+                .history
+                .epochs
+                .get(&epoch)
+                .map(|committed| &committed.state);
+            let Some(spec) = state.and_then(|state| input.history.specs.get(&state.revision))
+            else {
+                return Ok(());
+            };
             let mut live = input.cloud.live_machines_at(&request.address);
             // A request of a later revision may have created it with the same token.
             let is_created = |machine: &&kit_sim::SimMachine| {
                 machine.ownership.token == request.token && machine.made_ms == input.at_ms
             };
-            let Some(machine) = live.find(is_created) else { return Ok(()) };
-            let owner = spec.members.values().find(|member| member.ip.is_some() && member.ip == machine.ip);
+            let Some(machine) = live.find(is_created) else {
+                return Ok(());
+            };
+            let owner = spec
+                .members
+                .values()
+                .find(|member| member.ip.is_some() && member.ip == machine.ip);
             match owner.filter(|owner| owner.address != request.address) {
-                Some(owner) => {
-                    Err(format!("{} of {} has the IP address of {}", machine.id, request.address, owner.address))
-                }
+                Some(owner) => Err(format!(
+                    "{} of {} has the IP address of {}",
+                    machine.id, request.address, owner.address
+                )),
                 None => Ok(()),
             }
         }
@@ -76,19 +118,33 @@ pub(super) fn i5(input: &CheckInput<'_>) -> Result<(), String> {
 }
 
 pub(super) fn i6(input: &CheckInput<'_>) -> Result<(), String> {
-    let Event::Sending(sent) = input.event else { return Ok(()) };
-    let Action::RetireVolume { volume } = &sent.call.action else { return Ok(()) };
-    let Some(found) = input.cloud.volume(volume) else { return Ok(()) };
+    let Event::Sending(sent) = input.event else {
+        return Ok(());
+    };
+    let Action::RetireVolume { volume } = &sent.call.action else {
+        return Ok(());
+    };
+    let Some(found) = input.cloud.volume(volume) else {
+        return Ok(());
+    };
     let owner = &found.ownership.address;
     let is_approval = |approval: &Approval| matches!(approval, Approval::ReplaceVolume(address) | Approval::Restore { address, .. } | Approval::ReturnVolume { address, .. } if address == owner);
-    if !input.history.state.iter().flat_map(|state| &state.approvals).any(is_approval) {
+    if !input
+        .history
+        .state
+        .iter()
+        .flat_map(|state| &state.approvals)
+        .any(is_approval)
+    {
         return Err(format!("{volume} of {owner} is retired without approval"));
     }
     // The approval is for a lost volume.
     let machine = input.cloud.holder_of(found);
     let node = machine.and_then(|machine| input.cloud.node_on(&machine));
     if node.is_some_and(|node| node.votes && node.healthy) {
-        return Err(format!("{volume} of {owner} is retired, but a voter runs on it"));
+        return Err(format!(
+            "{volume} of {owner} is retired, but a voter runs on it"
+        ));
     }
     Ok(())
 }
@@ -100,29 +156,48 @@ pub(super) fn i7(input: &CheckInput<'_>) -> Result<(), String> {
 pub(super) fn i18(input: &CheckInput<'_>) -> Result<(), String> {
     if let Event::Sending(sent) = input.event
         && let Action::AttachVolume { volume, machine } = &sent.call.action
-        && let Some(owner) = input.cloud.volume(volume).map(|volume| &volume.ownership.address)
+        && let Some(owner) = input
+            .cloud
+            .volume(volume)
+            .map(|volume| &volume.ownership.address)
         && let Some(holder) = input.member_of(machine).filter(|holder| *holder != owner)
     {
-        return Err(format!("{volume} of {owner} is attached to {machine} of {holder}"));
+        return Err(format!(
+            "{volume} of {owner} is attached to {machine} of {holder}"
+        ));
     }
     reported(input, "I18")
 }
 
 pub(super) fn i9(input: &CheckInput<'_>) -> Result<(), String> {
-    let Event::Sending(sent) = input.event else { return reported(input, "I9") };
+    let Event::Sending(sent) = input.event else {
+        return reported(input, "I9");
+    };
     let action = &sent.call.action;
-    let error = |id: &str| Err(format!("\"{}\" for {id}, which does not have this cluster's tags", action.verb()));
+    let error = |id: &str| {
+        Err(format!(
+            "\"{}\" for {id}, which does not have this cluster's tags",
+            action.verb()
+        ))
+    };
     if let Action::AttachVolume { volume, .. }
     | Action::ForceDetach { volume, .. }
     | Action::MarkFormed { volume }
     | Action::RetireVolume { volume }
     | Action::ReturnVolume { volume } = action
-        && input.cloud.volume(volume).is_some_and(|found| found.ownership.uid != *input.uid)
+        && input
+            .cloud
+            .volume(volume)
+            .is_some_and(|found| found.ownership.uid != *input.uid)
     {
         return error(volume.as_str());
     }
     let is_foreign = |id: &MachineId| {
-        is_unmanaged(id) || input.cloud.machine(id).is_some_and(|machine| machine.ownership.uid != *input.uid)
+        is_unmanaged(id)
+            || input
+                .cloud
+                .machine(id)
+                .is_some_and(|machine| machine.ownership.uid != *input.uid)
     };
     match action {
         Action::StartMachine { machine }

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use kit_model::{
-    Action, Address, Approval, Authority, BlockedCondition, Condition, MAX_STATE_BYTES, MachineId, Node, NodeRole,
-    Operation,
+    Action, Address, Approval, Authority, BlockedCondition, Condition, MAX_STATE_BYTES, MachineId,
+    Node, NodeRole, Operation,
 };
 use kit_sim::SimNode;
 
@@ -12,7 +12,8 @@ use super::CheckInput;
 use super::observations::view_of;
 use crate::history::{Actor, Event, SentCall};
 
-/// Time until the leader must know that a voter is down: missed heartbeats, an observation, a write, and a lease.
+/// Time until the leader must know that a voter is down: missed heartbeats, an observation, a
+/// write, and a lease.
 const MAX_UNNOTICED_MS: u64 = 60_000;
 
 /// Tolerance for clocks with different speeds over 30 s, and for one answer.
@@ -31,41 +32,70 @@ fn disrupted(input: &CheckInput<'_>, sent: &SentCall) -> Option<(Address, &'stat
     let voters = input.cloud.voters();
     let of_machine = |machine: &MachineId, what| {
         let found = input.cloud.machine(machine)?;
-        let votes = voters.iter().any(|voter| voter.machine.as_ref() == Some(machine));
+        let votes = voters
+            .iter()
+            .any(|voter| voter.machine.as_ref() == Some(machine));
         (!found.state.is_terminal() && votes).then(|| (found.ownership.address.clone(), what))
     };
     match &sent.call.action {
         Action::RebootMachine { machine } => of_machine(machine, "rebooted"),
         Action::TerminateMachine { machine } => of_machine(machine, "terminated"),
-        Action::SetRole { node, role: NodeRole::Worker, .. } => {
+        Action::SetRole {
+            node,
+            role: NodeRole::Worker,
+            ..
+        } => {
             let voter = voters.iter().find(|voter| voter.id == *node)?;
             // The demotion of a stale voter disrupts nothing.
-            let is_stale = voters.iter().any(|other| other.id != *node && other.address == voter.address);
+            let is_stale = voters
+                .iter()
+                .any(|other| other.id != *node && other.address == voter.address);
             (!is_stale).then(|| (voter.address.clone(), "demoted"))
         }
         _ => None,
     }
 }
 
-/// True if a voter joined at the address of another one so recently that the leader may not know it.
+/// True if a voter joined at the address of another one so recently that the leader may not know
+/// it.
 fn has_just_joined(input: &CheckInput<'_>, voter: &SimNode, voters: &[SimNode]) -> bool {
-    let since = |voter: &SimNode| input.history.voter_since.get(&voter.id).copied().unwrap_or(input.at_ms);
+    let since = |voter: &SimNode| {
+        input
+            .history
+            .voter_since
+            .get(&voter.id)
+            .copied()
+            .unwrap_or(input.at_ms)
+    };
     let since_ms = since(voter);
     input.at_ms.saturating_sub(since_ms) < MAX_UNNOTICED_MS
-        && voters.iter().any(|other| other.address == voter.address && since(other) < since_ms)
+        && voters
+            .iter()
+            .any(|other| other.address == voter.address && since(other) < since_ms)
 }
 
 /// True if a person promoted or demoted a node so recently that the request was planned before.
 fn has_just_changed_by_hand(input: &CheckInput<'_>) -> bool {
     let history = input.history;
-    history.voters_changed_ms.is_some_and(|at_ms| input.at_ms < at_ms + 2 * history.policy.lease_ms)
+    history
+        .voters_changed_ms
+        .is_some_and(|at_ms| input.at_ms < at_ms + 2 * history.policy.lease_ms)
 }
 
-/// True if a voter was down when the request was planned, and returned less than two leases before it is sent.
+/// True if a voter was down when the request was planned, and returned less than two leases before
+/// it is sent.
 fn has_just_returned(input: &CheckInput<'_>, address: &Address) -> bool {
-    let (history, Event::Sending(sent)) = (input.history, input.event) else { return false };
-    let mut seen = view_of(input, sent).swarm.iter().flat_map(|swarm| swarm.nodes_of(address));
-    history.voter_back_ms.get(address).is_some_and(|back_ms| input.at_ms < back_ms + 2 * history.policy.lease_ms)
+    let (history, Event::Sending(sent)) = (input.history, input.event) else {
+        return false;
+    };
+    let mut seen = view_of(input, sent)
+        .swarm
+        .iter()
+        .flat_map(|swarm| swarm.nodes_of(address));
+    history
+        .voter_back_ms
+        .get(address)
+        .is_some_and(|back_ms| input.at_ms < back_ms + 2 * history.policy.lease_ms)
         && !seen.any(Node::is_healthy_voter)
 }
 
@@ -74,18 +104,28 @@ const fn majority(entries: usize) -> usize {
 }
 
 pub(super) fn i1(input: &CheckInput<'_>) -> Result<(), String> {
-    let Some((address, what)) = disruption(input) else { return Ok(()) };
+    let Some((address, what)) = disruption(input) else {
+        return Ok(());
+    };
     let voters = input.cloud.voters();
     let answers = |voter: &&SimNode| {
         let down_since = input.history.voter_down_since.get(&voter.id);
-        voter.healthy || down_since.is_none_or(|since| input.at_ms.saturating_sub(*since) < MAX_UNNOTICED_MS)
+        voter.healthy
+            || down_since.is_none_or(|since| input.at_ms.saturating_sub(*since) < MAX_UNNOTICED_MS)
     };
     let others = voters.iter().filter(|voter| voter.address != address);
     let left: BTreeSet<&Address> = others.filter(answers).map(|voter| &voter.address).collect();
-    let known = voters.iter().filter(|voter| !has_just_joined(input, voter, &voters)).count();
+    let known = voters
+        .iter()
+        .filter(|voter| !has_just_joined(input, voter, &voters))
+        .count();
     let demoted = usize::from(what == "demoted");
     // An operator may approve the outage of the only manager, but never the loss of a quorum.
-    if voters.len() <= 1 && input.history.is_approved(&Approval::Outage(address.clone())) {
+    if voters.len() <= 1
+        && input
+            .history
+            .is_approved(&Approval::Outage(address.clone()))
+    {
         return Ok(());
     }
     let needed = majority(known.saturating_sub(demoted));
@@ -99,18 +139,33 @@ pub(super) fn i1(input: &CheckInput<'_>) -> Result<(), String> {
     // The observation that the decision is based on.
     let (member, view) = match input.event {
         Event::TransferringLeadership { member, view } => (member, view),
-        Event::Sending(SentCall { by: Actor::Controller { member, .. }, call, .. }) => {
+        Event::Sending(SentCall {
+            by: Actor::Controller { member, .. },
+            call,
+            ..
+        }) => {
             // I8 checks that the write exists.
-            let Authority::Lease(epoch) = call.authority else { return Ok(()) };
-            let Some(write) = input.history.write(member, epoch) else { return Ok(()) };
+            let Authority::Lease(epoch) = call.authority else {
+                return Ok(());
+            };
+            let Some(write) = input.history.write(member, epoch) else {
+                return Ok(());
+            };
             (member, &write.view)
         }
         _ => return Ok(()),
     };
-    let nodes = view.swarm.as_ref().map(|swarm| swarm.nodes.as_slice()).unwrap_or_default();
-    let healthy = nodes.iter().filter(|node| node.is_healthy_voter() && node.address.as_ref() != Some(&address));
-    let healthy: BTreeSet<_> =
-        healthy.map(|node| (&node.address, node.address.is_none().then_some(&node.id))).collect();
+    let nodes = view
+        .swarm
+        .as_ref()
+        .map(|swarm| swarm.nodes.as_slice())
+        .unwrap_or_default();
+    let healthy = nodes
+        .iter()
+        .filter(|node| node.is_healthy_voter() && node.address.as_ref() != Some(&address));
+    let healthy: BTreeSet<_> = healthy
+        .map(|node| (&node.address, node.address.is_none().then_some(&node.id)))
+        .collect();
     let entries = nodes.iter().filter(|node| node.manager.is_some()).count();
     if healthy.len() < majority(entries.saturating_sub(demoted)) {
         let seen = healthy.len();
@@ -122,55 +177,89 @@ pub(super) fn i1(input: &CheckInput<'_>) -> Result<(), String> {
 }
 
 pub(super) fn i2(input: &CheckInput<'_>) -> Result<(), String> {
-    let Some((address, what)) = disruption(input) else { return Ok(()) };
+    let Some((address, what)) = disruption(input) else {
+        return Ok(());
+    };
     let history = input.history;
     if history.promoted.contains(&address) && has_just_changed_by_hand(input) {
         return Ok(());
     }
-    // The disruption of a manager that is down stops nothing. It waits only for another one that is being repaired.
-    let is_down = input.cloud.voters().iter().all(|voter| voter.address != address || !voter.healthy)
+    // The disruption of a manager that is down stops nothing. It waits only for another one that is
+    // being repaired.
+    let is_down = input
+        .cloud
+        .voters()
+        .iter()
+        .all(|voter| voter.address != address || !voter.healthy)
         || has_just_returned(input, &address);
     let operations = || history.state.iter().flat_map(|state| &state.operations);
     let has_operation = |other: &Address| operations().any(|(address, _)| address == other);
-    let is_repaired = |other: &Address| has_operation(other) && input.cloud.live_machines_at(other).next().is_some();
+    let is_repaired = |other: &Address| {
+        has_operation(other) && input.cloud.live_machines_at(other).next().is_some()
+    };
     let must_wait = |other: &Address| !is_down || is_repaired(other);
     let leader = history.spec().and_then(|spec| spec.leader.as_deref());
     // A removed manager without a vote is a worker.
     let is_manager = |other: &Address| {
-        input.planned_spec().is_some_and(|spec| spec.members.contains_key(other))
-            || input.cloud.voters().iter().any(|voter| voter.address == *other)
+        input
+            .planned_spec()
+            .is_some_and(|spec| spec.members.contains_key(other))
+            || input
+                .cloud
+                .voters()
+                .iter()
+                .any(|voter| voter.address == *other)
     };
-    let is_other =
-        |other: &Address| *other != address && leader == Some(other.group()) && is_manager(other) && must_wait(other);
+    let is_other = |other: &Address| {
+        *other != address && leader == Some(other.group()) && is_manager(other) && must_wait(other)
+    };
     for (other, operation) in operations().filter(|(other, _)| is_other(other)) {
         if is_down && (what == "demoted" || operation.rebooted) {
             continue;
         }
-        // After its termination, the disruption below counts until the member is healthy and stable again.
+        // After its termination, the disruption below counts until the member is healthy and stable
+        // again.
         let is_pending = |operation: &Operation| {
             let mut live = input.cloud.live_machines_at(other);
             live.any(|machine| operation.pending_termination.contains(&machine.id))
         };
         if operation.rebooted || is_pending(operation) {
-            let done = if operation.rebooted { "rebooted" } else { "pending termination" };
+            let done = if operation.rebooted {
+                "rebooted"
+            } else {
+                "pending termination"
+            };
             return Err(format!("{address} is {what} while {other} is {done}"));
         }
     }
-    // A second repair may start while the first one has no machine. If both then fail, one of them has to continue.
-    if is_down && history.disruptions.get(&address).is_some_and(|own| own.ended_ms.is_none()) {
+    // A second repair may start while the first one has no machine. If both then fail, one of them
+    // has to continue.
+    if is_down
+        && history
+            .disruptions
+            .get(&address)
+            .is_some_and(|own| own.ended_ms.is_none())
+    {
         return Ok(());
     }
     for (other, disruption) in &history.disruptions {
-        // Docker delays a demotion while the quorum needs the vote, so the repair of a manager that is down cannot wait for it.
+        // Docker delays a demotion while the quorum needs the vote, so the repair of a manager that
+        // is down cannot wait for it.
         let still_votes = disruption.what == "demoted" && !disruption.was_down;
         if *other == address || (is_down && (what == "demoted" || still_votes)) {
             continue;
         }
         match disruption.ended_ms {
             None if must_wait(other) => {
-                return Err(format!("{address} is {what} while {other}, {} before, is not healthy", disruption.what));
+                return Err(format!(
+                    "{address} is {what} while {other}, {} before, is not healthy",
+                    disruption.what
+                ));
             }
-            Some(ended_ms) if !is_down && input.at_ms + CLOCK_TOLERANCE_MS < ended_ms + history.policy.stable_ms => {
+            Some(ended_ms)
+                if !is_down
+                    && input.at_ms + CLOCK_TOLERANCE_MS < ended_ms + history.policy.stable_ms =>
+            {
                 return Err(format!(
                     "{address} is {what} {} s after {other}, {} before, was healthy again",
                     (input.at_ms - ended_ms) / 1000,
@@ -184,15 +273,26 @@ pub(super) fn i2(input: &CheckInput<'_>) -> Result<(), String> {
 }
 
 pub(super) fn i20(input: &CheckInput<'_>) -> Result<(), String> {
-    let Event::Sending(sent) = input.event else { return Ok(()) };
-    let Actor::Controller { member, machine: own } = &sent.by else { return Ok(()) };
+    let Event::Sending(sent) = input.event else {
+        return Ok(());
+    };
+    let Actor::Controller {
+        member,
+        machine: own,
+    } = &sent.by
+    else {
+        return Ok(());
+    };
     match &sent.call.action {
         Action::TerminateMachine { machine }
         | Action::RebootMachine { machine }
         | Action::ForceDetach { machine, .. }
             if machine == own =>
         {
-            Err(format!("{member} sent \"{}\" for {machine}, its own machine", sent.call.action.verb()))
+            Err(format!(
+                "{member} sent \"{}\" for {machine}, its own machine",
+                sent.call.action.verb()
+            ))
         }
         _ => Ok(()),
     }
@@ -201,20 +301,32 @@ pub(super) fn i20(input: &CheckInput<'_>) -> Result<(), String> {
 /// True if workers may be the cause of a condition.
 pub(crate) fn may_depend_on_workers(blocked: &BlockedCondition) -> bool {
     match (&blocked.reason, &blocked.address) {
-        (Condition::AnotherDisrupted { address: other }, Some(address)) => other.group() != address.group(),
+        (Condition::AnotherDisrupted { address: other }, Some(address)) => {
+            other.group() != address.group()
+        }
         (Condition::TooManyOperations | Condition::StateFull { .. }, _) => true,
         _ => false,
     }
 }
 
 pub(super) fn i25(input: &CheckInput<'_>) -> Result<(), String> {
-    let Event::Waits(BlockedCondition { address, reason }) = input.event else { return Ok(()) };
+    let Event::Waits(BlockedCondition { address, reason }) = input.event else {
+        return Ok(());
+    };
     // Below the limit of the whole state, only the changes of workers are left out.
-    if address.is_none() && matches!(reason, Condition::StateFull { limit, .. } if *limit < MAX_STATE_BYTES) {
+    if address.is_none()
+        && matches!(reason, Condition::StateFull { limit, .. } if *limit < MAX_STATE_BYTES)
+    {
         return Ok(());
     }
-    let managers = input.history.spec().and_then(|spec| spec.manager_group()).into_iter().flat_map(|it| &it.members);
-    let mut waiting = managers.filter(|manager| address.as_ref().is_none_or(|address| address == *manager));
+    let managers = input
+        .history
+        .spec()
+        .and_then(|spec| spec.manager_group())
+        .into_iter()
+        .flat_map(|it| &it.members);
+    let mut waiting =
+        managers.filter(|manager| address.as_ref().is_none_or(|address| address == *manager));
     match waiting.find(|manager| input.cloud.live_machines_at(manager).next().is_none()) {
         Some(manager) => Err(format!("{manager} has no machine, and waits: {reason}")),
         None => Ok(()),
@@ -222,12 +334,18 @@ pub(super) fn i25(input: &CheckInput<'_>) -> Result<(), String> {
 }
 
 pub(super) fn i27(input: &CheckInput<'_>) -> Result<(), String> {
-    let Some(leader) = input.history.spec().and_then(|spec| spec.leader.as_deref()) else { return Ok(()) };
+    let Some(leader) = input.history.spec().and_then(|spec| spec.leader.as_deref()) else {
+        return Ok(());
+    };
     if !matches!(input.event, Event::Changed) {
         return Ok(());
     }
     let is_worker = |voter: &SimNode| voter.address.group() != leader;
-    match input.cloud.voters().iter().find(|voter| is_worker(voter) && !input.history.promoted.contains(&voter.address))
+    match input
+        .cloud
+        .voters()
+        .iter()
+        .find(|voter| is_worker(voter) && !input.history.promoted.contains(&voter.address))
     {
         Some(worker) => Err(format!("{} of {} votes", worker.id, worker.address)),
         None => Ok(()),

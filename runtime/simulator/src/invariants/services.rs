@@ -8,11 +8,18 @@ use crate::history::{Actor, Event, SentCall};
 
 /// A volume with data is retired only if the operator gave up this very volume.
 pub(super) fn i23(input: &CheckInput<'_>) -> Result<(), String> {
-    let Event::Sending(sent) = input.event else { return Ok(()) };
-    let Action::RetireVolume { volume } = &sent.call.action else { return Ok(()) };
+    let Event::Sending(sent) = input.event else {
+        return Ok(());
+    };
+    let Action::RetireVolume { volume } = &sent.call.action else {
+        return Ok(());
+    };
     match input.cloud.volume(volume) {
         Some(found) if found.disk.formatted && !input.history.released_volumes.contains(volume) => {
-            Err(format!("{volume} of {} is retired, but no operator ordered that", found.ownership.address))
+            Err(format!(
+                "{volume} of {} is retired, but no operator ordered that",
+                found.ownership.address
+            ))
         }
         _ => Ok(()),
     }
@@ -21,29 +28,55 @@ pub(super) fn i23(input: &CheckInput<'_>) -> Result<(), String> {
 /// A member may only be stopped if the others have a majority, as far as the leader knew.
 pub(super) fn i28(input: &CheckInput<'_>) -> Result<(), String> {
     reported(input, "I28")?;
-    let Event::Sending(SentCall { by: Actor::Controller { member, .. }, call, .. }) = input.event else {
+    let Event::Sending(SentCall {
+        by: Actor::Controller { member, .. },
+        call,
+        ..
+    }) = input.event
+    else {
         return Ok(());
     };
-    let (Action::TerminateMachine { machine } | Action::RebootMachine { machine }) = &call.action else {
+    let (Action::TerminateMachine { machine } | Action::RebootMachine { machine }) = &call.action
+    else {
         return Ok(());
     };
-    let Some(address) = input.member_of(machine) else { return Ok(()) };
-    let Some((members, others)) = input.cloud.service_of(address) else { return Ok(()) };
+    let Some(address) = input.member_of(machine) else {
+        return Ok(());
+    };
+    let Some((members, others)) = input.cloud.service_of(address) else {
+        return Ok(());
+    };
     if members == 1 || others > members / 2 {
         return Ok(());
     }
-    let Authority::Lease(epoch) = call.authority else { return Ok(()) };
-    let Some(swarm) = input.history.write(member, epoch).and_then(|write| write.view.swarm.as_ref()) else {
+    let Authority::Lease(epoch) = call.authority else {
+        return Ok(());
+    };
+    let Some(swarm) = input
+        .history
+        .write(member, epoch)
+        .and_then(|write| write.view.swarm.as_ref())
+    else {
         return Ok(());
     };
     let operations = input.history.state.as_ref().map(|state| &state.operations);
     let is_ending = |other: &Address| {
-        operations.and_then(|all| all.get(other)).is_some_and(|operation| !operation.pending_termination.is_empty())
+        operations
+            .and_then(|all| all.get(other))
+            .is_some_and(|operation| !operation.pending_termination.is_empty())
     };
-    let counts = |other: &Address| other.group() == address.group() && other != address && !is_ending(other);
-    let seen = swarm.services.iter().filter(|(other, report)| counts(other) && report.failure.is_none()).count();
+    let counts =
+        |other: &Address| other.group() == address.group() && other != address && !is_ending(other);
+    let seen = swarm
+        .services
+        .iter()
+        .filter(|(other, report)| counts(other) && report.failure.is_none())
+        .count();
     if seen > members / 2 {
         return Ok(());
     }
-    Err(format!("{} for {address} leaves {others} of {members} members of its service", call.action.verb()))
+    Err(format!(
+        "{} for {address} leaves {others} of {members} members of its service",
+        call.action.verb()
+    ))
 }

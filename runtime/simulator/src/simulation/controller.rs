@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Arc, OnceLock};
 
 use kit_model::{
-    Address, BootId, Call, ClusterState, ControllerIdentity, Effect, Event, Inventory, MachineId, Now, RevisionId,
-    ServiceReport, SwarmView, Versioned,
+    Address, BootId, Call, ClusterState, ControllerIdentity, Effect, Event, Inventory, MachineId,
+    Now, RevisionId, ServiceReport, SwarmView, Versioned,
 };
 use kit_planner::{LeaseGuard, Reconciler, Specs, identify_nodes, identify_observed, plan};
 
@@ -41,7 +41,8 @@ impl Clocks {
 
     /// Returns the virtual time when the boot clock shows `boot_ms`, but not before `at_ms`.
     pub(super) fn when(&self, boot_ms: u64, at_ms: u64) -> u64 {
-        let elapsed = i64::try_from(boot_ms.saturating_sub(BOOT_START_MS)).unwrap_or(i64::MAX / 2_000_000);
+        let elapsed =
+            i64::try_from(boot_ms.saturating_sub(BOOT_START_MS)).unwrap_or(i64::MAX / 2_000_000);
         let virtual_ms = i128::from(elapsed) * 1_000_000 / i128::from(1_000_000 + self.drift_ppm);
         let mut when = self.booted_ms + u64::try_from(virtual_ms).unwrap_or(u64::MAX / 4);
         // An earlier wake-up because of rounding would repeat forever.
@@ -80,7 +81,8 @@ pub(super) struct Controller {
     pub(super) pending_faults: Vec<PendingFault>,
 }
 
-/// Nodes of one observation. They are identified only on demand, because most observations lead to no request.
+/// Nodes of one observation. They are identified only on demand, because most observations lead to
+/// no request.
 #[derive(Debug, Clone)]
 pub(super) struct ListedNodes {
     pub(super) inventory: Arc<Inventory>,
@@ -123,17 +125,35 @@ impl Running {
 
     /// Returns the last observation, for the invariants.
     pub(super) fn view(&self) -> View {
-        let swarm = self.nodes.as_ref().map(|ListedNodes { inventory, swarm, services, identified }| {
-            let identify = || Arc::new(SwarmView { services: services.clone(), ..identify_nodes(swarm, inventory) });
-            Arc::clone(identified.get_or_init(identify))
-        });
-        View { swarm, ..self.listings.clone() }
+        let swarm = self.nodes.as_ref().map(
+            |ListedNodes {
+                 inventory,
+                 swarm,
+                 services,
+                 identified,
+             }| {
+                let identify = || {
+                    Arc::new(SwarmView {
+                        services: services.clone(),
+                        ..identify_nodes(swarm, inventory)
+                    })
+                };
+                Arc::clone(identified.get_or_init(identify))
+            },
+        );
+        View {
+            swarm,
+            ..self.listings.clone()
+        }
     }
 }
 
 impl Controller {
     /// Removes and returns the first matching pending fault.
-    pub(super) fn take_fault(&mut self, matches: impl Fn(&PendingFault) -> bool) -> Option<PendingFault> {
+    pub(super) fn take_fault(
+        &mut self,
+        matches: impl Fn(&PendingFault) -> bool,
+    ) -> Option<PendingFault> {
         let index = self.pending_faults.iter().position(matches)?;
         Some(self.pending_faults.remove(index))
     }
@@ -146,7 +166,8 @@ pub(super) struct StateVolume {
     pub(super) state: Option<Versioned<ClusterState>>,
 }
 
-/// Handles an event again and calls `plan` for the same observation. Returns the difference, if any (I14).
+/// Handles an event again and calls `plan` for the same observation. Returns the difference, if any
+/// (I14).
 pub(super) fn check_determinism(
     mut former: Reconciler,
     event: Event,
@@ -157,27 +178,62 @@ pub(super) fn check_determinism(
 ) -> Option<String> {
     let again = former.handle(event.clone(), now);
     if format!("{again:?}") != format!("{effects:?}") {
-        return Some("the same controller decided differently after the same observation".to_owned());
+        return Some(
+            "the same controller decided differently after the same observation".to_owned(),
+        );
     }
-    let Event::Observed(_, seen) = event else { return None };
-    let commits = effects.iter().any(|effect| matches!(effect, Effect::CommitState { .. }));
-    let (true, Some(Ok(inventory)), Some(Ok(swarm)), Ok(Some(state)), Some(reconcile_state)) =
-        (commits, &seen.inventory, &seen.swarm, &seen.cluster_state, decided.reconcile_state())
-    else {
+    let Event::Observed(_, seen) = event else {
+        return None;
+    };
+    let commits = effects
+        .iter()
+        .any(|effect| matches!(effect, Effect::CommitState { .. }));
+    let (true, Some(Ok(inventory)), Some(Ok(swarm)), Ok(Some(state)), Some(reconcile_state)) = (
+        commits,
+        &seen.inventory,
+        &seen.swarm,
+        &seen.cluster_state,
+        decided.reconcile_state(),
+    ) else {
         return None;
     };
     let status = decided.plan_status();
     let specs: Specs = history.specs.values().cloned().collect();
     let uid = Some(state.value.uid.clone());
-    let me = ControllerIdentity { member: status.member.clone(), boot_id: "".into(), uid };
+    let me = ControllerIdentity {
+        member: status.member.clone(),
+        boot_id: "".into(),
+        uid,
+    };
     let swarm = identify_observed(&seen, swarm, inventory, &me.member);
-    let state =
-        ClusterState { epoch: state.value.epoch.max(decided.tried_epoch()), ..ClusterState::clone(&state.value) };
-    let planned = plan(&specs, inventory, &swarm, &state, reconcile_state, &history.policy, &me, now);
-    let steps =
-        planned.steps.iter().map(|step| (step.address.clone(), step.action.verb().to_owned(), step.why.clone()));
+    let state = ClusterState {
+        epoch: state.value.epoch.max(decided.tried_epoch()),
+        ..ClusterState::clone(&state.value)
+    };
+    let planned = plan(
+        &specs,
+        inventory,
+        &swarm,
+        &state,
+        reconcile_state,
+        &history.policy,
+        &me,
+        now,
+    );
+    let steps = planned.steps.iter().map(|step| {
+        (
+            step.address.clone(),
+            step.action.verb().to_owned(),
+            step.why.clone(),
+        )
+    });
     let steps: Vec<_> = steps.collect();
-    (steps != status.steps).then(|| format!("plan returned {steps:?}, but the controller sent {:?}", status.steps))
+    (steps != status.steps).then(|| {
+        format!(
+            "plan returned {steps:?}, but the controller sent {:?}",
+            status.steps
+        )
+    })
 }
 
 #[cfg(test)]
@@ -187,7 +243,11 @@ mod tests {
     #[test]
     fn wake_up_is_never_early() {
         for drift_ppm in [-20_000, -1, 0, 1, 20_000] {
-            let clocks = Clocks { booted_ms: 123_456, drift_ppm, wall_skew_ms: 0 };
+            let clocks = Clocks {
+                booted_ms: 123_456,
+                drift_ppm,
+                wall_skew_ms: 0,
+            };
             for at_ms in [123_456, 200_000, 5_000_000, 80_000_000] {
                 let now = clocks.now(at_ms);
                 let when = clocks.when(now.boot_ms + 1_500, at_ms);

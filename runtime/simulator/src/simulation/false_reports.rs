@@ -10,11 +10,15 @@ const SAME_REPORT_MS: u64 = 15_000;
 impl Simulation {
     /// Replaces the reports of the members that lie.
     pub(super) fn falsify_reports(&self, seen: &mut Observation) {
-        let Ok(Some(state)) = &seen.cluster_state else { return };
+        let Ok(Some(state)) = &seen.cluster_state else {
+            return;
+        };
         let turn = usize::try_from(self.at_ms / SAME_REPORT_MS).unwrap_or(0);
         for liar in &self.liars {
             let mut reports = seen.boot_reports.iter_mut();
-            if let Some((_, BootReport::Service(report))) = reports.find(|(address, _)| address == liar) {
+            if let Some((_, BootReport::Service(report))) =
+                reports.find(|(address, _)| address == liar)
+            {
                 report.removed = false_removal(&state.value, liar, turn).or(report.removed.take());
             } else if let Some(report) = self.false_boot_report(liar, turn) {
                 seen.boot_reports.retain(|(address, _)| address != liar);
@@ -26,7 +30,9 @@ impl Simulation {
     /// Returns a report of trouble, if the node of `liar` has none.
     fn false_boot_report(&self, liar: &Address, turn: usize) -> Option<BootReport> {
         let machine = self.cloud.live_machines_at(liar).last()?;
-        self.cloud.node_of_machine(machine).filter(|node| node.healthy)?;
+        self.cloud
+            .node_of_machine(machine)
+            .filter(|node| node.healthy)?;
         Some(match turn % 4 {
             0 => BootReport::NewNode(NewNodeReason::NoState),
             1 => BootReport::Refused("the disk is blank".to_owned()),
@@ -37,7 +43,11 @@ impl Simulation {
 }
 
 /// Returns another member of the service of `liar`, which `liar` has no order to remove.
-fn false_removal(state: &ClusterState, liar: &Address, turn: usize) -> Option<(Address, Generation)> {
+fn false_removal(
+    state: &ClusterState,
+    liar: &Address,
+    turn: usize,
+) -> Option<(Address, Generation)> {
     let members = state.services.get(liar.group())?;
     let own_ip = members.get(liar.within_group()?)?.ip;
     let (id, victim) = members.iter().nth(turn % members.len())?;

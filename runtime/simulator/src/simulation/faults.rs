@@ -31,9 +31,13 @@ impl Simulation {
     }
 
     pub(super) fn start_fault(&mut self, index: usize) {
-        let Some(fault) = self.faults.get(index).cloned() else { return };
+        let Some(fault) = self.faults.get(index).cloned() else {
+            return;
+        };
         if !self.cluster.can_have(fault.kind) {
-            return self.log(TimelineActor::Fault, "missed", None, || format!("{fault}: it cannot happen on hosts"));
+            return self.log(TimelineActor::Fault, "missed", None, || {
+                format!("{fault}: it cannot happen on hosts")
+            });
         }
         if fault.kind.blinds_controllers() {
             self.watch.note_disturbance(self.at_ms + fault.for_ms);
@@ -44,13 +48,16 @@ impl Simulation {
             Some(Target::Address(address)) => Some(address.clone()),
             Some(Target::Leader) => leader.clone(),
             Some(Target::Follower) => {
-                let is_follower =
-                    |member: &&Address| Some(*member) != leader.as_ref() && self.controllers.contains_key(*member);
+                let is_follower = |member: &&Address| {
+                    Some(*member) != leader.as_ref() && self.controllers.contains_key(*member)
+                };
                 self.cluster.managers().iter().find(is_follower).cloned()
             }
         };
         let Some(target) = target else {
-            return self.log(TimelineActor::Fault, "missed", None, || format!("{fault}: no such member runs"));
+            return self.log(TimelineActor::Fault, "missed", None, || {
+                format!("{fault}: no such member runs")
+            });
         };
         let before = self.identity(&target);
         self.tracker.note_fault(index, &target, self.at_ms, before);
@@ -61,10 +68,19 @@ impl Simulation {
                 format!("{target} keeps its state, because too few others have theirs")
             });
         }
-        self.log(TimelineActor::Fault, fault.kind.info().name, Some(&target), || {
-            let leads = if leader.as_ref() == Some(&target) { " (the leader)" } else { "" };
-            format!("{target}{leads}: {}", fault.kind.info().about)
-        });
+        self.log(
+            TimelineActor::Fault,
+            fault.kind.info().name,
+            Some(&target),
+            || {
+                let leads = if leader.as_ref() == Some(&target) {
+                    " (the leader)"
+                } else {
+                    ""
+                };
+                format!("{target}{leads}: {}", fault.kind.info().about)
+            },
+        );
     }
 
     /// Starts a fault of the whole cluster or cloud, or a change by the operator.
@@ -75,12 +91,23 @@ impl Simulation {
             FaultKind::Lag => self.inject(&CloudFault::Lag(fault.for_ms)),
             FaultKind::PartialListing => self.has_partial_listings = true,
             FaultKind::Update => self.operator.change(|edition| edition.image += 1),
-            FaultKind::Scale if self.cluster.can_scale() => self.operator.change(|edition| edition.scale += 1),
+            FaultKind::Scale if self.cluster.can_scale() => {
+                self.operator.change(|edition| edition.scale += 1)
+            }
             FaultKind::Pin => {
-                let mut slots = self.cluster.others().into_iter().filter(|address| address.slot().is_some());
-                let ip = slots.find_map(|slot| self.cloud.live_machines_at(&slot).find_map(|machine| machine.ip));
+                let mut slots = self
+                    .cluster
+                    .others()
+                    .into_iter()
+                    .filter(|address| address.slot().is_some());
+                let ip = slots.find_map(|slot| {
+                    self.cloud
+                        .live_machines_at(&slot)
+                        .find_map(|machine| machine.ip)
+                });
                 if let Some(ip) = ip {
-                    self.operator.change(|edition| _ = edition.pinned.get_or_insert(ip));
+                    self.operator
+                        .change(|edition| _ = edition.pinned.get_or_insert(ip));
                 }
             }
             FaultKind::FailWorkers => {
@@ -90,7 +117,9 @@ impl Simulation {
                 }
             }
             FaultKind::SlowStart => self.change_boot_time(fault.for_ms.cast_signed()),
-            FaultKind::Rename if self.cluster.can_scale() => self.operator.change(|edition| edition.is_renamed ^= true),
+            FaultKind::Rename if self.cluster.can_scale() => {
+                self.operator.change(|edition| edition.is_renamed ^= true)
+            }
             FaultKind::Resize => self.operator.change(|edition| edition.resize += 1),
             FaultKind::Rollback => self.operator.changes.push_back(Change::Rollback),
             FaultKind::Pause => self.operator.changes.push_back(Change::Pause),
@@ -101,7 +130,9 @@ impl Simulation {
         if !self.operator.changes.is_empty() {
             self.check_as_operator(0);
         }
-        self.log(TimelineActor::Fault, fault.kind.info().name, None, || fault.kind.info().about.to_owned());
+        self.log(TimelineActor::Fault, fault.kind.info().name, None, || {
+            fault.kind.info().about.to_owned()
+        });
     }
 
     fn start_member_fault(&mut self, fault: &Fault, target: &Address) {
@@ -114,7 +145,9 @@ impl Simulation {
             FaultKind::Stop => return self.inject(&CloudFault::Stop(member)),
             FaultKind::Cut => return self.inject(&CloudFault::Cut(member)),
             FaultKind::Isolate => return self.inject(&CloudFault::Isolate(member)),
-            FaultKind::UnknownState => return self.inject(&CloudFault::UnknownState(member, for_ms)),
+            FaultKind::UnknownState => {
+                return self.inject(&CloudFault::UnknownState(member, for_ms));
+            }
             FaultKind::Expire => return self.inject(&CloudFault::ExpireCertificate(member)),
             FaultKind::StaleVoter => return self.inject(&CloudFault::RejoinWiped(member)),
             FaultKind::Impersonate => return self.inject(&CloudFault::Impersonate(member)),
@@ -123,7 +156,9 @@ impl Simulation {
             FaultKind::Demote => return self.change_by_hand(target, NodeChange::Demote),
             FaultKind::Leave => return self.change_by_hand(target, NodeChange::Leave),
             FaultKind::RemoveNode => return self.change_by_hand(target, NodeChange::Remove),
-            FaultKind::RewriteDaemonJson => return self.change_by_hand(target, NodeChange::RemoveEngineLabels),
+            FaultKind::RewriteDaemonJson => {
+                return self.change_by_hand(target, NodeChange::RemoveEngineLabels);
+            }
             FaultKind::FreezeMachine => {
                 self.inject(&CloudFault::Freeze(member));
                 return self.freeze(target, for_ms, "");
@@ -174,11 +209,17 @@ impl Simulation {
 
     /// Changes the node of a member as a person would, and records a change of the voters.
     pub(super) fn change_by_hand(&mut self, member: &Address, change: NodeChange) {
-        let votes = self.cloud.voters().iter().any(|voter| voter.address == *member);
+        let votes = self
+            .cloud
+            .voters()
+            .iter()
+            .any(|voter| voter.address == *member);
         if change == NodeChange::Promote {
             self.history.promoted.insert(member.clone());
         }
-        if change == NodeChange::Promote || (votes && matches!(change, NodeChange::Demote | NodeChange::Remove)) {
+        if change == NodeChange::Promote
+            || (votes && matches!(change, NodeChange::Demote | NodeChange::Remove))
+        {
             self.history.voters_changed_ms = Some(self.at_ms);
         }
         self.inject(&CloudFault::ByHand(member.clone(), change));
@@ -191,40 +232,73 @@ impl Simulation {
     }
 
     fn order(&mut self, member: Address, snapshot: Option<SnapshotId>) {
-        self.operator.changes.push_back(Change::Order(member, snapshot));
+        self.operator
+            .changes
+            .push_back(Change::Order(member, snapshot));
         self.check_as_operator(0);
     }
 
     fn take_snapshot(&mut self, member: &Address) -> Option<SnapshotId> {
         let volume = self.cloud.volumes_at(member).next()?.id.clone();
-        let action = Action::TakeSnapshot { volume, since_wall_ms: 0, keep: 1 };
+        let action = Action::TakeSnapshot {
+            volume,
+            since_wall_ms: 0,
+            keep: 1,
+        };
         let (id, authority, address) = (CallId(0), Authority::Operator, member.clone());
-        let call = Call { id, address, authority, not_after_boot_ms: u64::MAX, action };
-        self.cloud.execute(&Sender::Operator, &self.uid, &call, self.at_ms);
-        let now = Now { boot_ms: self.at_ms, wall_ms: self.at_ms };
-        self.cloud.snapshots(&self.uid, member, now).first().map(|snapshot| snapshot.id.clone())
+        let call = Call {
+            id,
+            address,
+            authority,
+            not_after_boot_ms: u64::MAX,
+            action,
+        };
+        self.cloud
+            .execute(&Sender::Operator, &self.uid, &call, self.at_ms);
+        let now = Now {
+            boot_ms: self.at_ms,
+            wall_ms: self.at_ms,
+        };
+        self.cloud
+            .snapshots(&self.uid, member, now)
+            .first()
+            .map(|snapshot| snapshot.id.clone())
     }
 
-    /// Injects a fault into the cloud. Nothing happens if its target is missing or in the wrong state.
+    /// Injects a fault into the cloud. Nothing happens if its target is missing or in the wrong
+    /// state.
     fn inject(&mut self, fault: &CloudFault) {
         if let Err(error) = self.cloud.inject(fault, self.at_ms) {
-            self.timeline.add(self.at_ms, TimelineActor::Fault, "spared", Level::Debug, None, || error.to_string());
+            self.timeline.add(
+                self.at_ms,
+                TimelineActor::Fault,
+                "spared",
+                Level::Debug,
+                None,
+                || error.to_string(),
+            );
         }
         self.watch.note_disturbance(self.at_ms);
         self.touch();
     }
 
-    /// True if a majority of the managers keeps its Swarm state during this fault. Kit cannot repair more losses, and schedules avoid
-    /// them, but they do not know stale voters.
+    /// True if a majority of the managers keeps its Swarm state during this fault. Kit cannot
+    /// repair more losses, and schedules avoid them, but they do not know stale voters.
     fn keeps_majority(&self, kind: FaultKind, target: &Address) -> bool {
         let is_complete = || {
             let voters = self.cloud.voters();
-            voters.len() == self.cluster.managers().len() && voters.len() >= 3 && voters.iter().all(|it| it.healthy)
+            voters.len() == self.cluster.managers().len()
+                && voters.len() >= 3
+                && voters.iter().all(|it| it.healthy)
         };
         if kind == FaultKind::Promote {
             // A promoted worker may lose its state with its machine.
-            let loses = |fault: &Fault| self.lost_manager(fault).is_some() || fault.kind == FaultKind::RotateCa;
-            return is_complete() && self.history.promoted.is_empty() && !self.faults.iter().any(loses);
+            let loses = |fault: &Fault| {
+                self.lost_manager(fault).is_some() || fault.kind == FaultKind::RotateCa
+            };
+            return is_complete()
+                && self.history.promoted.is_empty()
+                && !self.faults.iter().any(loses);
         }
         if !kind.loses_state() || !self.cluster.managers().contains(target) {
             return true;
@@ -233,7 +307,11 @@ impl Simulation {
         if matches!(kind, FaultKind::Demote | FaultKind::RemoveNode) && !is_complete() {
             return false;
         }
-        if self.faults.iter().any(|fault| fault.kind == FaultKind::Resize) {
+        if self
+            .faults
+            .iter()
+            .any(|fault| fault.kind == FaultKind::Resize)
+        {
             return false;
         }
         let is_rejoin = kind == FaultKind::StaleVoter;
@@ -243,22 +321,42 @@ impl Simulation {
         if stale == 0 {
             return true;
         }
-        let started = self.faults.iter().enumerate().filter(|(index, _)| self.tracker.target_of(*index).is_some());
-        let lost =
-            started.filter_map(|(_, fault)| self.lost_manager(fault)).filter(|address| !self.is_healthy(address));
+        let started = self
+            .faults
+            .iter()
+            .enumerate()
+            .filter(|(index, _)| self.tracker.target_of(*index).is_some());
+        let lost = started
+            .filter_map(|(_, fault)| self.lost_manager(fault))
+            .filter(|address| !self.is_healthy(address));
         let lost: BTreeSet<&Address> = lost.chain((!is_rejoin).then_some(target)).collect();
         let managers = self.cluster.managers().len();
         managers.saturating_sub(lost.len()) > (managers + stale) / 2
     }
 
-    /// True if a majority of the managers gets a new certificate. The others lose their Swarm state.
+    /// True if a majority of the managers gets a new certificate. The others lose their Swarm
+    /// state.
     fn may_rotate_ca(&self) -> bool {
         let managers = self.cluster.managers();
-        let mut lost: BTreeSet<&Address> = managers.iter().filter(|member| !self.is_healthy(member)).collect();
-        lost.extend(self.faults.iter().filter_map(|fault| self.lost_manager(fault)));
+        let mut lost: BTreeSet<&Address> = managers
+            .iter()
+            .filter(|member| !self.is_healthy(member))
+            .collect();
+        lost.extend(
+            self.faults
+                .iter()
+                .filter_map(|fault| self.lost_manager(fault)),
+        );
         // With fewer managers, a single one may be too many.
-        let resizes = self.faults.iter().any(|fault| fault.kind == FaultKind::Resize);
-        let tolerated = if resizes { 0 } else { managers.len().saturating_sub(1) / 2 };
+        let resizes = self
+            .faults
+            .iter()
+            .any(|fault| fault.kind == FaultKind::Resize);
+        let tolerated = if resizes {
+            0
+        } else {
+            managers.len().saturating_sub(1) / 2
+        };
         self.cloud.leader().is_some() && lost.len() <= tolerated
     }
 
@@ -272,7 +370,11 @@ impl Simulation {
         self.stop_docker();
         for ip in self.unmanaged_ips.clone() {
             // Fails while the member's machine uses the address.
-            if self.cloud.inject(&CloudFault::UnmanagedResource(ip), self.at_ms).is_ok() {
+            if self
+                .cloud
+                .inject(&CloudFault::UnmanagedResource(ip), self.at_ms)
+                .is_ok()
+            {
                 self.unmanaged_ips.remove(&ip);
                 self.log(TimelineActor::Fault, "unmanaged-resource", None, || {
                     format!("an unmanaged resource uses {ip}")
@@ -283,8 +385,13 @@ impl Simulation {
 
     fn stop_docker(&mut self) {
         for member in self.without_docker.clone() {
-            if self.cloud.live_machines_at(&member).any(|machine| machine.engine == Engine::Up) {
-                // The Swarm reports a worker that has registered as ready for a while, so its start did not fail.
+            if self
+                .cloud
+                .live_machines_at(&member)
+                .any(|machine| machine.engine == Engine::Up)
+            {
+                // The Swarm reports a worker that has registered as ready for a while, so its start
+                // did not fail.
                 if !self.cluster.managers().contains(&member) && self.serves(&member) {
                     self.history.creations.remove(&member);
                 }
@@ -294,7 +401,9 @@ impl Simulation {
     }
 
     pub(super) fn end_fault(&mut self, index: usize) {
-        let Some(fault) = self.faults.get(index) else { return };
+        let Some(fault) = self.faults.get(index) else {
+            return;
+        };
         let (kind, for_ms) = (fault.kind, fault.for_ms);
         // The leader may be another member now.
         let target = self.tracker.target_of(index).cloned();
@@ -312,10 +421,14 @@ impl Simulation {
             }
             (FaultKind::PartialListing, _) => self.has_partial_listings = false,
             (FaultKind::Pause, _) => {
-                self.operator.changes.push_back(Change::Resume(ResumeOptions::default()));
+                self.operator
+                    .changes
+                    .push_back(Change::Resume(ResumeOptions::default()));
                 self.check_as_operator(0);
             }
-            (FaultKind::Cut | FaultKind::Isolate, Some(target)) => self.inject(&CloudFault::Mend(target)),
+            (FaultKind::Cut | FaultKind::Isolate, Some(target)) => {
+                self.inject(&CloudFault::Mend(target))
+            }
             (FaultKind::FalseReport, Some(target)) => _ = self.liars.remove(&target),
             (FaultKind::FreezeMachine, Some(target)) => self.inject(&CloudFault::Thaw(target)),
             (FaultKind::UnmanagedResource, Some(target)) => {
@@ -331,12 +444,16 @@ impl Simulation {
             (FaultKind::Throttle | FaultKind::Lag | FaultKind::Freeze, _) => {}
             _ => return,
         }
-        self.log(TimelineActor::Fault, "over", target.as_ref(), || format!("end of {}", kind.info().name));
+        self.log(TimelineActor::Fault, "over", target.as_ref(), || {
+            format!("end of {}", kind.info().name)
+        });
     }
 
     /// Freezes a controller.
     pub(super) fn freeze(&mut self, member: &Address, for_ms: u64, when: &str) {
-        let Some(controller) = self.controllers.get_mut(member) else { return };
+        let Some(controller) = self.controllers.get_mut(member) else {
+            return;
+        };
         controller.frozen_until_ms = controller.frozen_until_ms.max(self.at_ms + for_ms);
         self.watch.note_disturbance(self.at_ms + for_ms);
         if !when.is_empty() {
@@ -350,14 +467,24 @@ impl Simulation {
     pub(super) fn crash(&mut self, member: &Address, when: &str) {
         self.processes += 1;
         let process = self.processes;
-        let Some(controller) = self.controllers.get_mut(member) else { return };
+        let Some(controller) = self.controllers.get_mut(member) else {
+            return;
+        };
         controller.process = process;
         controller.running = None;
         controller.frozen_until_ms = 0;
         if !when.is_empty() {
-            self.log(TimelineActor::Fault, "crash", Some(member), || format!("kitc is killed {when}"));
+            self.log(TimelineActor::Fault, "crash", Some(member), || {
+                format!("kitc is killed {when}")
+            });
         }
         let start_ms = self.at_ms + self.random.latency(RESTART_MS);
-        self.schedule(start_ms, Task::StartController { member: member.clone(), process });
+        self.schedule(
+            start_ms,
+            Task::StartController {
+                member: member.clone(),
+                process,
+            },
+        );
     }
 }

@@ -6,15 +6,16 @@
 //! | the host is off | its machine is stopped, and only a power command or a person can start it |
 //! | the host is off, frozen or cut off, or its SSH server is down | it is listed in an unknown state, and refuses requests |
 //!
-//! A person helps only when the status asks for that, or has named the host for half an hour. So a status that promises too much leads to a cluster that does not converge (I21).
+//! A person helps only when the status asks for that, or has named the host for half an hour. So a
+//! status that promises too much leads to a cluster that does not converge (I21).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use kit_model::{
-    Action, Address, Attachment, Authority, Call, CallError, CallId, ContentHash, ErrorClass, Generation, HostProblem,
-    Inventory, Machine, MachineId, MachineState, MemberSpec, Now, Outcome, OwnershipTags, Token, Volume, VolumeId,
-    VolumeState,
+    Action, Address, Attachment, Authority, Call, CallError, CallId, ContentHash, ErrorClass,
+    Generation, HostProblem, Inventory, Machine, MachineId, MachineState, MemberSpec, Now, Outcome,
+    OwnershipTags, Token, Volume, VolumeId, VolumeState,
 };
 use kit_sim::{CloudFault, Sender, SimSettings, SimVolumeState};
 
@@ -25,7 +26,8 @@ use crate::run::TimelineActor;
 /// Time in milliseconds from the first request of the status until a person has switched a host on.
 const PERSON_MS: u64 = 90_000;
 
-/// Time in milliseconds for which a person lets a Swarm leader try power commands. All three for one host fit into it.
+/// Time in milliseconds for which a person lets a Swarm leader try power commands. All three for
+/// one host fit into it.
 const PATIENCE_MS: u64 = 35 * 60_000;
 
 /// Power and SSH servers of the hosts. Times are milliseconds of virtual time.
@@ -49,11 +51,16 @@ struct HostOff {
 impl Hosts {
     /// Returns the next time at which an SSH server answers again.
     pub(super) fn next_login_ms(&self, at_ms: u64) -> Option<u64> {
-        self.without_ssh.values().copied().filter(|until_ms| *until_ms > at_ms).min()
+        self.without_ssh
+            .values()
+            .copied()
+            .filter(|until_ms| *until_ms > at_ms)
+            .min()
     }
 }
 
-/// Changes the settings of a cloud to those of hosts: each answers for itself, and executes a request at once.
+/// Changes the settings of a cloud to those of hosts: each answers for itself, and executes a
+/// request at once.
 pub(super) const fn use_host_settings(settings: &mut SimSettings) {
     settings.strong_listings = true;
     settings.listing_lag_ms = 0;
@@ -74,25 +81,51 @@ fn unreachable_machine(address: &Address) -> MachineId {
 }
 
 fn has_power(member: &MemberSpec) -> bool {
-    member.machine.properties.get("power").is_some_and(|power| *power != kit_graph::Value::Null)
+    member
+        .machine
+        .properties
+        .get("power")
+        .is_some_and(|power| *power != kit_graph::Value::Null)
 }
 
 fn refused(class: ErrorClass, message: &str) -> Outcome {
-    Outcome::Refused(CallError { class, code: "Host".to_owned(), message: message.to_owned() })
+    Outcome::Refused(CallError {
+        class,
+        code: "Host".to_owned(),
+        message: message.to_owned(),
+    })
 }
 
 impl Simulation {
-    /// Starts a fault that has another effect on a host than in a cloud. Returns false for all others.
+    /// Starts a fault that has another effect on a host than in a cloud. Returns false for all
+    /// others.
     pub(super) fn start_host_fault(&mut self, fault: &Fault, target: &Address) -> bool {
-        let Some(hosts) = &mut self.hosts else { return false };
+        let Some(hosts) = &mut self.hosts else {
+            return false;
+        };
         match fault.kind {
             FaultKind::Kill | FaultKind::Stop => {
                 let is_broken = fault.kind == FaultKind::Kill;
-                hosts.off.insert(target.clone(), HostOff { is_broken, since_ms: self.at_ms, asked_ms: None });
+                hosts.off.insert(
+                    target.clone(),
+                    HostOff {
+                        is_broken,
+                        since_ms: self.at_ms,
+                        asked_ms: None,
+                    },
+                );
             }
-            FaultKind::UnknownState => _ = hosts.without_ssh.insert(target.clone(), self.at_ms + fault.for_ms),
+            FaultKind::UnknownState => {
+                _ = hosts
+                    .without_ssh
+                    .insert(target.clone(), self.at_ms + fault.for_ms)
+            }
             // Hosts have no API that could stay reachable.
-            FaultKind::Isolate => _ = self.cloud.inject(&CloudFault::Cut(target.clone()), self.at_ms),
+            FaultKind::Isolate => {
+                _ = self
+                    .cloud
+                    .inject(&CloudFault::Cut(target.clone()), self.at_ms)
+            }
             _ => return false,
         }
         self.touch();
@@ -103,37 +136,69 @@ impl Simulation {
     pub(super) fn update_hosts(&mut self) {
         let Some(hosts) = &self.hosts else { return };
         for address in self.cluster.spec().members.keys() {
-            let Some(machine) = self.cloud.live_machines_at(address).last() else { continue };
-            let volume = self.cloud.volumes_at(address).find(|volume| volume.state == SimVolumeState::Available);
+            let Some(machine) = self.cloud.live_machines_at(address).last() else {
+                continue;
+            };
+            let volume = self
+                .cloud
+                .volumes_at(address)
+                .find(|volume| volume.state == SimVolumeState::Available);
             // The states are right for each of these, so none fails.
             match (machine.state, hosts.off.contains_key(address), volume) {
                 (MachineState::Running, true, _) => {
-                    _ = self.cloud.inject(&CloudFault::Stop(address.clone()), self.at_ms)
+                    _ = self
+                        .cloud
+                        .inject(&CloudFault::Stop(address.clone()), self.at_ms)
                 }
                 (MachineState::Stopped, false, _) => {
-                    _ = self.cloud.inject(&CloudFault::Start(address.clone()), self.at_ms)
+                    _ = self
+                        .cloud
+                        .inject(&CloudFault::Start(address.clone()), self.at_ms)
                 }
                 (MachineState::Running, false, Some(volume)) => {
-                    let action = Action::AttachVolume { volume: volume.id.clone(), machine: machine.id.clone() };
-                    let (id, authority, address) = (CallId(0), Authority::Operator, address.clone());
-                    let call = Call { id, address, authority, not_after_boot_ms: u64::MAX, action };
-                    self.cloud.execute(&Sender::Operator, &self.uid, &call, self.at_ms);
+                    let action = Action::AttachVolume {
+                        volume: volume.id.clone(),
+                        machine: machine.id.clone(),
+                    };
+                    let (id, authority, address) =
+                        (CallId(0), Authority::Operator, address.clone());
+                    let call = Call {
+                        id,
+                        address,
+                        authority,
+                        not_after_boot_ms: u64::MAX,
+                        action,
+                    };
+                    self.cloud
+                        .execute(&Sender::Operator, &self.uid, &call, self.at_ms);
                 }
                 _ => {}
             }
         }
     }
 
-    /// True if `from` can log in to the host of `address`. A manager needs no login to its own host.
+    /// True if `from` can log in to the host of `address`. A manager needs no login to its own
+    /// host.
     fn host_answers(&self, from: &Sender, address: &Address) -> bool {
-        let Some(hosts) = &self.hosts else { return true };
-        let is_cut_off =
-            |address: &Address| self.cloud.live_machines_at(address).any(|it| it.is_cut_off() || it.frozen);
+        let Some(hosts) = &self.hosts else {
+            return true;
+        };
+        let is_cut_off = |address: &Address| {
+            self.cloud
+                .live_machines_at(address)
+                .any(|it| it.is_cut_off() || it.frozen)
+        };
         match from {
             _ if hosts.off.contains_key(address) => false,
             Sender::Member(member) if member == address => true,
             Sender::Member(member) if is_cut_off(member) => false,
-            _ => !is_cut_off(address) && hosts.without_ssh.get(address).is_none_or(|until_ms| self.at_ms >= *until_ms),
+            _ => {
+                !is_cut_off(address)
+                    && hosts
+                        .without_ssh
+                        .get(address)
+                        .is_none_or(|until_ms| self.at_ms >= *until_ms)
+            }
         }
     }
 
@@ -146,21 +211,42 @@ impl Simulation {
         inventory.machines.retain(|machine| {
             let address = &machine.ownership.address;
             self.host_answers(from, address)
-                && self.cloud.machines_at(address).last().is_some_and(|it| it.id == machine.id)
+                && self
+                    .cloud
+                    .machines_at(address)
+                    .last()
+                    .is_some_and(|it| it.id == machine.id)
         });
-        for machine in inventory.machines.iter_mut().filter(|machine| !machine.state.is_terminal()) {
+        for machine in inventory
+            .machines
+            .iter_mut()
+            .filter(|machine| !machine.state.is_terminal())
+        {
             machine.state = MachineState::Running;
         }
-        inventory.volumes.retain(|volume| self.host_answers(from, &volume.ownership.address));
+        inventory
+            .volumes
+            .retain(|volume| self.host_answers(from, &volume.ownership.address));
         for volume in &mut inventory.volumes {
-            let mut live = inventory.machines.iter().filter(|machine| !machine.state.is_terminal());
-            let machine = live.find(|machine| machine.ownership.address == volume.ownership.address);
-            let attachment = machine.map(|machine| Attachment { machine: machine.id.clone(), attached: true });
+            let mut live = inventory
+                .machines
+                .iter()
+                .filter(|machine| !machine.state.is_terminal());
+            let machine =
+                live.find(|machine| machine.ownership.address == volume.ownership.address);
+            let attachment = machine.map(|machine| Attachment {
+                machine: machine.id.clone(),
+                attached: true,
+            });
             volume.state = attachment.map_or(VolumeState::Available, VolumeState::Held);
         }
         let is_formed = kit_planner::is_formed(&inventory);
         let spec = &self.operator.wanted;
-        for member in spec.members.values().filter(|member| !self.host_answers(from, &member.address)) {
+        for member in spec
+            .members
+            .values()
+            .filter(|member| !self.host_answers(from, &member.address))
+        {
             let is_manager = spec.leader.as_ref() == Some(&member.group);
             // The Swarm may have been initialized there.
             inventory.complete &= is_formed || !is_manager;
@@ -178,26 +264,40 @@ impl Simulation {
                 state: VolumeState::Unknown,
                 formed: is_formed && is_manager,
             });
-            inventory.machines.push(Machine { id: id.clone(), ownership, state: MachineState::Unknown, ip: member.ip });
-            let problem = HostProblem::Unreachable { why: "timeout".to_owned(), has_power: has_power(member) };
+            inventory.machines.push(Machine {
+                id: id.clone(),
+                ownership,
+                state: MachineState::Unknown,
+                ip: member.ip,
+            });
+            let problem = HostProblem::Unreachable {
+                why: "timeout".to_owned(),
+                has_power: has_power(member),
+            };
             inventory.problems.insert(id, problem);
         }
         inventory
     }
 
-    /// Returns the result of a request that a host refuses, or of a power command. `None` if the cloud executes it.
+    /// Returns the result of a request that a host refuses, or of a power command. `None` if the
+    /// cloud executes it.
     pub(super) fn execute_on_host(&mut self, from: &Sender, call: &Call) -> Option<Outcome> {
-        self.hosts.as_ref().filter(|_| !call.action.is_for_swarm())?;
+        self.hosts
+            .as_ref()
+            .filter(|_| !call.action.is_for_swarm())?;
         let address = &call.address;
         match &call.action {
             Action::RebootMachine { machine } if *machine == unreachable_machine(address) => {
                 self.run_power_command(address);
                 Some(Outcome::Done)
             }
-            _ if !self.host_answers(from, address) => Some(refused(ErrorClass::NotYet, "the host does not answer")),
+            _ if !self.host_answers(from, address) => {
+                Some(refused(ErrorClass::NotYet, "the host does not answer"))
+            }
             Action::CreateMachine(request) => {
                 let last = self.cloud.machines_at(address).last()?;
-                let is_taken = !last.state.is_terminal() || last.ownership.generation > request.generation;
+                let is_taken =
+                    !last.state.is_terminal() || last.ownership.generation > request.generation;
                 (is_taken && last.ownership.token != request.token)
                     .then(|| refused(ErrorClass::Conflict, "the host has another machine"))
             }
@@ -209,14 +309,19 @@ impl Simulation {
     fn run_power_command(&mut self, address: &Address) {
         let Some(hosts) = &mut self.hosts else { return };
         hosts.without_ssh.remove(address);
-        hosts.off.retain(|other, off| other != address || off.is_broken);
+        hosts
+            .off
+            .retain(|other, off| other != address || off.is_broken);
         // Fails for a host that was off, which starts instead.
-        let _ = self.cloud.inject(&CloudFault::Reboot(address.clone()), self.at_ms);
+        let _ = self
+            .cloud
+            .inject(&CloudFault::Reboot(address.clone()), self.at_ms);
         self.touch();
         self.wake_controllers();
     }
 
-    /// Does what the status asks of a person on hosts: switches them on. Returns whether it asks for `kitc recover`; `None` in a cloud.
+    /// Does what the status asks of a person on hosts: switches them on. Returns whether it asks
+    /// for `kitc recover`; `None` in a cloud.
     pub(super) fn attend_to_hosts(&mut self, is_formed: bool) -> Option<bool> {
         if self.hosts.as_ref()?.off.is_empty() && self.cloud.leader().is_some() {
             return Some(false);
@@ -227,9 +332,13 @@ impl Simulation {
         let wanted = Arc::clone(&self.operator.wanted);
         let at_ms = self.at_ms;
         let is_asked = |address: &Address, off: &HostOff| {
-            let mut own = outlook.conditions.iter().filter(|blocked| blocked.address.as_ref() == Some(address));
+            let mut own = outlook
+                .conditions
+                .iter()
+                .filter(|blocked| blocked.address.as_ref() == Some(address));
             let is_overdue = at_ms >= off.since_ms + PATIENCE_MS;
-            // `kitc apply` and `kitc recover` name the hosts that they wait for. One that left the file is switched on some day.
+            // `kitc apply` and `kitc recover` name the hosts that they wait for. One that left the
+            // file is switched on some day.
             !is_formed
                 || needs_recovery
                 || !wanted.members.contains_key(address)
@@ -237,16 +346,24 @@ impl Simulation {
         };
         let hosts = self.hosts.as_mut()?;
         let mut switched_on = Vec::new();
-        for (address, off) in hosts.off.iter_mut().filter(|(address, off)| is_asked(address, off)) {
+        for (address, off) in hosts
+            .off
+            .iter_mut()
+            .filter(|(address, off)| is_asked(address, off))
+        {
             if at_ms >= *off.asked_ms.get_or_insert(at_ms) + PERSON_MS {
                 switched_on.push(address.clone());
             }
         }
-        hosts.off.retain(|address, _| !switched_on.contains(address));
+        hosts
+            .off
+            .retain(|address, _| !switched_on.contains(address));
         for address in switched_on {
             self.touch();
             self.wake_controllers();
-            self.log(TimelineActor::Operator, "power", Some(&address), || "switches the host on".to_owned());
+            self.log(TimelineActor::Operator, "power", Some(&address), || {
+                "switches the host on".to_owned()
+            });
         }
         Some(needs_recovery)
     }

@@ -17,8 +17,8 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use kit_model::{
-    Address, BlockedCondition, CallId, ClusterState, ClusterUid, Effect, EffectId, Event, Level, Observation, Outcome,
-    Policy, StateVersion,
+    Address, BlockedCondition, CallId, ClusterState, ClusterUid, Effect, EffectId, Event, Level,
+    Observation, Outcome, Policy, StateVersion,
 };
 use kit_sim::{SimCloud, SimSettings, Span};
 
@@ -154,7 +154,8 @@ pub(crate) struct Simulation {
     skips_observations: bool,
     /// [`SimCloud::changes`], and [`SimCloud::next_change_ms`] after them.
     next_change: (u64, u64),
-    /// Version of the cluster state and [`SimCloud::changes`] when stateful services last got their orders.
+    /// Version of the cluster state and [`SimCloud::changes`] when stateful services last got their
+    /// orders.
     services_ordered: Option<(StateVersion, u64)>,
     /// Members that send false reports.
     liars: BTreeSet<Address>,
@@ -166,14 +167,24 @@ pub(crate) struct Simulation {
 
 impl Simulation {
     /// Creates a run without any machines.
-    pub(crate) fn new(cluster: Arc<SimulatedCluster>, policy: Policy, seed: u64, timeline: Timeline) -> Self {
+    pub(crate) fn new(
+        cluster: Arc<SimulatedCluster>,
+        policy: Policy,
+        seed: u64,
+        timeline: Timeline,
+    ) -> Self {
         let spec = Arc::clone(cluster.spec());
         let mut history = History::new(policy.clone());
         history.has_hosts = cluster.has_hosts();
-        history.specs.insert(spec.revision.clone(), Arc::clone(&spec));
+        history
+            .specs
+            .insert(spec.revision.clone(), Arc::clone(&spec));
         let mut simulation = Self {
             cloud: SimCloud::new(settings_of(&cluster), seed),
-            uid: ClusterUid::new(format!("{:016x}", Random::new(seed, Stream::ClusterUid).number())),
+            uid: ClusterUid::new(format!(
+                "{:016x}",
+                Random::new(seed, Stream::ClusterUid).number()
+            )),
             hosts: cluster.has_hosts().then(Hosts::default),
             cluster,
             policy,
@@ -285,30 +296,46 @@ impl Simulation {
     /// Records that the cluster is ready for the first time.
     pub(crate) fn note_ready(&mut self) {
         self.ready_ms = Some(self.at_ms);
-        self.log(TimelineActor::Swarm, "ready", None, || "the cluster is ready".to_owned());
+        self.log(TimelineActor::Swarm, "ready", None, || {
+            "the cluster is ready".to_owned()
+        });
     }
 
-    fn log(&mut self, who: TimelineActor, kind: &str, address: Option<&Address>, what: impl FnOnce() -> String) {
-        // Faults, an operator's actions, and elections, after which the new leader starts its timers again.
+    fn log(
+        &mut self,
+        who: TimelineActor,
+        kind: &str,
+        address: Option<&Address>,
+        what: impl FnOnce() -> String,
+    ) {
+        // Faults, an operator's actions, and elections, after which the new leader starts its
+        // timers again.
         if matches!(who, TimelineActor::Fault | TimelineActor::Operator) || kind == "leader" {
             self.watch.note_disturbance(self.at_ms);
         }
         let wording = self.cluster.wording();
-        self.timeline.add(self.at_ms, who, kind, Level::Info, address, || wording.translate(&what()));
+        self.timeline
+            .add(self.at_ms, who, kind, Level::Info, address, || {
+                wording.translate(&what())
+            });
     }
 
     fn schedule(&mut self, at_ms: u64, task: Task) {
         self.tasks.add(at_ms.max(self.at_ms), task);
     }
 
-    /// Runs until the cluster is healthy after the last fault, or an invariant breaks. A cluster that stays unhealthy breaks I21.
+    /// Runs until the cluster is healthy after the last fault, or an invariant breaks. A cluster
+    /// that stays unhealthy breaks I21.
     pub(crate) fn run_until_converged(&mut self) {
-        let until_ms = self.faults_over_ms + self.cluster.spec().time_for_starts_ms(CONVERGENCE_BOUND_MS);
+        let until_ms =
+            self.faults_over_ms + self.cluster.spec().time_for_starts_ms(CONVERGENCE_BOUND_MS);
         while self.violation.is_none() && self.steps < MAX_STEPS {
             self.steps += 1;
             let next_task = self.tasks.next_ms();
             let next_change = self.cloud.next_event_ms();
-            let Some(next_ms) = [next_task, next_change].into_iter().flatten().min() else { break };
+            let Some(next_ms) = [next_task, next_change].into_iter().flatten().min() else {
+                break;
+            };
             if next_ms > until_ms {
                 self.at_ms = until_ms;
                 break;
@@ -321,38 +348,70 @@ impl Simulation {
                 self.execute(task);
             }
             self.track_changes();
-            if self.at_ms >= self.faults_over_ms && self.requests_in_flight == 0 && self.is_converged() {
+            if self.at_ms >= self.faults_over_ms
+                && self.requests_in_flight == 0
+                && self.is_converged()
+            {
                 return;
             }
         }
         if self.violation.is_none() {
             let minutes = self.at_ms.saturating_sub(self.faults_over_ms) / 60_000;
-            let what = format!("{minutes} min after the last fault: {}", self.describe_missing());
+            let what = format!(
+                "{minutes} min after the last fault: {}",
+                self.describe_missing()
+            );
             self.report_violation("I21", invariants::I21_END, what);
         }
     }
 
     fn execute(&mut self, task: Task) {
         let (member, process) = match &task {
-            Task::WakeController { member, process, .. }
-            | Task::Observe { member, process, .. }
-            | Task::Receive { member, process, .. }
+            Task::WakeController {
+                member, process, ..
+            }
+            | Task::Observe {
+                member, process, ..
+            }
+            | Task::Receive {
+                member, process, ..
+            }
             | Task::Send { member, process }
-            | Task::Answer { member, process, .. }
+            | Task::Answer {
+                member, process, ..
+            }
             | Task::StartController { member, process } => (member, *process),
             _ => return self.execute_outside(task),
         };
-        let Some(controller) = self.controllers.get(member).filter(|it| it.process == process) else { return };
+        let Some(controller) = self
+            .controllers
+            .get(member)
+            .filter(|it| it.process == process)
+        else {
+            return;
+        };
         let frozen_until_ms = controller.frozen_until_ms;
         match task {
             Task::StartController { member, .. } => self.start_controller(&member),
             // A frozen process handles everything at once when it continues.
             _ if frozen_until_ms > self.at_ms => self.schedule(frozen_until_ms, task),
             Task::WakeController { member, .. } => self.handle(&member, Event::Tick),
-            Task::Observe { member, id, part, full, seen, .. } => self.observe(member, process, id, part, full, seen),
+            Task::Observe {
+                member,
+                id,
+                part,
+                full,
+                seen,
+                ..
+            } => self.observe(member, process, id, part, full, seen),
             Task::Receive { member, event, .. } => self.receive(&member, *event),
             Task::Send { member, .. } => self.send_next(&member, process),
-            Task::Answer { member, id, outcome, .. } => self.answer(&member, process, id, outcome),
+            Task::Answer {
+                member,
+                id,
+                outcome,
+                ..
+            } => self.answer(&member, process, id, outcome),
             _ => {}
         }
     }
@@ -367,8 +426,19 @@ impl Simulation {
             Task::EndFault(index) => self.end_fault(index),
             Task::Operator { check } => self.operate(check),
             Task::ScheduleTasks => self.schedule_tasks(),
-            Task::Execute { sent, process, timeout_ms } => self.execute_call(*sent, process, timeout_ms),
-            Task::Write { member, process, id, base, state, started_ms } => {
+            Task::Execute {
+                sent,
+                process,
+                timeout_ms,
+            } => self.execute_call(*sent, process, timeout_ms),
+            Task::Write {
+                member,
+                process,
+                id,
+                base,
+                state,
+                started_ms,
+            } => {
                 self.execute_write(member, process, id, base, &state, started_ms);
             }
             _ => self.touch(),
@@ -377,11 +447,15 @@ impl Simulation {
 
     /// Lets a controller handle an event, and executes its effects.
     fn handle(&mut self, member: &Address, event: Event) {
-        let Some(controller) = self.controllers.get_mut(member) else { return };
+        let Some(controller) = self.controllers.get_mut(member) else {
+            return;
+        };
         let now = controller.clocks.now(self.at_ms);
         let process = controller.process;
         controller.end_skipping(self.at_ms);
-        let Some(running) = &mut controller.running else { return };
+        let Some(running) = &mut controller.running else {
+            return;
+        };
         self.decisions += 1;
         let is_checked = matches!(&event, Event::Observed(_, seen) if seen.inventory.is_some())
             && self.decisions.is_multiple_of(CHECK_DETERMINISM_EVERY)
@@ -397,19 +471,33 @@ impl Simulation {
         running.lease_guard = running.reconciler.lease_guard();
         let differs = former.and_then(|former| {
             let (former, event) = *former;
-            controller::check_determinism(former, event, &running.reconciler, &effects, &self.history, now)
+            controller::check_determinism(
+                former,
+                event,
+                &running.reconciler,
+                &effects,
+                &self.history,
+                now,
+            )
         });
         let differs = differs.or_else(|| {
             let has_acted = running.polling.is_contradicted_by(&effects, self.at_ms);
             has_acted
                 .then(|| format!("{member} acted although nothing had changed, and no timer had ended: {effects:?}"))
         });
-        let waits = running.reconciler.blocked().iter().filter(|blocked| invariants::may_depend_on_workers(blocked));
+        let waits = running
+            .reconciler
+            .blocked()
+            .iter()
+            .filter(|blocked| invariants::may_depend_on_workers(blocked));
         // A plan cannot react to a loss that its listing does not show.
         let waits: Vec<BlockedCondition> = waits.filter(|_| lacks_manager).cloned().collect();
         // The driver caches the cluster state on the state volume.
         if let Some(state) = running.reconciler.cluster_state() {
-            let cached = self.volumes.get(member).and_then(|volume| volume.state.as_ref());
+            let cached = self
+                .volumes
+                .get(member)
+                .and_then(|volume| volume.state.as_ref());
             if cached.is_none_or(|cached| cached.version != state.version) {
                 self.volumes.entry(member.clone()).or_default().state = Some(state.clone());
             }
@@ -427,7 +515,13 @@ impl Simulation {
 
     /// State for the invariants after an event.
     const fn check_input<'a>(&'a self, event: history::Event<'a>) -> CheckInput<'a> {
-        CheckInput { at_ms: self.at_ms, event, cloud: &self.cloud, uid: &self.uid, history: &self.history }
+        CheckInput {
+            at_ms: self.at_ms,
+            event,
+            cloud: &self.cloud,
+            uid: &self.uid,
+            history: &self.history,
+        }
     }
 
     fn check_invariants(&mut self, event: history::Event<'_>) {
@@ -439,9 +533,17 @@ impl Simulation {
     }
 
     fn report_violation(&mut self, invariant: &'static str, never: &'static str, what: String) {
-        let violation = InvariantViolation { invariant, never, at_ms: self.at_ms, what };
+        let violation = InvariantViolation {
+            invariant,
+            never,
+            at_ms: self.at_ms,
+            what,
+        };
         let who = TimelineActor::Invariant(invariant);
-        self.timeline.add(self.at_ms, who, "broken", Level::Error, None, || violation.to_string());
+        self.timeline
+            .add(self.at_ms, who, "broken", Level::Error, None, || {
+                violation.to_string()
+            });
         if self.violation.is_none() {
             self.violation = Some(violation);
         } else {

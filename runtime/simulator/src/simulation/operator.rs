@@ -4,11 +4,13 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use kit_model::{
-    Address, Authority, BlockedCondition, Call, CallId, ClusterState, CommitResult, Condition, Inventory, Leadership,
-    MEMBER_LABEL, MachineState, Node, NodeState, Now, Outcome, Plan, SnapshotId, Spec, Versioned,
+    Address, Authority, BlockedCondition, Call, CallId, ClusterState, CommitResult, Condition,
+    Inventory, Leadership, MEMBER_LABEL, MachineState, Node, NodeState, Now, Outcome, Plan,
+    SnapshotId, Spec, Versioned,
 };
 use kit_planner::{
-    Resume, RetryTracker, Specs, bootstrap, commit_revision, order, outage, pause, recover, resume, rollback_target,
+    Resume, RetryTracker, Specs, bootstrap, commit_revision, order, outage, pause, recover, resume,
+    rollback_target,
 };
 use kit_sim::{NodeChange, Sender};
 
@@ -26,9 +28,11 @@ const COMMIT_EVERY_MS: u64 = 3_000;
 const WATCH_EVERY_MS: u64 = 20_000;
 /// Number of checks with the same problem before the operator acts.
 const CHECKS_BEFORE_ACTING: u32 = 3;
-/// Number of checks without a leader before the operator recovers the Swarm. Controllers have ten minutes for it.
+/// Number of checks without a leader before the operator recovers the Swarm. Controllers have ten
+/// minutes for it.
 const CHECKS_BEFORE_RECOVERING: u32 = 30;
-/// Time after the last fault from which the operator orders the repairs that a mass failure holds back.
+/// Time after the last fault from which the operator orders the repairs that a mass failure holds
+/// back.
 const MASS_FAILURE_PATIENCE_MS: u64 = 10 * 60_000;
 /// Usual latency of a request.
 const CALL_MS: u64 = 120;
@@ -104,7 +108,10 @@ impl Operator {
 
     /// True if nothing is left to do.
     pub(super) fn is_done(&self) -> bool {
-        self.is_formed && self.changes.is_empty() && !self.is_recovering && self.requests_in_flight == 0
+        self.is_formed
+            && self.changes.is_empty()
+            && !self.is_recovering
+            && self.requests_in_flight == 0
     }
 }
 
@@ -140,39 +147,67 @@ impl Simulation {
             self.recover_swarm(is_asked_to_recover);
         }
         let operator = &self.operator;
-        let is_busy = !operator.changes.is_empty() || operator.is_recovering || operator.outage.is_some();
-        self.check_as_operator(if is_busy { COMMIT_EVERY_MS } else { WATCH_EVERY_MS });
+        let is_busy =
+            !operator.changes.is_empty() || operator.is_recovering || operator.outage.is_some();
+        self.check_as_operator(if is_busy {
+            COMMIT_EVERY_MS
+        } else {
+            WATCH_EVERY_MS
+        });
     }
 
     /// Continues `kitc apply` for a new cluster.
     fn create_cluster(&mut self) {
         let cluster = self.cluster.spec().cluster.clone();
         if self.cloud.cluster_claim(&cluster).is_none() {
-            self.uid = self.cloud.claim_cluster(&cluster, self.uid.clone(), self.at_ms).uid;
-            self.log(TimelineActor::Operator, "claim", None, || format!("claims the cluster name {cluster}"));
+            self.uid = self
+                .cloud
+                .claim_cluster(&cluster, self.uid.clone(), self.at_ms)
+                .uid;
+            self.log(TimelineActor::Operator, "claim", None, || {
+                format!("claims the cluster name {cluster}")
+            });
         }
-        let Ok(inventory) = self.list(&Sender::Operator, Now::default()) else { return };
+        let Ok(inventory) = self.list(&Sender::Operator, Now::default()) else {
+            return;
+        };
         if inventory.complete && kit_planner::is_formed(&inventory) {
             self.operator.is_formed = true;
-            return self.log(TimelineActor::Operator, "formed", None, || "the Swarm leader continues".to_owned());
+            return self.log(TimelineActor::Operator, "formed", None, || {
+                "the Swarm leader continues".to_owned()
+            });
         }
         if self.operator.requests_in_flight == 0 {
             let now = self.operator_now();
-            let plan = bootstrap(self.cluster.spec(), &self.uid, &inventory, &mut self.operator.retries, now);
+            let plan = bootstrap(
+                self.cluster.spec(),
+                &self.uid,
+                &inventory,
+                &mut self.operator.retries,
+                now,
+            );
             self.send_as_operator(plan, &inventory, Purpose::Bootstrap);
         }
     }
 
     /// Time on the operator's machine.
     fn operator_now(&self) -> Now {
-        Now { boot_ms: self.at_ms, ..Now::default() }
+        Now {
+            boot_ms: self.at_ms,
+            ..Now::default()
+        }
     }
 
     fn send_as_operator(&mut self, plan: Plan, inventory: &Arc<Inventory>, purpose: Purpose) {
         let mut arrive_ms = self.at_ms;
         for step in plan.steps {
             let now = self.operator_now();
-            if self.operator.retries.may_send(&step.address, &step.action, now).is_err() {
+            if self
+                .operator
+                .retries
+                .may_send(&step.address, &step.action, now)
+                .is_err()
+            {
                 continue;
             }
             arrive_ms += self.random.latency(CALL_MS);
@@ -188,12 +223,27 @@ impl Simulation {
                 action: step.action,
             };
             self.operator.retries.sent(&call, now, &self.policy);
-            let view = View { inventory: Some(Arc::clone(inventory)), ..View::default() };
-            let sent = Box::new(SentCall { at_ms: self.at_ms, by: Actor::Operator(purpose), call, view });
+            let view = View {
+                inventory: Some(Arc::clone(inventory)),
+                ..View::default()
+            };
+            let sent = Box::new(SentCall {
+                at_ms: self.at_ms,
+                by: Actor::Operator(purpose),
+                call,
+                view,
+            });
             self.note_sent(&sent);
             self.operator.requests_in_flight += 1;
             self.requests_in_flight += 1;
-            self.schedule(arrive_ms, Task::Execute { sent, process: 0, timeout_ms: None });
+            self.schedule(
+                arrive_ms,
+                Task::Execute {
+                    sent,
+                    process: 0,
+                    timeout_ms: None,
+                },
+            );
         }
     }
 
@@ -201,12 +251,17 @@ impl Simulation {
     pub(super) fn note_answer(&mut self, call: &Call, outcome: Outcome) {
         self.operator.requests_in_flight = self.operator.requests_in_flight.saturating_sub(1);
         let now = self.operator_now();
-        self.operator.retries.answered(call, &outcome, now, &self.policy);
+        self.operator
+            .retries
+            .answered(call, &outcome, now, &self.policy);
         if let Outcome::Refused(error) = outcome {
             let verb = call.action.verb();
-            self.log(TimelineActor::Operator, "refused", Some(&call.address), || {
-                format!("{verb} was refused: {error}")
-            });
+            self.log(
+                TimelineActor::Operator,
+                "refused",
+                Some(&call.address),
+                || format!("{verb} was refused: {error}"),
+            );
         }
     }
 
@@ -214,15 +269,29 @@ impl Simulation {
     fn read_state(&mut self) -> Option<(Address, Versioned<ClusterState>)> {
         let cluster = Arc::clone(&self.cluster);
         let mut managers = cluster.managers().iter();
-        let via = managers.find(|member| self.cloud.leadership(member, self.at_ms) == Leadership::Leader)?;
-        Some((via.clone(), self.cloud.cluster_state(via, self.at_ms).ok()??))
+        let via = managers
+            .find(|member| self.cloud.leadership(member, self.at_ms) == Leadership::Leader)?;
+        Some((
+            via.clone(),
+            self.cloud.cluster_state(via, self.at_ms).ok()??,
+        ))
     }
 
     fn commit_change(&mut self, change: &Change) {
         self.touch();
-        let Some((via, Versioned { version, value: state })) = self.read_state() else { return };
+        let Some((
+            via,
+            Versioned {
+                version,
+                value: state,
+            },
+        )) = self.read_state()
+        else {
+            return;
+        };
         let Some((next, wanted, what)) = self.changed_state(change, &state) else {
-            // It is already committed, or no longer possible. The operator notices if a former leader has shown an old state.
+            // It is already committed, or no longer possible. The operator notices if a former
+            // leader has shown an old state.
             if self.cloud.leader().as_ref() == Some(&via) {
                 self.operator.changes.pop_front();
             }
@@ -230,19 +299,30 @@ impl Simulation {
         };
         // A commit without an answer may still take effect.
         if let Change::Order(member, Some(_))
-        | Change::Resume(ResumeOptions { address: Some(member), replace_volume: true, .. }) = change
+        | Change::Resume(ResumeOptions {
+            address: Some(member),
+            replace_volume: true,
+            ..
+        }) = change
         {
-            self.history.released_volumes.extend(self.cloud.volumes_at(member).map(|volume| volume.id.clone()));
+            self.history.released_volumes.extend(
+                self.cloud
+                    .volumes_at(member)
+                    .map(|volume| volume.id.clone()),
+            );
         }
-        if let CommitResult::Committed(_) = self.cloud.update_state(&via, version, &next, self.at_ms) {
+        if let CommitResult::Committed(_) =
+            self.cloud.update_state(&via, version, &next, self.at_ms)
+        {
             self.operator.changes.pop_front();
             if let Some(wanted) = wanted {
                 self.operator.wanted = wanted;
             }
             match change {
-                Change::Resume(ResumeOptions { address: Some(address), .. }) => {
-                    _ = self.history.creations.remove(address)
-                }
+                Change::Resume(ResumeOptions {
+                    address: Some(address),
+                    ..
+                }) => _ = self.history.creations.remove(address),
                 Change::Resume(_) => self.history.creations.clear(),
                 _ => {}
             }
@@ -266,10 +346,15 @@ impl Simulation {
                     self.operator.wanted = new;
                     return None;
                 }
-                self.history.specs.insert(new.revision.clone(), Arc::clone(&new));
-                let next = commit_revision(state, &state.revision, &committed, &new, &|_, _| false).ok()?;
+                self.history
+                    .specs
+                    .insert(new.revision.clone(), Arc::clone(&new));
+                let next = commit_revision(state, &state.revision, &committed, &new, &|_, _| false)
+                    .ok()?;
                 let what = match state.guard.stopped.is_some() && edition.image == 0 {
-                    true => "goes back to the first image, because the update has stopped".to_owned(),
+                    true => {
+                        "goes back to the first image, because the update has stopped".to_owned()
+                    }
                     false => describe(&committed, &new),
                 };
                 Some((next, Some(new), what))
@@ -277,23 +362,41 @@ impl Simulation {
             Change::Rollback => {
                 let revision = rollback_target(state, None).ok()?;
                 let new = self.history.specs.get(&revision).cloned()?;
-                let next = commit_revision(state, &state.revision, &committed, &new, &|_, _| false).ok()?;
+                let next = commit_revision(state, &state.revision, &committed, &new, &|_, _| false)
+                    .ok()?;
                 Some((next, Some(new), "commits the previous revision".to_owned()))
             }
-            Change::Pause if state.paused.is_none() => {
-                Some((pause(state, "maintenance").ok()?, None, "pauses the cluster".to_owned()))
-            }
+            Change::Pause if state.paused.is_none() => Some((
+                pause(state, "maintenance").ok()?,
+                None,
+                "pauses the cluster".to_owned(),
+            )),
             Change::Pause => None,
             Change::Order(member, snapshot) => {
-                let next =
-                    order(state, &committed, member, snapshot.clone().map(kit_model::VolumeSource::Snapshot).as_ref())
-                        .ok()?;
-                let what = snapshot.as_ref().map_or("machine".to_owned(), |snapshot| format!("volume from {snapshot}"));
+                let next = order(
+                    state,
+                    &committed,
+                    member,
+                    snapshot
+                        .clone()
+                        .map(kit_model::VolumeSource::Snapshot)
+                        .as_ref(),
+                )
+                .ok()?;
+                let what = snapshot.as_ref().map_or("machine".to_owned(), |snapshot| {
+                    format!("volume from {snapshot}")
+                });
                 Some((next, None, format!("orders a new {what} for {member}")))
             }
             Change::Resume(resumed) => {
-                let ResumeOptions { address, replace_volume, outage, rejoin } = resumed;
-                let chosen = |is_chosen: bool| address.iter().filter(|_| is_chosen).cloned().collect();
+                let ResumeOptions {
+                    address,
+                    replace_volume,
+                    outage,
+                    rejoin,
+                } = resumed;
+                let chosen =
+                    |is_chosen: bool| address.iter().filter(|_| is_chosen).cloned().collect();
                 let what = Resume {
                     address: address.clone(),
                     replace_volumes: chosen(*replace_volume),
@@ -302,7 +405,9 @@ impl Simulation {
                 };
                 let next = resume(state, &committed, &what).ok()?;
                 self.history.may_rejoin.extend(what.rejoins);
-                let target = address.as_ref().map_or("the cluster".to_owned(), ToString::to_string);
+                let target = address
+                    .as_ref()
+                    .map_or("the cluster".to_owned(), ToString::to_string);
                 let option = match (replace_volume, outage, rejoin) {
                     (true, ..) => " with an empty volume",
                     (_, true, _) => " and allows an outage",
@@ -318,54 +423,99 @@ impl Simulation {
     pub(super) fn blocked(&self) -> &[BlockedCondition] {
         // A leader without changes is not the lease holder.
         let leader = self.cloud.leader();
-        let holder = self.history.state.as_ref().and_then(|state| state.holder.as_ref()).map(|holder| &holder.member);
-        let controller = leader.as_ref().or(holder).and_then(|member| self.controllers.get(member));
+        let holder = self
+            .history
+            .state
+            .as_ref()
+            .and_then(|state| state.holder.as_ref())
+            .map(|holder| &holder.member);
+        let controller = leader
+            .as_ref()
+            .or(holder)
+            .and_then(|member| self.controllers.get(member));
         let running = controller.and_then(|controller| controller.running.as_ref());
-        running.map(|running| running.reconciler.blocked()).unwrap_or_default()
+        running
+            .map(|running| running.reconciler.blocked())
+            .unwrap_or_default()
     }
 
     /// Resumes what has needed an operator for several checks.
     fn solve_problems(&mut self) {
         let is_over = self.at_ms >= self.faults_over_ms;
         let image = |spec: &Spec| spec.manager_group().map(|group| group.content.clone());
-        let is_harmful = self.cluster.stack().iter().any(|service| service.fails_on_new_machines)
+        let is_harmful = self
+            .cluster
+            .stack()
+            .iter()
+            .any(|service| service.fails_on_new_machines)
             && image(&self.operator.wanted) != image(self.cluster.spec());
         let problem = |blocked: &BlockedCondition| {
-            let again = ResumeOptions { address: blocked.address.clone(), ..ResumeOptions::default() };
+            let again = ResumeOptions {
+                address: blocked.address.clone(),
+                ..ResumeOptions::default()
+            };
             match &blocked.reason {
-                Condition::NewNode { keeps_disk: true, .. } => Some(ResumeOptions { rejoin: true, ..again }),
+                Condition::NewNode {
+                    keeps_disk: true, ..
+                } => Some(ResumeOptions {
+                    rejoin: true,
+                    ..again
+                }),
                 Condition::VolumeDeleted { .. } | Condition::NewNode { .. } => {
-                    Some(ResumeOptions { replace_volume: true, ..again })
+                    Some(ResumeOptions {
+                        replace_volume: true,
+                        ..again
+                    })
                 }
-                Condition::NeedsOutage | Condition::ServiceWouldEnd { .. } => {
-                    Some(ResumeOptions { outage: true, ..again })
-                }
-                Condition::PausedAfterFailures { failures: 0, .. } | Condition::StateFull { .. } if is_over => {
+                Condition::NeedsOutage | Condition::ServiceWouldEnd { .. } => Some(ResumeOptions {
+                    outage: true,
+                    ..again
+                }),
+                Condition::PausedAfterFailures { failures: 0, .. }
+                | Condition::StateFull { .. }
+                    if is_over =>
+                {
                     Some(ResumeOptions::default())
                 }
                 Condition::PausedAfterFailures { .. } if is_over => Some(again),
-                Condition::UpdateStopped { because, .. } if is_over => {
-                    Some(ResumeOptions { address: Some(because.clone()), ..ResumeOptions::default() })
-                }
-                Condition::ServiceHarmed(harm) if is_over && !is_harmful => {
-                    Some(ResumeOptions { address: Some(harm.address.clone()), ..ResumeOptions::default() })
-                }
+                Condition::UpdateStopped { because, .. } if is_over => Some(ResumeOptions {
+                    address: Some(because.clone()),
+                    ..ResumeOptions::default()
+                }),
+                Condition::ServiceHarmed(harm) if is_over && !is_harmful => Some(ResumeOptions {
+                    address: Some(harm.address.clone()),
+                    ..ResumeOptions::default()
+                }),
                 Condition::Paused { .. } if is_over => Some(ResumeOptions::default()),
                 _ => None,
             }
         };
         let problems: BTreeSet<ResumeOptions> = self.blocked().iter().filter_map(problem).collect();
-        let is_held = |blocked: &&BlockedCondition| matches!(blocked.reason, Condition::MassFailure { .. });
-        let member = self.blocked().iter().filter(is_held).find_map(|blocked| blocked.address.clone());
-        let has_stopped = self.blocked().iter().any(|blocked| matches!(blocked.reason, Condition::ServiceHarmed(_)));
+        let is_held =
+            |blocked: &&BlockedCondition| matches!(blocked.reason, Condition::MassFailure { .. });
+        let member = self
+            .blocked()
+            .iter()
+            .filter(is_held)
+            .find_map(|blocked| blocked.address.clone());
+        let has_stopped = self
+            .blocked()
+            .iter()
+            .any(|blocked| matches!(blocked.reason, Condition::ServiceHarmed(_)));
         let operator = &mut self.operator;
         if has_stopped && is_harmful && operator.changes.is_empty() {
             operator.change(|edition| edition.image = 0);
         }
-        if self.at_ms >= self.faults_over_ms + MASS_FAILURE_PATIENCE_MS && operator.changes.is_empty() {
-            operator.changes.extend(member.map(|member| Change::Order(member, None)));
+        if self.at_ms >= self.faults_over_ms + MASS_FAILURE_PATIENCE_MS
+            && operator.changes.is_empty()
+        {
+            operator
+                .changes
+                .extend(member.map(|member| Change::Order(member, None)));
         }
-        operator.problems.retain(|problem, _| problems.contains(problem));
+        operator
+            .problems
+            .retain(|problem, _| problems.contains(problem));
         for problem in problems {
             let checks = operator.problems.entry(problem.clone()).or_default();
             *checks += 1;
@@ -377,62 +527,117 @@ impl Simulation {
         }
     }
 
-    /// Demotes a promoted worker that has been the Swarm leader for several checks. It has no controller.
+    /// Demotes a promoted worker that has been the Swarm leader for several checks. It has no
+    /// controller.
     fn demote_leading_worker(&mut self) {
         if let Some(worker) = self.operator.stopped_engine.take() {
             let _may_be_gone = self.cloud.start_engine(&worker, self.at_ms);
         }
         let waited_ms = self.at_ms.saturating_sub(self.cloud.elected_ms());
-        let Some(worker) = self.cloud.leader().filter(|leader| self.history.promoted.contains(leader)) else { return };
+        let Some(worker) = self
+            .cloud
+            .leader()
+            .filter(|leader| self.history.promoted.contains(leader))
+        else {
+            return;
+        };
         let patience_ms = u64::from(CHECKS_BEFORE_ACTING) * WATCH_EVERY_MS;
         if waited_ms >= 3 * patience_ms && self.cloud.stop_engine(&worker, self.at_ms).is_ok() {
             // Docker refuses the demotion while the quorum needs its vote.
-            self.log(TimelineActor::Operator, "restart", Some(&worker), || "restarts Docker".to_owned());
+            self.log(TimelineActor::Operator, "restart", Some(&worker), || {
+                "restarts Docker".to_owned()
+            });
             self.operator.stopped_engine = Some(worker);
         } else if waited_ms >= patience_ms {
             self.change_by_hand(&worker, NodeChange::Demote);
-            self.log(TimelineActor::Operator, "demote", Some(&worker), || "runs `docker node demote`".to_owned());
+            self.log(TimelineActor::Operator, "demote", Some(&worker), || {
+                "runs `docker node demote`".to_owned()
+            });
         }
     }
 
-    /// Removes a node that is down and that the status shows without a member: its slot lost the engine labels and the machine before
-    /// Kit had recorded it.
+    /// Removes a node that is down and that the status shows without a member: its slot lost the
+    /// engine labels and the machine before Kit had recorded it.
     fn remove_unmanaged_node(&mut self) {
-        let is_rewritten = self.faults.iter().any(|fault| fault.kind == FaultKind::RewriteDaemonJson);
-        let Some(leader) = self.cloud.leader().filter(|_| is_rewritten && self.at_ms >= self.faults_over_ms) else {
+        let is_rewritten = self
+            .faults
+            .iter()
+            .any(|fault| fault.kind == FaultKind::RewriteDaemonJson);
+        let Some(leader) = self
+            .cloud
+            .leader()
+            .filter(|_| is_rewritten && self.at_ms >= self.faults_over_ms)
+        else {
             return;
         };
-        let Ok(swarm) = self.cloud.nodes(&leader, self.at_ms) else { return };
+        let Ok(swarm) = self.cloud.nodes(&leader, self.at_ms) else {
+            return;
+        };
         let is_lost = |node: &Node| {
-            let machine = self.cloud.node(&node.id).filter(|node| !self.operator.wanted.has_volume(&node.address));
+            let machine = self
+                .cloud
+                .node(&node.id)
+                .filter(|node| !self.operator.wanted.has_volume(&node.address));
             machine.is_some_and(|node| {
-                node.machine.is_none_or(|id| self.cloud.machine(&id).is_none_or(|it| it.state.is_terminal()))
+                node.machine.is_none_or(|id| {
+                    self.cloud
+                        .machine(&id)
+                        .is_none_or(|it| it.state.is_terminal())
+                })
             })
         };
-        let is_unmanaged =
-            |node: &&Node| node.claim.is_none() && !node.labels.contains_key(MEMBER_LABEL) && is_lost(node);
-        let Some(node) = swarm.nodes.iter().filter(is_unmanaged).find(|node| node.state == NodeState::Down) else {
+        let is_unmanaged = |node: &&Node| {
+            node.claim.is_none() && !node.labels.contains_key(MEMBER_LABEL) && is_lost(node)
+        };
+        let Some(node) = swarm
+            .nodes
+            .iter()
+            .filter(is_unmanaged)
+            .find(|node| node.state == NodeState::Down)
+        else {
             return;
         };
         self.cloud.remove_node_by_hand(&node.id);
-        self.log(TimelineActor::Operator, "remove-node", None, || format!("runs `docker node rm {}`", node.id));
+        self.log(TimelineActor::Operator, "remove-node", None, || {
+            format!("runs `docker node rm {}`", node.id)
+        });
     }
 
-    /// Continues `kitc apply --allow-outage`: terminates the only manager's machine and creates it again.
+    /// Continues `kitc apply --allow-outage`: terminates the only manager's machine and creates it
+    /// again.
     fn replace_only_manager(&mut self) {
-        if self.operator.wanted.manager_group().is_none_or(|group| group.count > 1) {
+        if self
+            .operator
+            .wanted
+            .manager_group()
+            .is_none_or(|group| group.count > 1)
+        {
             self.operator.outage = None;
             return;
         }
         if let Some((_, state)) = self.read_state() {
             self.operator.outage = Some(Box::new(state.value));
         }
-        let Some(state) = self.operator.outage.clone() else { return };
-        let Some(spec) = self.history.specs.get(&state.revision).cloned() else { return };
-        let Ok(inventory) = self.list(&Sender::Operator, Now::default()) else { return };
+        let Some(state) = self.operator.outage.clone() else {
+            return;
+        };
+        let Some(spec) = self.history.specs.get(&state.revision).cloned() else {
+            return;
+        };
+        let Ok(inventory) = self.list(&Sender::Operator, Now::default()) else {
+            return;
+        };
         let absent = self.absent_managers(&inventory);
         let now = self.operator_now();
-        match outage(&spec, &self.uid, &state, &inventory, &absent, &mut self.operator.retries, now) {
+        match outage(
+            &spec,
+            &self.uid,
+            &state,
+            &inventory,
+            &absent,
+            &mut self.operator.retries,
+            now,
+        ) {
             None => self.operator.outage = None,
             Some(plan) if self.operator.requests_in_flight == 0 => {
                 self.send_as_operator(plan, &inventory, Purpose::Outage);
@@ -443,11 +648,19 @@ impl Simulation {
 
     /// Managers without a listed machine. The operator has checked for longer than a minute.
     fn absent_managers(&self, inventory: &Inventory) -> BTreeSet<Address> {
-        let is_absent = |member: &&Address| inventory.complete && inventory.machines_of(member).next().is_none();
-        self.cluster.managers().iter().filter(is_absent).cloned().collect()
+        let is_absent = |member: &&Address| {
+            inventory.complete && inventory.machines_of(member).next().is_none()
+        };
+        self.cluster
+            .managers()
+            .iter()
+            .filter(is_absent)
+            .cloned()
+            .collect()
     }
 
-    /// Starts or continues `kitc recover` after a long time without a leader. On hosts, `is_asked` says if the status names that command.
+    /// Starts or continues `kitc recover` after a long time without a leader. On hosts, `is_asked`
+    /// says if the status names that command.
     fn recover_swarm(&mut self, is_asked: Option<bool>) {
         if self.cloud.leader().is_some() {
             self.operator.leaderless = 0;
@@ -456,10 +669,16 @@ impl Simulation {
         }
         self.operator.leaderless += 1;
         let runs = |member: &Address| {
-            self.cloud.live_machines_at(member).any(|machine| machine.state == MachineState::Running)
+            self.cloud
+                .live_machines_at(member)
+                .any(|machine| machine.state == MachineState::Running)
         };
         let is_any_running = self.cluster.managers().iter().any(runs);
-        let needed = if is_any_running { CHECKS_BEFORE_RECOVERING } else { CHECKS_BEFORE_ACTING };
+        let needed = if is_any_running {
+            CHECKS_BEFORE_RECOVERING
+        } else {
+            CHECKS_BEFORE_ACTING
+        };
         if is_asked.unwrap_or(self.operator.leaderless >= needed) && !self.operator.is_recovering {
             self.operator.is_recovering = true;
             self.log(TimelineActor::Operator, "recover", None, || {
@@ -469,28 +688,52 @@ impl Simulation {
         if !self.operator.is_recovering || self.operator.requests_in_flight > 0 {
             return;
         }
-        let Ok(inventory) = self.list(&Sender::Operator, Now::default()) else { return };
+        let Ok(inventory) = self.list(&Sender::Operator, Now::default()) else {
+            return;
+        };
         let absent = self.absent_managers(&inventory);
         let specs: Specs = self.history.specs.values().cloned().collect();
-        let voting = self.history.state.as_ref().and_then(|state| specs.with_removed_voters(state, &inventory, None));
-        let spec = voting.unwrap_or_else(|| Arc::clone(self.history.spec().unwrap_or_else(|| self.cluster.spec())));
+        let voting = self
+            .history
+            .state
+            .as_ref()
+            .and_then(|state| specs.with_removed_voters(state, &inventory, None));
+        let spec = voting.unwrap_or_else(|| {
+            Arc::clone(self.history.spec().unwrap_or_else(|| self.cluster.spec()))
+        });
         let now = self.operator_now();
-        let plan = recover(&spec, &self.uid, &inventory, &absent, &mut self.operator.retries, now);
+        let plan = recover(
+            &spec,
+            &self.uid,
+            &inventory,
+            &absent,
+            &mut self.operator.retries,
+            now,
+        );
         self.send_as_operator(plan, &inventory, Purpose::Recover);
     }
 }
 
 fn describe(old: &Spec, new: &Spec) -> String {
-    if let Some(name) = old.groups.keys().find(|name| !new.groups.contains_key(*name)) {
+    if let Some(name) = old
+        .groups
+        .keys()
+        .find(|name| !new.groups.contains_key(*name))
+    {
         return format!("commits another name for {name}");
     }
-    if let Some(member) = new.members.values().find(|member| !old.members.contains_key(&member.address)) {
+    if let Some(member) = new
+        .members
+        .values()
+        .find(|member| !old.members.contains_key(&member.address))
+    {
         let ip = member.ip.map(|ip| ip.to_string()).unwrap_or_default();
         return format!("commits the new member {} at {ip}", member.address);
     }
     let resized = new.groups.iter().find_map(|(name, group)| {
         let before = old.groups.get(name)?.count;
-        (before != group.count).then(|| format!("commits {} {name} instead of {before}", group.count))
+        (before != group.count)
+            .then(|| format!("commits {} {name} instead of {before}", group.count))
     });
     resized.unwrap_or_else(|| "commits another image".to_owned())
 }

@@ -2,7 +2,8 @@
 
 /// Queue of tasks. Those with the same time stay in the order in which they were added.
 ///
-/// A run has few tasks at once, and most new ones are due soon, so a sorted list is faster than a tree.
+/// A run has few tasks at once, and most new ones are due soon, so a sorted list is faster than a
+/// tree.
 #[derive(Debug, Clone)]
 pub(super) struct Queue<T> {
     /// Times in milliseconds and their tasks, the next one last.
@@ -15,7 +16,9 @@ impl<T> Queue<T> {
     }
 
     pub(super) fn add(&mut self, at_ms: u64, task: T) {
-        let index = self.tasks.partition_point(|(other_ms, _)| *other_ms > at_ms);
+        let index = self
+            .tasks
+            .partition_point(|(other_ms, _)| *other_ms > at_ms);
         self.tasks.insert(index, (at_ms, task));
     }
 
@@ -26,7 +29,10 @@ impl<T> Queue<T> {
 
     /// Returns the time of the next matching task.
     pub(super) fn next_ms_of(&self, matches: impl Fn(&T) -> bool) -> Option<u64> {
-        self.tasks.iter().rfind(|(_, task)| matches(task)).map(|(at_ms, _)| *at_ms)
+        self.tasks
+            .iter()
+            .rfind(|(_, task)| matches(task))
+            .map(|(at_ms, _)| *at_ms)
     }
 
     /// Removes and returns the next task.

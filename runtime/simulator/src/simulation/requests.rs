@@ -4,8 +4,8 @@ use std::net::IpAddr;
 use std::sync::{Arc, OnceLock};
 
 use kit_model::{
-    Action, Address, Authority, Call, CallId, ClusterState, CommitResult, Effect, EffectId, Event, Inventory,
-    Leadership, Now, Observation, Outcome, Spec, StateVersion, StoreError,
+    Action, Address, Authority, Call, CallId, ClusterState, CommitResult, Effect, EffectId, Event,
+    Inventory, Leadership, Now, Observation, Outcome, Spec, StateVersion, StoreError,
 };
 use kit_planner::service_reports;
 use kit_sim::{CloudFault, Sender};
@@ -43,8 +43,13 @@ impl Simulation {
         match effect {
             Effect::Observe { id, full, tasks } => {
                 self.begin_observation(member, full);
-                let Some(controller) = self.controllers.get_mut(member) else { return };
-                controller.running.iter_mut().for_each(|running| running.reads_tasks = tasks);
+                let Some(controller) = self.controllers.get_mut(member) else {
+                    return;
+                };
+                controller
+                    .running
+                    .iter_mut()
+                    .for_each(|running| running.reads_tasks = tasks);
                 let seen = Box::new(Observation {
                     begun: controller.clocks.now(self.at_ms),
                     leadership: Leadership::Unknown(String::new()),
@@ -56,25 +61,50 @@ impl Simulation {
                     cluster_claim: None,
                 });
                 let at_ms = self.at_ms + self.random.latency(LOCAL_MS);
-                let task = Task::Observe { member: member.clone(), process, id, part: Part::ClusterState, full, seen };
+                let task = Task::Observe {
+                    member: member.clone(),
+                    process,
+                    id,
+                    part: Part::ClusterState,
+                    full,
+                    seen,
+                };
                 self.schedule(at_ms, task);
             }
             Effect::LoadRevision { id, revision } => {
-                let is_cached = self.volumes.get(member).is_some_and(|volume| volume.revisions.contains(&revision));
+                let is_cached = self
+                    .volumes
+                    .get(member)
+                    .is_some_and(|volume| volume.revisions.contains(&revision));
                 let result = match self.history.specs.get(&revision).cloned() {
-                    Some(spec) if is_cached || self.cloud.state_version(member, self.at_ms).is_ok() => {
-                        self.volumes.entry(member.clone()).or_default().revisions.insert(revision.clone());
+                    Some(spec)
+                        if is_cached || self.cloud.state_version(member, self.at_ms).is_ok() =>
+                    {
+                        self.volumes
+                            .entry(member.clone())
+                            .or_default()
+                            .revisions
+                            .insert(revision.clone());
                         Ok(spec)
                     }
                     Some(_) => Err("the store does not answer".to_owned()),
                     None => Err(format!("the store has no revision {revision}")),
                 };
-                self.reply(member, process, LOCAL_MS, Event::Revision(id, revision, result));
+                self.reply(
+                    member,
+                    process,
+                    LOCAL_MS,
+                    Event::Revision(id, revision, result),
+                );
             }
-            Effect::CreateState { id, cluster_state, .. } => self.start_write(member, process, id, None, cluster_state),
-            Effect::CommitState { id, base, cluster_state } => {
-                self.start_write(member, process, id, Some(base), cluster_state)
-            }
+            Effect::CreateState {
+                id, cluster_state, ..
+            } => self.start_write(member, process, id, None, cluster_state),
+            Effect::CommitState {
+                id,
+                base,
+                cluster_state,
+            } => self.start_write(member, process, id, Some(base), cluster_state),
             Effect::Mutate(call) => {
                 self.watch.note_step(&call.address);
                 if call.authority == Authority::Recovery {
@@ -85,9 +115,15 @@ impl Simulation {
             }
             Effect::StopLocalEngine { id } => {
                 self.watch.note_step(member);
-                let running = self.controllers.get(member).and_then(|controller| controller.running.as_ref());
+                let running = self
+                    .controllers
+                    .get(member)
+                    .and_then(|controller| controller.running.as_ref());
                 let view = running.map(Running::view).unwrap_or_default();
-                self.check_invariants(history::Event::TransferringLeadership { member, view: &view });
+                self.check_invariants(history::Event::TransferringLeadership {
+                    member,
+                    view: &view,
+                });
                 self.note_disruption(member, "stopped");
                 let result = self.cloud.stop_engine(member, self.at_ms);
                 self.reply(member, process, 500, Event::EngineStopped(id, result));
@@ -102,10 +138,19 @@ impl Simulation {
                 let who = TimelineActor::Controller(member.clone());
                 let address = report.address.as_ref();
                 let message = || self.cluster.wording().translate(&report.message);
-                self.timeline.add(self.at_ms, who, &report.kind, report.level, address, message);
+                self.timeline.add(
+                    self.at_ms,
+                    who,
+                    &report.kind,
+                    report.level,
+                    address,
+                    message,
+                );
             }
             Effect::WakeAt { boot_ms } => {
-                let Some(controller) = self.controllers.get(member) else { return };
+                let Some(controller) = self.controllers.get(member) else {
+                    return;
+                };
                 let when_ms = controller.clocks.when(boot_ms, self.at_ms);
                 let when_ms = self.skip_observations(member, when_ms);
                 self.wake_at(member.clone(), process, when_ms);
@@ -116,7 +161,14 @@ impl Simulation {
     /// Sends an event to a controller.
     fn reply(&mut self, member: &Address, process: u64, latency_ms: u64, event: Event) {
         let at_ms = self.at_ms + self.random.latency(latency_ms);
-        self.schedule(at_ms, Task::Receive { member: member.clone(), process, event: Box::new(event) });
+        self.schedule(
+            at_ms,
+            Task::Receive {
+                member: member.clone(),
+                process,
+                event: Box::new(event),
+            },
+        );
     }
 
     /// Answers one part of an observation, and requests the next one.
@@ -142,13 +194,18 @@ impl Simulation {
                 Some((Part::Swarm, LOCAL_MS))
             }
             Part::Swarm => {
-                let running = self.controllers.get(&member).and_then(|controller| controller.running.as_ref());
+                let running = self
+                    .controllers
+                    .get(&member)
+                    .and_then(|controller| controller.running.as_ref());
                 let reads_tasks = running.is_some_and(|running| running.reads_tasks);
                 let mut swarm = self.cloud.nodes(&member, at_ms);
                 if reads_tasks {
                     self.relist_services();
                 }
-                swarm.iter_mut().for_each(|swarm| self.scheduler.add_tasks(swarm, reads_tasks));
+                swarm
+                    .iter_mut()
+                    .for_each(|swarm| self.scheduler.add_tasks(swarm, reads_tasks));
                 seen.swarm = Some(swarm.map(Arc::new));
                 seen.boot_reports = self.cloud.boot_reports(&member, at_ms);
                 self.order_services(&seen);
@@ -159,31 +216,59 @@ impl Simulation {
         match next {
             Some((part, latency_ms)) => {
                 let next_ms = at_ms + self.random.latency(latency_ms);
-                self.schedule(next_ms, Task::Observe { member, process, id, part, full, seen });
+                self.schedule(
+                    next_ms,
+                    Task::Observe {
+                        member,
+                        process,
+                        id,
+                        part,
+                        full,
+                        seen,
+                    },
+                );
             }
             None => self.reply(&member, process, LOCAL_MS / 2, Event::Observed(id, seen)),
         }
     }
 
-    /// Answers the reports of stateful services with their orders, unless they already followed the same ones.
+    /// Answers the reports of stateful services with their orders, unless they already followed the
+    /// same ones.
     fn order_services(&mut self, seen: &Observation) {
-        let Ok(Some(state)) = &seen.cluster_state else { return };
-        let Some(spec) = self.history.specs.get(&state.value.revision) else { return };
+        let Ok(Some(state)) = &seen.cluster_state else {
+            return;
+        };
+        let Some(spec) = self.history.specs.get(&state.value.revision) else {
+            return;
+        };
         let inputs = Some((state.version, self.cloud.changes()));
         if !seen.boot_reports.is_empty() && self.services_ordered != inputs {
             self.services_ordered = inputs;
-            self.cloud.order_services(&kit_planner::memberships(&state.value, spec, &seen.boot_reports), self.at_ms);
+            self.cloud.order_services(
+                &kit_planner::memberships(&state.value, spec, &seen.boot_reports),
+                self.at_ms,
+            );
         }
     }
 
     /// Lists the provider's resources.
     pub(super) fn list(&mut self, from: &Sender, started: Now) -> Result<Arc<Inventory>, String> {
-        let ips: Vec<IpAddr> = self.operator.wanted.members.values().filter_map(|member| member.ip).collect();
+        let ips: Vec<IpAddr> = self
+            .operator
+            .wanted
+            .members
+            .values()
+            .filter_map(|member| member.ip)
+            .collect();
         if self.has_partial_listings && self.random.percent(PARTIAL_PERCENT) {
-            let _always_possible = self.cloud.inject(&CloudFault::PartialListings(1), self.at_ms);
+            let _always_possible = self
+                .cloud
+                .inject(&CloudFault::PartialListings(1), self.at_ms);
         }
-        let inventory =
-            self.cloud.list(from, &self.uid, &ips, started, self.at_ms).map_err(|error| error.to_string())?;
+        let inventory = self
+            .cloud
+            .list(from, &self.uid, &ips, started, self.at_ms)
+            .map_err(|error| error.to_string())?;
         Ok(Arc::new(self.list_hosts(from, inventory)))
     }
 
@@ -193,9 +278,13 @@ impl Simulation {
             && let Some(running) = &mut controller.running
         {
             match &event {
-                Event::Observed(_, seen) => note_view(running, seen, &self.cluster, &self.operator.wanted),
+                Event::Observed(_, seen) => {
+                    note_view(running, seen, &self.cluster, &self.operator.wanted)
+                }
                 Event::Committed(..)
-                    if controller.take_fault(|fault| *fault == PendingFault::CrashOnCommit).is_some() =>
+                    if controller
+                        .take_fault(|fault| *fault == PendingFault::CrashOnCommit)
+                        .is_some() =>
                 {
                     return self.crash(member, "after its write of the cluster state");
                 }
@@ -215,11 +304,33 @@ impl Simulation {
     ) {
         let started_ms = self.at_ms;
         if let Some(controller) = self.controllers.get(member) {
-            let view = controller.running.as_ref().map(Running::view).unwrap_or_default();
-            self.history.note_write(member, state.epoch, Write { started_ms, view, committed: false });
+            let view = controller
+                .running
+                .as_ref()
+                .map(Running::view)
+                .unwrap_or_default();
+            self.history.note_write(
+                member,
+                state.epoch,
+                Write {
+                    started_ms,
+                    view,
+                    committed: false,
+                },
+            );
         }
         let at_ms = started_ms + self.random.slow_latency(WRITE_MS, SLOWEST_WRITE_MS);
-        self.schedule(at_ms, Task::Write { member: member.clone(), process, id, base, state, started_ms });
+        self.schedule(
+            at_ms,
+            Task::Write {
+                member: member.clone(),
+                process,
+                id,
+                base,
+                state,
+                started_ms,
+            },
+        );
     }
 
     /// Executes a write, even if the controller has ended since.
@@ -238,20 +349,38 @@ impl Simulation {
         };
         self.track_commits();
         let controller = self.controllers.get_mut(&member);
-        if controller.is_some_and(|it| it.take_fault(|fault| *fault == PendingFault::LoseCommit).is_some()) {
+        if controller.is_some_and(|it| {
+            it.take_fault(|fault| *fault == PendingFault::LoseCommit)
+                .is_some()
+        }) {
             self.watch.note_disturbance(self.at_ms);
             result = CommitResult::Unknown("the answer was lost".to_owned());
         }
         let answer_ms = match result {
             CommitResult::Unknown(_) => started_ms + WRITE_TIMEOUT_MS,
-            CommitResult::Committed(_) | CommitResult::Stale => self.at_ms + self.random.latency(WRITE_MS),
+            CommitResult::Committed(_) | CommitResult::Stale => {
+                self.at_ms + self.random.latency(WRITE_MS)
+            }
         };
         let event = Box::new(Event::Committed(id, result));
-        self.schedule(answer_ms, Task::Receive { member, process, event });
+        self.schedule(
+            answer_ms,
+            Task::Receive {
+                member,
+                process,
+                event,
+            },
+        );
     }
 
     fn queue_call(&mut self, member: &Address, process: u64, call: Call) {
-        let Some(running) = self.controllers.get_mut(member).and_then(|it| it.running.as_mut()) else { return };
+        let Some(running) = self
+            .controllers
+            .get_mut(member)
+            .and_then(|it| it.running.as_mut())
+        else {
+            return;
+        };
         running.calls.push_back(call);
         if running.in_flight < MAX_IN_FLIGHT {
             running.in_flight += 1;
@@ -261,39 +390,81 @@ impl Simulation {
 
     fn sign_next(&mut self, member: &Address, process: u64) {
         let at_ms = self.at_ms + self.random.slow_latency(SIGN_MS, SLOWEST_SIGN_MS);
-        self.schedule(at_ms, Task::Send { member: member.clone(), process });
+        self.schedule(
+            at_ms,
+            Task::Send {
+                member: member.clone(),
+                process,
+            },
+        );
     }
 
     /// Sends the next request after the final lease check.
     pub(super) fn send_next(&mut self, member: &Address, process: u64) {
         let at_ms = self.at_ms;
-        let Some(controller) = self.controllers.get_mut(member) else { return };
+        let Some(controller) = self.controllers.get_mut(member) else {
+            return;
+        };
         let now = controller.clocks.now(at_ms);
-        let Some(running) = &mut controller.running else { return };
+        let Some(running) = &mut controller.running else {
+            return;
+        };
         let Some(call) = running.calls.pop_front() else {
             running.in_flight = running.in_flight.saturating_sub(1);
             return;
         };
         let id = call.id;
-        let answer = |outcome| Task::Answer { member: member.clone(), process, id, outcome };
+        let answer = |outcome| Task::Answer {
+            member: member.clone(),
+            process,
+            id,
+            outcome,
+        };
         if let Err(refusal) = running.lease_guard.admit(&call, &self.policy, now) {
             return self.schedule(at_ms, answer(Outcome::NotSent(refusal.to_string())));
         }
-        let by = Actor::Controller { member: member.clone(), machine: controller.machine.clone() };
-        let sent = SentCall { at_ms, by, call, view: running.view() };
+        let by = Actor::Controller {
+            member: member.clone(),
+            machine: controller.machine.clone(),
+        };
+        let sent = SentCall {
+            at_ms,
+            by,
+            call,
+            view: running.view(),
+        };
         self.note_sent(&sent);
 
         let timeout_ms = at_ms + self.policy.call_timeout_ms;
         let is_for_swarm = sent.call.action.is_for_swarm();
-        if !is_for_swarm && self.cloud.live_machines_at(member).last().is_none_or(|machine| machine.cloud_cut) {
-            return self.schedule(timeout_ms, answer(Outcome::Unknown("the provider cannot be reached".to_owned())));
+        if !is_for_swarm
+            && self
+                .cloud
+                .live_machines_at(member)
+                .last()
+                .is_none_or(|machine| machine.cloud_cut)
+        {
+            return self.schedule(
+                timeout_ms,
+                answer(Outcome::Unknown(
+                    "the provider cannot be reached".to_owned(),
+                )),
+            );
         }
         let latency_ms = if is_for_swarm { LOCAL_MS } else { PROVIDER_MS };
         let mut arrive_ms = at_ms + self.random.latency(latency_ms / 2);
         let mut lost = None;
-        let is_send_fault =
-            |fault: &PendingFault| !matches!(fault, PendingFault::CrashOnCommit | PendingFault::LoseCommit);
-        match self.controllers.get_mut(member).and_then(|controller| controller.take_fault(is_send_fault)) {
+        let is_send_fault = |fault: &PendingFault| {
+            !matches!(
+                fault,
+                PendingFault::CrashOnCommit | PendingFault::LoseCommit
+            )
+        };
+        match self
+            .controllers
+            .get_mut(member)
+            .and_then(|controller| controller.take_fault(is_send_fault))
+        {
             Some(PendingFault::FreezeOnSend { for_ms }) => {
                 self.freeze(member, for_ms, "between the lease check and the send");
                 arrive_ms += for_ms;
@@ -305,7 +476,10 @@ impl Simulation {
             }
             Some(PendingFault::LoseCall) => {
                 self.watch.note_disturbance(timeout_ms);
-                return self.schedule(timeout_ms, answer(Outcome::Unknown("no answer in time".to_owned())));
+                return self.schedule(
+                    timeout_ms,
+                    answer(Outcome::Unknown("no answer in time".to_owned())),
+                );
             }
             Some(PendingFault::CrashOnSend) => self.crash(member, "after it sent a request"),
             _ => {}
@@ -315,13 +489,21 @@ impl Simulation {
             self.watch.note_disturbance(timeout_ms);
         }
         self.requests_in_flight += 1;
-        self.schedule(arrive_ms, Task::Execute { sent: Box::new(sent), process, timeout_ms: lost });
+        self.schedule(
+            arrive_ms,
+            Task::Execute {
+                sent: Box::new(sent),
+                process,
+                timeout_ms: lost,
+            },
+        );
     }
 
     /// Checks and records a request that is being sent.
     pub(super) fn note_sent(&mut self, sent: &SentCall) {
         self.check_invariants(history::Event::Sending(sent));
-        if let Some((address, what)) = disruption(&self.check_input(history::Event::Sending(sent))) {
+        if let Some((address, what)) = disruption(&self.check_input(history::Event::Sending(sent)))
+        {
             self.note_disruption(&address, what);
         }
         let action = &sent.call.action;
@@ -333,25 +515,43 @@ impl Simulation {
                 let (address, generation) = (&request.address, request.generation);
                 self.history.created.insert(address.clone());
                 if matches!(sent.call.authority, Authority::Lease(_)) {
-                    let token = self.history.generations.entry((address.clone(), generation));
+                    let token = self
+                        .history
+                        .generations
+                        .entry((address.clone(), generation));
                     token.or_insert_with(|| request.token.clone());
                     let creations = self.history.creations.entry(address.clone()).or_default();
-                    if !creations.iter().any(|creation| creation.generation == generation) {
-                        creations.push(Creation { generation, failed: false });
+                    if !creations
+                        .iter()
+                        .any(|creation| creation.generation == generation)
+                    {
+                        creations.push(Creation {
+                            generation,
+                            failed: false,
+                        });
                     }
                 }
             }
             Action::RebootMachine { .. } => {
                 // The power command of a host names no machine.
-                let generations =
-                    self.cloud.machines_at(&sent.call.address).map(|machine| machine.ownership.generation);
-                self.history.rebooted.extend(generations.map(|generation| (sent.call.address.clone(), generation)));
+                let generations = self
+                    .cloud
+                    .machines_at(&sent.call.address)
+                    .map(|machine| machine.ownership.generation);
+                self.history
+                    .rebooted
+                    .extend(generations.map(|generation| (sent.call.address.clone(), generation)));
             }
             Action::TerminateMachine { machine } => {
                 // A machine that was healthy has no creation any more.
-                if let Some(ownership) = self.cloud.machine(machine).map(|machine| &machine.ownership)
+                if let Some(ownership) = self
+                    .cloud
+                    .machine(machine)
+                    .map(|machine| &machine.ownership)
                     && let Some(creations) = self.history.creations.get_mut(&ownership.address)
-                    && let Some(creation) = creations.iter_mut().find(|it| it.generation == ownership.generation)
+                    && let Some(creation) = creations
+                        .iter_mut()
+                        .find(|it| it.generation == ownership.generation)
                 {
                     creation.failed = true;
                 }
@@ -374,41 +574,76 @@ impl Simulation {
             Actor::Controller { member, .. } => Sender::Member(member.clone()),
             Actor::Operator(_) => Sender::Operator,
         };
-        let on_host = self.execute_on_host(&from, &sent.call).or_else(|| self.change_service(&from, &sent.call.action));
-        let outcome = on_host.unwrap_or_else(|| self.cloud.execute(&from, &self.uid, &sent.call, at_ms));
+        let on_host = self
+            .execute_on_host(&from, &sent.call)
+            .or_else(|| self.change_service(&from, &sent.call.action));
+        let outcome =
+            on_host.unwrap_or_else(|| self.cloud.execute(&from, &self.uid, &sent.call, at_ms));
         if lost.is_some() {
             // The fault that delayed it, or lost its answer, takes effect only now.
             self.watch.note_disturbance(at_ms);
         }
-        let is_waiting = |member| self.controllers.get(member).is_some_and(|controller| controller.process == process);
-        let has_sender = if let Sender::Member(member) = &from { is_waiting(member) } else { true };
+        let is_waiting = |member| {
+            self.controllers
+                .get(member)
+                .is_some_and(|controller| controller.process == process)
+        };
+        let has_sender = if let Sender::Member(member) = &from {
+            is_waiting(member)
+        } else {
+            true
+        };
         if lost.is_none() && has_sender && at_ms < sent.at_ms + self.policy.call_timeout_ms {
             // Only a request whose answer arrives need not be repeated.
             self.note_repeat(&sent.call, &outcome);
         }
         if let (Action::SetRole { .. }, Outcome::Refused(_)) = (&sent.call.action, &outcome) {
-            let is_void = |disruption: &Disruption| disruption.what == "demoted" && !disruption.was_down;
-            self.history
-                .disruptions
-                .retain(|address, disruption| *address != sent.call.address || !is_void(disruption));
+            let is_void =
+                |disruption: &Disruption| disruption.what == "demoted" && !disruption.was_down;
+            self.history.disruptions.retain(|address, disruption| {
+                *address != sent.call.address || !is_void(disruption)
+            });
         }
         let late_ms = at_ms.saturating_sub(sent.at_ms);
-        if late_ms >= self.policy.lease_ms && matches!(sent.call.action, Action::SetAvailability { .. }) {
+        if late_ms >= self.policy.lease_ms
+            && matches!(sent.call.action, Action::SetAvailability { .. })
+        {
             self.scheduler.note_late_drain(at_ms);
         }
-        self.check_invariants(history::Event::Executed { sent: &sent, outcome: &outcome, late_ms, was_ready });
-        let Actor::Controller { member, .. } = sent.by else { return self.note_answer(&sent.call, outcome) };
+        self.check_invariants(history::Event::Executed {
+            sent: &sent,
+            outcome: &outcome,
+            late_ms,
+            was_ready,
+        });
+        let Actor::Controller { member, .. } = sent.by else {
+            return self.note_answer(&sent.call, outcome);
+        };
         let (answer_ms, outcome) = match (lost, outcome) {
             (Some(timeout_ms), _) => (timeout_ms, Outcome::Unknown("no answer in time".to_owned())),
-            (None, outcome @ Outcome::Unknown(_)) => (sent.at_ms + self.policy.call_timeout_ms, outcome),
+            (None, outcome @ Outcome::Unknown(_)) => {
+                (sent.at_ms + self.policy.call_timeout_ms, outcome)
+            }
             (None, outcome) => (at_ms + self.random.latency(PROVIDER_MS / 2), outcome),
         };
-        self.schedule(answer_ms, Task::Answer { member, process, id: sent.call.id, outcome });
+        self.schedule(
+            answer_ms,
+            Task::Answer {
+                member,
+                process,
+                id: sent.call.id,
+                outcome,
+            },
+        );
     }
 
     /// Gives the result of a request to its controller, which then sends the next one.
     pub(super) fn answer(&mut self, member: &Address, process: u64, id: CallId, outcome: Outcome) {
-        if let Some(running) = self.controllers.get_mut(member).and_then(|controller| controller.running.as_mut()) {
+        if let Some(running) = self
+            .controllers
+            .get_mut(member)
+            .and_then(|controller| controller.running.as_mut())
+        {
             if running.calls.is_empty() {
                 running.in_flight = running.in_flight.saturating_sub(1);
             } else {
@@ -427,7 +662,10 @@ fn note_view(running: &mut Running, seen: &Observation, cluster: &SimulatedClust
             view.inventory = Some(Arc::clone(inventory));
             view.listing_failed = false;
             // An operator's commit may add members.
-            let added = wanted.members.keys().filter(|member| !cluster.spec().members.contains_key(*member));
+            let added = wanted
+                .members
+                .keys()
+                .filter(|member| !cluster.spec().members.contains_key(*member));
             for member in cluster.watched().iter().chain(added) {
                 let mut machines = inventory.machines_of(member).peekable();
                 if machines.peek().is_some() {
@@ -439,7 +677,9 @@ fn note_view(running: &mut Running, seen: &Observation, cluster: &SimulatedClust
                         view.seen_dead.remove(member);
                     }
                 } else if inventory.complete {
-                    view.absent_since.entry(member.clone()).or_insert(inventory.at.boot_ms);
+                    view.absent_since
+                        .entry(member.clone())
+                        .or_insert(inventory.at.boot_ms);
                 }
             }
         }

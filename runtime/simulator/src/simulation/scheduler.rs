@@ -1,15 +1,16 @@
 //! Docker's orchestrator and scheduler for the services of a simulated Swarm, and the check of I26.
 //!
-//! It runs once a second. As in Docker Engine 28.5, a drain stops a task before its successor starts, a new task goes to the node with the
-//! fewest tasks of its service, and no running task moves by itself. A service with Kit's temporary settings starts its new task first.
+//! It runs once a second. As in Docker Engine 28.5, a drain stops a task before its successor
+//! starts, a new task goes to the node with the fewest tasks of its service, and no running task
+//! moves by itself. A service with Kit's temporary settings starts its new task first.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use kit_model::{
-    Action, Address, Amount, Availability, CallError, Constraint, DrainHazard, ErrorClass, NODE_LABELS, Node,
-    NodeAttributes, NodeId, NodeRole, NodeState, OperationKind, Outcome, ServiceChange, ServiceMode, SwarmService,
-    SwarmView, TaskState, WaveStage, Workload,
+    Action, Address, Amount, Availability, CallError, Constraint, DrainHazard, ErrorClass,
+    NODE_LABELS, Node, NodeAttributes, NodeId, NodeRole, NodeState, OperationKind, Outcome,
+    ServiceChange, ServiceMode, SwarmService, SwarmView, TaskState, WaveStage, Workload,
 };
 use kit_sim::{Sender, SimNode};
 
@@ -31,7 +32,8 @@ const FAULTY_NODE_MS: u64 = 300_000;
 /// Number of ended tasks that Docker keeps for each slot.
 const HISTORY: usize = 4;
 
-/// Time in which Kit cannot know that a task is lost: its node must be reported as down, and a request may be on its way.
+/// Time in which Kit cannot know that a task is lost: its node must be reported as down, and a
+/// request may be on its way.
 const MAX_UNNOTICED_MS: u64 = 60_000;
 
 /// Tasks of all services.
@@ -46,7 +48,8 @@ pub(super) struct Scheduler {
     disturbed_ms: Option<u64>,
     /// Offer of each node, for as long as the node stays the same.
     offers: BTreeMap<NodeId, Offer>,
-    /// [`kit_sim::SimCloud::changes`] at the last tick, and the time until which no task changes unless that does.
+    /// [`kit_sim::SimCloud::changes`] at the last tick, and the time until which no task changes
+    /// unless that does.
     idle: (u64, u64),
 }
 
@@ -117,14 +120,18 @@ impl Scheduler {
             failures: Vec::new(),
             taken: BTreeMap::new(),
         };
-        Self { services: stack.iter().enumerate().map(running).collect(), ..Self::default() }
+        Self {
+            services: stack.iter().enumerate().map(running).collect(),
+            ..Self::default()
+        }
     }
 
     pub(super) fn is_empty(&self) -> bool {
         self.services.is_empty()
     }
 
-    /// Records a drain that arrives late. It also stops the tasks that have come to its node since it was planned.
+    /// Records a drain that arrives late. It also stops the tasks that have come to its node since
+    /// it was planned.
     pub(super) const fn note_late_drain(&mut self, at_ms: u64) {
         self.disturbed_ms = Some(at_ms);
     }
@@ -132,7 +139,11 @@ impl Scheduler {
     /// Adds the tasks to a list of nodes, if the observer has asked for them.
     pub(super) fn add_tasks(&self, swarm: &mut SwarmView, reads_tasks: bool) {
         if !self.is_empty() {
-            swarm.set_services(if reads_tasks { Arc::clone(&self.listed) } else { Arc::default() });
+            swarm.set_services(if reads_tasks {
+                Arc::clone(&self.listed)
+            } else {
+                Arc::default()
+            });
             if !reads_tasks {
                 swarm.workload = Workload::NotRead;
             }
@@ -142,20 +153,34 @@ impl Scheduler {
     /// Returns a service with a task that starts for the first time.
     pub(super) fn starting_service(&self) -> Option<&str> {
         let starts = |service: &&RunningService| {
-            self.listed.is_empty() || service.tasks.iter().any(|task| task.state == TaskState::Starting)
+            self.listed.is_empty()
+                || service
+                    .tasks
+                    .iter()
+                    .any(|task| task.state == TaskState::Starting)
         };
-        self.services.iter().find(starts).map(|service| service.settings.name.as_str())
+        self.services
+            .iter()
+            .find(starts)
+            .map(|service| service.settings.name.as_str())
     }
 
     /// Returns a service that has Kit's temporary settings.
     pub(super) fn changed_service(&self) -> Option<&str> {
-        self.services.iter().find(|service| !service.leaving.is_empty()).map(|service| service.settings.name.as_str())
+        self.services
+            .iter()
+            .find(|service| !service.leaving.is_empty())
+            .map(|service| service.settings.name.as_str())
     }
 
     /// Returns the number of tasks that run, start or stop on a node.
     pub(super) fn tasks_by_node(&self) -> BTreeMap<NodeId, u32> {
         let mut counts = BTreeMap::new();
-        let tasks = self.listed.iter().flat_map(|service| &service.tasks).filter(|task| task.occupies_node());
+        let tasks = self
+            .listed
+            .iter()
+            .flat_map(|service| &service.tasks)
+            .filter(|task| task.occupies_node());
         for node in tasks.filter_map(|task| task.node.clone()) {
             *counts.entry(node).or_default() += 1;
         }
@@ -163,21 +188,35 @@ impl Scheduler {
     }
 
     pub(super) fn into_outages(self) -> Vec<ServiceOutage> {
-        self.services.into_iter().filter_map(|service| service.outage).collect()
+        self.services
+            .into_iter()
+            .filter_map(|service| service.outage)
+            .collect()
     }
 }
 
 impl Simulation {
     /// Deploys the services, once the cluster has all its nodes.
     pub(crate) fn deploy_stack(&mut self) {
-        if self.cluster.stack().is_empty() || !self.scheduler.is_empty() || self.violation.is_some() {
+        if self.cluster.stack().is_empty() || !self.scheduler.is_empty() || self.violation.is_some()
+        {
             return;
         }
         self.deploy(Arc::clone(&self.cluster).stack());
         self.run_until_converged();
         for service in &mut self.scheduler.services {
-            let tasks = count(service.tasks.iter().filter(|task| task.state == TaskState::Running));
-            let unplaced_tasks = count(service.tasks.iter().filter(|task| task.state == TaskState::Unplaced));
+            let tasks = count(
+                service
+                    .tasks
+                    .iter()
+                    .filter(|task| task.state == TaskState::Running),
+            );
+            let unplaced_tasks = count(
+                service
+                    .tasks
+                    .iter()
+                    .filter(|task| task.state == TaskState::Unplaced),
+            );
             let name = service.settings.name.clone();
             service.outage = Some(ServiceOutage {
                 service: name,
@@ -206,7 +245,8 @@ impl Simulation {
         }
     }
 
-    /// Lists the services again after a change of the cloud. A real controller derives their eligible nodes from the same list of nodes.
+    /// Lists the services again after a change of the cloud. A real controller derives their
+    /// eligible nodes from the same list of nodes.
     pub(super) fn relist_services(&mut self) {
         if !self.scheduler.is_empty() && self.scheduler.idle.0 != self.cloud.changes() {
             self.advance_tasks();
@@ -223,8 +263,16 @@ impl Simulation {
                 service.add_tasks(&hosts, &mut load, at_ms);
             }
         }
-        self.scheduler.services.iter_mut().for_each(|service| service.measure(&hosts, at_ms));
-        let listed: Vec<SwarmService> = self.scheduler.services.iter().map(|service| service.list(&hosts)).collect();
+        self.scheduler
+            .services
+            .iter_mut()
+            .for_each(|service| service.measure(&hosts, at_ms));
+        let listed: Vec<SwarmService> = self
+            .scheduler
+            .services
+            .iter()
+            .map(|service| service.list(&hosts))
+            .collect();
         let has_changed = *listed != *self.scheduler.listed;
         if has_changed {
             self.scheduler.listed = listed.into();
@@ -232,29 +280,57 @@ impl Simulation {
             self.wake_controllers();
             self.touch();
         }
-        let tasks = self.scheduler.services.iter().flat_map(|service| &service.tasks);
-        let due_ms =
-            tasks.filter(|task| task.state != TaskState::Unplaced && task.due_ms > at_ms).map(|task| task.due_ms);
+        let tasks = self
+            .scheduler
+            .services
+            .iter()
+            .flat_map(|service| &service.tasks);
+        let due_ms = tasks
+            .filter(|task| task.state != TaskState::Unplaced && task.due_ms > at_ms)
+            .map(|task| task.due_ms);
         let is_busy = has_changed || self.scheduler.disturbed_ms == Some(at_ms);
-        let until_ms = if is_busy { at_ms } else { due_ms.fold(self.cloud.next_change_ms(), u64::min) };
+        let until_ms = if is_busy {
+            at_ms
+        } else {
+            due_ms.fold(self.cloud.next_change_ms(), u64::min)
+        };
         self.scheduler.idle = (self.cloud.changes(), until_ms);
     }
 
     /// Executes a request that changes a service. `None` for other requests.
     pub(super) fn change_service(&mut self, from: &Sender, action: &Action) -> Option<Outcome> {
-        let Action::ChangeService { service, version, change } = action else { return None };
+        let Action::ChangeService {
+            service,
+            version,
+            change,
+        } = action
+        else {
+            return None;
+        };
         if !matches!(from, Sender::Member(member) if self.cloud.leader().as_ref() == Some(member)) {
             return Some(Outcome::Unknown("the Swarm does not answer".to_owned()));
         }
         let mut services = self.scheduler.services.iter_mut();
-        let Some(service) = services.find(|it| it.settings.name == *service && it.listed.version == *version) else {
+        let Some(service) =
+            services.find(|it| it.settings.name == *service && it.listed.version == *version)
+        else {
             let (code, message) = ("Unknown".to_owned(), "update out of sequence".to_owned());
-            return Some(Outcome::Refused(CallError { class: ErrorClass::NotYet, code, message }));
+            return Some(Outcome::Refused(CallError {
+                class: ErrorClass::NotYet,
+                code,
+                message,
+            }));
         };
         service.listed.version += 1;
         match change {
             ServiceChange::LeaveNode(node) => {
-                let version = self.cloud.true_nodes().nodes.iter().find(|it| it.id == *node).map_or(0, |it| it.version);
+                let version = self
+                    .cloud
+                    .true_nodes()
+                    .nodes
+                    .iter()
+                    .find(|it| it.id == *node)
+                    .map_or(0, |it| it.version);
                 service.leaving.insert(node.clone(), version);
             }
             ServiceChange::Restore => service.leaving.clear(),
@@ -267,62 +343,130 @@ impl Simulation {
 
     fn hosts_of_tasks(&mut self) -> BTreeMap<NodeId, Host> {
         let first = self.cluster.spec();
-        let Scheduler { offers, services, .. } = &mut self.scheduler;
+        let Scheduler {
+            offers, services, ..
+        } = &mut self.scheduler;
         let host = |listed: Node| {
             let actual = self.cloud.node(&listed.id)?;
-            let machine = actual.machine.as_ref().and_then(|machine| self.cloud.machine(machine));
+            let machine = actual
+                .machine
+                .as_ref()
+                .and_then(|machine| self.cloud.machine(machine));
             let address = &actual.address;
-            let first_content = first.content_of(address).or(first.group_of(address).map(|group| &group.content));
-            let is_new_machine =
-                machine.is_some_and(|it| first_content.is_some_and(|first| *first != it.ownership.content));
-            let node = (listed.version, listed.state);
-            let offer = offers.get(&listed.id).filter(|offer| offer.node == node).cloned().unwrap_or_else(|| {
-                let attributes = attributes_of(&listed, address);
-                let fits = |service: &RunningService| {
-                    let mut constraints =
-                        service.settings.constraints.iter().filter_map(|text| Constraint::parse(text));
-                    constraints.all(|constraint| constraint.allows(&attributes))
-                };
-                let offer = Offer { node, since_ms: self.at_ms, fits: services.iter().map(fits).collect() };
-                offers.insert(listed.id.clone(), offer.clone());
-                offer
+            let first_content = first
+                .content_of(address)
+                .or(first.group_of(address).map(|group| &group.content));
+            let is_new_machine = machine.is_some_and(|it| {
+                first_content.is_some_and(|first| *first != it.ownership.content)
             });
-            Some((listed.id.clone(), Host { listed, actual, offer, is_new_machine }))
+            let node = (listed.version, listed.state);
+            let offer = offers
+                .get(&listed.id)
+                .filter(|offer| offer.node == node)
+                .cloned()
+                .unwrap_or_else(|| {
+                    let attributes = attributes_of(&listed, address);
+                    let fits = |service: &RunningService| {
+                        let mut constraints = service
+                            .settings
+                            .constraints
+                            .iter()
+                            .filter_map(|text| Constraint::parse(text));
+                        constraints.all(|constraint| constraint.allows(&attributes))
+                    };
+                    let offer = Offer {
+                        node,
+                        since_ms: self.at_ms,
+                        fits: services.iter().map(fits).collect(),
+                    };
+                    offers.insert(listed.id.clone(), offer.clone());
+                    offer
+                });
+            Some((
+                listed.id.clone(),
+                Host {
+                    listed,
+                    actual,
+                    offer,
+                    is_new_machine,
+                },
+            ))
         };
-        self.cloud.true_nodes().nodes.into_iter().filter_map(host).collect()
+        self.cloud
+            .true_nodes()
+            .nodes
+            .into_iter()
+            .filter_map(host)
+            .collect()
     }
 
-    /// Checks I26 for the nodes that Kit has drained since the last tick. It counts tasks by itself, without the planner's functions.
+    /// Checks I26 for the nodes that Kit has drained since the last tick. It counts tasks by
+    /// itself, without the planner's functions.
     fn check_budgets(&mut self, hosts: &BTreeMap<NodeId, Host>) {
         let at_ms = self.at_ms;
         let is_voluntary = |address: &Address| {
-            let Some(state) = &self.history.state else { return false };
-            let is_removed = self.history.spec().is_some_and(|spec| spec.content_of(address).is_none());
+            let Some(state) = &self.history.state else {
+                return false;
+            };
+            let is_removed = self
+                .history
+                .spec()
+                .is_some_and(|spec| spec.content_of(address).is_none());
             // The drain of a machine that is pending termination only softens what is decided.
             let is_planned = |it: &kit_model::Operation| {
-                let is_change = matches!(it.kind, OperationKind::Update | OperationKind::Remove) || is_removed;
+                let is_change =
+                    matches!(it.kind, OperationKind::Update | OperationKind::Remove) || is_removed;
                 it.availability.is_some() && it.pending_termination.is_empty() && is_change
             };
             state.operations.get(address).is_some_and(is_planned)
-                || state.wave_of(address).is_some_and(|wave| wave.stage == Some(WaveStage::Drain))
+                || state
+                    .wave_of(address)
+                    .is_some_and(|wave| wave.stage == Some(WaveStage::Drain))
         };
-        let drained = || hosts.values().filter(|host| host.listed.availability == Availability::Drain);
+        let drained = || {
+            hosts
+                .values()
+                .filter(|host| host.listed.availability == Availability::Drain)
+        };
         let is_new = |host: &&Host| !self.scheduler.drained.contains(&host.listed.id);
         let takes_tasks = |host: &&Host| host.actual.healthy && is_voluntary(&host.actual.address);
         let new: Vec<&Host> = drained().filter(is_new).filter(takes_tasks).collect();
         // Kit decides by what the Swarm reports, and that lags behind a failure.
-        let is_unnoticed = |host: &Host| host.listed.state == NodeState::Ready && !host.actual.healthy;
-        let has_tasks = |host: &Host| self.history.tasks.as_ref().is_some_and(|it| it.contains_key(&host.listed.id));
+        let is_unnoticed =
+            |host: &Host| host.listed.state == NodeState::Ready && !host.actual.healthy;
+        let has_tasks = |host: &Host| {
+            self.history
+                .tasks
+                .as_ref()
+                .is_some_and(|it| it.contains_key(&host.listed.id))
+        };
         let is_planned = |host: &Host| host.listed.availability == Availability::Drain;
-        let is_removed_by_hand = self.history.tasks.iter().flatten().any(|(node, _)| !hosts.contains_key(node));
-        if is_removed_by_hand || hosts.values().any(|host| is_unnoticed(host) && has_tasks(host) && !is_planned(host)) {
+        let is_removed_by_hand = self
+            .history
+            .tasks
+            .iter()
+            .flatten()
+            .any(|(node, _)| !hosts.contains_key(node));
+        if is_removed_by_hand
+            || hosts
+                .values()
+                .any(|host| is_unnoticed(host) && has_tasks(host) && !is_planned(host))
+        {
             self.scheduler.disturbed_ms = Some(at_ms);
         }
-        let is_disturbed = self.scheduler.disturbed_ms.is_some_and(|since_ms| at_ms < since_ms + MAX_UNNOTICED_MS);
+        let is_disturbed = self
+            .scheduler
+            .disturbed_ms
+            .is_some_and(|since_ms| at_ms < since_ms + MAX_UNNOTICED_MS);
         self.scheduler.drained = drained().map(|host| host.listed.id.clone()).collect();
         let mut violations = Vec::new();
         for service in &mut self.scheduler.services {
-            violations.extend(service.check_no_gap(&new, hosts, at_ms).err().filter(|_| !is_disturbed));
+            violations.extend(
+                service
+                    .check_no_gap(&new, hosts, at_ms)
+                    .err()
+                    .filter(|_| !is_disturbed),
+            );
             violations.extend(service.take_tasks(&new, hosts, is_disturbed).err());
         }
         for what in violations {
@@ -333,11 +477,17 @@ impl Simulation {
 
 /// Returns a service as Docker lists it, without its tasks and eligible nodes.
 fn service_of(settings: &StackService) -> SwarmService {
-    let constraints = settings.constraints.iter().filter_map(|text| Constraint::parse(text));
+    let constraints = settings
+        .constraints
+        .iter()
+        .filter_map(|text| Constraint::parse(text));
     SwarmService {
         budget_label: settings.budget_label.clone(),
         order_label: settings.order_label.clone(),
-        required_keys: constraints.filter(|it| it.is_equal).filter_map(|it| it.attribute()).collect(),
+        required_keys: constraints
+            .filter(|it| it.is_equal)
+            .filter_map(|it| it.attribute())
+            .collect(),
         max_per_node: settings.max_per_node,
         hazard: settings.hazard,
         ..SwarmService::new(&settings.name, settings.mode)
@@ -345,16 +495,31 @@ fn service_of(settings: &StackService) -> SwarmService {
 }
 
 fn attributes_of(node: &Node, address: &Address) -> NodeAttributes {
-    let hostname = address.within_group().filter(|_| address.slot().is_none()).unwrap_or(node.id.as_str());
+    let hostname = address
+        .within_group()
+        .filter(|_| address.slot().is_none())
+        .unwrap_or(node.id.as_str());
     let fixed = [
         ("node.id", node.id.as_str()),
         ("node.hostname", hostname),
-        ("node.role", if node.role == NodeRole::Manager { "manager" } else { "worker" }),
+        (
+            "node.role",
+            if node.role == NodeRole::Manager {
+                "manager"
+            } else {
+                "worker"
+            },
+        ),
         ("node.platform.os", "linux"),
         ("node.platform.arch", "x86_64"),
     ];
-    let labels = node.labels.iter().map(|(name, value)| (format!("{NODE_LABELS}{name}"), value.clone()));
-    labels.chain(fixed.map(|(key, value)| (key.to_owned(), value.to_owned()))).collect()
+    let labels = node
+        .labels
+        .iter()
+        .map(|(name, value)| (format!("{NODE_LABELS}{name}"), value.clone()));
+    labels
+        .chain(fixed.map(|(key, value)| (key.to_owned(), value.to_owned())))
+        .collect()
 }
 
 fn count<T>(items: impl Iterator<Item = T>) -> u32 {
@@ -384,133 +549,248 @@ impl RunningService {
     }
 
     fn has_room(&self, node: &NodeId) -> bool {
-        self.settings.max_per_node.is_none_or(|max| self.wanted_on(node) < max)
+        self.settings
+            .max_per_node
+            .is_none_or(|max| self.wanted_on(node) < max)
     }
 
     fn is_leaving(&self, task: &SimTask) -> bool {
-        task.node.as_ref().is_some_and(|node| self.leaving.contains_key(node))
+        task.node
+            .as_ref()
+            .is_some_and(|node| self.leaving.contains_key(node))
     }
 
-    /// True if Docker stops a task for a constraint. It checks those of an active node whenever that changes.
+    /// True if Docker stops a task for a constraint. It checks those of an active node whenever
+    /// that changes.
     fn is_rejected(&self, host: &Host) -> bool {
-        let has_changed = self.leaving.get(&host.listed.id).is_some_and(|version| *version != host.listed.version);
+        let has_changed = self
+            .leaving
+            .get(&host.listed.id)
+            .is_some_and(|version| *version != host.listed.version);
         !self.fits(host) || (has_changed && host.listed.availability == Availability::Active)
     }
 
-    /// Checks that a service that starts first loses no task by the drains of `new`, if another node has long been able to take it.
-    fn check_no_gap(&self, new: &[&Host], hosts: &BTreeMap<NodeId, Host>, at_ms: u64) -> Result<(), String> {
+    /// Checks that a service that starts first loses no task by the drains of `new`, if another
+    /// node has long been able to take it.
+    fn check_no_gap(
+        &self,
+        new: &[&Host],
+        hosts: &BTreeMap<NodeId, Host>,
+        at_ms: u64,
+    ) -> Result<(), String> {
         if !self.listed.starts_first() {
             return Ok(());
         }
-        let running = || self.tasks.iter().filter(|task| task.state == TaskState::Running);
+        let running = || {
+            self.tasks
+                .iter()
+                .filter(|task| task.state == TaskState::Running)
+        };
         let is_stopped = |task: &&SimTask| {
             let is_taken = |host: &Host| new.iter().any(|new| new.listed.id == host.listed.id);
-            task.host(hosts).is_some_and(|host| is_taken(host) || (self.is_leaving(task) && self.is_rejected(host)))
+            task.host(hosts).is_some_and(|host| {
+                is_taken(host) || (self.is_leaving(task) && self.is_rejected(host))
+            })
         };
-        let is_alone = |task: &&SimTask| running().filter(|other| other.slot == task.slot).count() == 1;
+        let is_alone =
+            |task: &&SimTask| running().filter(|other| other.slot == task.slot).count() == 1;
         let could_take = |host: &Host| {
-            self.accepts(host) && self.has_room(&host.listed.id) && host.offer.since_ms + MAX_UNNOTICED_MS <= at_ms
+            self.accepts(host)
+                && self.has_room(&host.listed.id)
+                && host.offer.since_ms + MAX_UNNOTICED_MS <= at_ms
         };
-        if running().filter(is_stopped).any(|task| is_alone(&task)) && hosts.values().any(could_take) {
-            return Err(format!("{} starts first, but loses a task before its successor runs", self.settings.name));
+        if running().filter(is_stopped).any(|task| is_alone(&task))
+            && hosts.values().any(could_take)
+        {
+            return Err(format!(
+                "{} starts first, but loses a task before its successor runs",
+                self.settings.name
+            ));
         }
         Ok(())
     }
 
     fn wanted_on(&self, node: &NodeId) -> u32 {
-        count(self.tasks.iter().filter(|task| task.is_wanted() && task.node.as_ref() == Some(node)))
+        count(
+            self.tasks
+                .iter()
+                .filter(|task| task.is_wanted() && task.node.as_ref() == Some(node)),
+        )
     }
 
     /// Records the tasks that the drains of `new` take, and checks that they fit the budget.
-    fn take_tasks(&mut self, new: &[&Host], hosts: &BTreeMap<NodeId, Host>, is_disturbed: bool) -> Result<(), String> {
+    fn take_tasks(
+        &mut self,
+        new: &[&Host],
+        hosts: &BTreeMap<NodeId, Host>,
+        is_disturbed: bool,
+    ) -> Result<(), String> {
         let is_running = |task: &&SimTask| task.state == TaskState::Running;
-        let running_on =
-            |node: &NodeId| count(self.tasks.iter().filter(is_running).filter(|task| task.node.as_ref() == Some(node)));
+        let running_on = |node: &NodeId| {
+            count(
+                self.tasks
+                    .iter()
+                    .filter(is_running)
+                    .filter(|task| task.node.as_ref() == Some(node)),
+            )
+        };
         // A global service loses nothing by a task that starts on another node.
-        let is_replaced = |task: &SimTask| self.tasks.iter().filter(is_running).any(|other| other.slot == task.slot);
+        let is_replaced = |task: &SimTask| {
+            self.tasks
+                .iter()
+                .filter(is_running)
+                .any(|other| other.slot == task.slot)
+        };
         let is_lost = |task: &&SimTask| {
-            task.state == TaskState::Starting && matches!(task.slot, Slot::Replica(_)) && !is_replaced(task)
+            task.state == TaskState::Starting
+                && matches!(task.slot, Slot::Replica(_))
+                && !is_replaced(task)
         };
         let starting = count(self.tasks.iter().filter(is_lost));
-        let now_taken: Vec<(NodeId, u32)> =
-            new.iter().map(|it| (it.listed.id.clone(), running_on(&it.listed.id))).collect();
-        let is_leaving = |task: &SimTask| task.host(hosts).is_some_and(|it| self.taken.contains_key(&it.listed.id));
-        if starting == 0 && !self.tasks.iter().any(|task| task.state == TaskState::Stopping && is_leaving(task)) {
+        let now_taken: Vec<(NodeId, u32)> = new
+            .iter()
+            .map(|it| (it.listed.id.clone(), running_on(&it.listed.id)))
+            .collect();
+        let is_leaving = |task: &SimTask| {
+            task.host(hosts)
+                .is_some_and(|it| self.taken.contains_key(&it.listed.id))
+        };
+        if starting == 0
+            && !self
+                .tasks
+                .iter()
+                .any(|task| task.state == TaskState::Stopping && is_leaving(task))
+        {
             self.taken.clear();
         }
         let earlier = self.taken.len();
-        self.taken.extend(now_taken.into_iter().filter(|(_, tasks)| *tasks > 0));
+        self.taken
+            .extend(now_taken.into_iter().filter(|(_, tasks)| *tasks > 0));
         let name = &self.settings.name;
         let labelled = &self.listed;
-        if self.taken.len() == earlier || labelled.budget() == Amount::Percent(100) || is_disturbed {
+        if self.taken.len() == earlier || labelled.budget() == Amount::Percent(100) || is_disturbed
+        {
             return Ok(());
         }
-        let wanted = count(self.tasks.iter().filter(|task| task.is_wanted())).max(self.taken.values().sum());
+        let wanted =
+            count(self.tasks.iter().filter(|task| task.is_wanted())).max(self.taken.values().sum());
         let budget = labelled.budget().of(wanted).max(1);
-        let just_taken: u32 = new.iter().filter_map(|host| self.taken.get(&host.listed.id)).sum();
+        let just_taken: u32 = new
+            .iter()
+            .filter_map(|host| self.taken.get(&host.listed.id))
+            .sum();
         let lost = starting + just_taken;
         // The tasks of one node cannot be taken in parts.
         if lost > budget && (starting > 0 || self.taken.len() - earlier > 1) {
-            return Err(format!("{name} loses {lost} of {wanted} tasks at a time; its budget is {budget}"));
+            return Err(format!(
+                "{name} loses {lost} of {wanted} tasks at a time; its budget is {budget}"
+            ));
         }
         Ok(())
     }
 
     /// Lets tasks start, fail and stop.
     fn advance(&mut self, hosts: &BTreeMap<NodeId, Host>, at_ms: u64) {
-        self.failures.retain(|(_, failed_ms)| at_ms < failed_ms + FAULTY_NODE_MS);
+        self.failures
+            .retain(|(_, failed_ms)| at_ms < failed_ms + FAULTY_NODE_MS);
         for index in 0..self.tasks.len() {
             let task = &self.tasks[index];
             let host = task.host(hosts);
-            let is_evicted =
-                host.is_some_and(|it| it.listed.availability == Availability::Drain || self.is_rejected(it));
+            let is_evicted = host.is_some_and(|it| {
+                it.listed.availability == Availability::Drain || self.is_rejected(it)
+            });
             let answers = host.is_some_and(|host| host.actual.healthy);
-            let fails = self.settings.fails_on_new_machines && host.is_some_and(|host| host.is_new_machine);
+            let fails =
+                self.settings.fails_on_new_machines && host.is_some_and(|host| host.is_new_machine);
             let task = &mut self.tasks[index];
             match task.state {
                 TaskState::Unplaced | TaskState::Failed | TaskState::Stopping => {}
-                _ if is_evicted => (task.state, task.due_ms) = (TaskState::Stopping, at_ms + self.settings.stop_ms),
+                _ if is_evicted => {
+                    (task.state, task.due_ms) = (TaskState::Stopping, at_ms + self.settings.stop_ms)
+                }
                 TaskState::Starting | TaskState::Restarting if answers && at_ms >= task.due_ms => {
-                    task.state = if fails { TaskState::Failed } else { TaskState::Running };
-                    self.failures.extend(task.node.clone().filter(|_| fails).map(|node| (node, at_ms)));
+                    task.state = if fails {
+                        TaskState::Failed
+                    } else {
+                        TaskState::Running
+                    };
+                    self.failures.extend(
+                        task.node
+                            .clone()
+                            .filter(|_| fails)
+                            .map(|node| (node, at_ms)),
+                    );
                 }
                 _ => {}
             }
         }
         // Of two tasks in one slot, one that runs and may stay ends the other.
-        for index in (0..self.tasks.len()).rev().filter(|_| self.listed.starts_first()) {
+        for index in (0..self.tasks.len())
+            .rev()
+            .filter(|_| self.listed.starts_first())
+        {
             let task = &self.tasks[index];
             if task.state == TaskState::Running && !self.is_leaving(task) {
                 let slot = task.slot.clone();
-                let others = self.tasks.iter_mut().enumerate().filter(|(other, it)| *other != index && it.slot == slot);
-                for (_, other) in others.filter(|(_, other)| other.is_wanted() && other.node.is_some()) {
-                    (other.state, other.due_ms) = (TaskState::Stopping, at_ms + self.settings.stop_ms);
+                let others = self
+                    .tasks
+                    .iter_mut()
+                    .enumerate()
+                    .filter(|(other, it)| *other != index && it.slot == slot);
+                for (_, other) in
+                    others.filter(|(_, other)| other.is_wanted() && other.node.is_some())
+                {
+                    (other.state, other.due_ms) =
+                        (TaskState::Stopping, at_ms + self.settings.stop_ms);
                 }
             }
         }
         self.tasks.retain(|task| {
-            let is_gone = task.node.is_some() && task.host(hosts).is_none_or(|it| it.listed.state == NodeState::Down);
+            let is_gone = task.node.is_some()
+                && task
+                    .host(hosts)
+                    .is_none_or(|it| it.listed.state == NodeState::Down);
             let has_stopped = task.state == TaskState::Stopping && at_ms >= task.due_ms;
             !is_gone && !has_stopped && task.state != TaskState::Unplaced
         });
     }
 
     /// Gives each slot without a task a new one. `load` is the number of tasks on each node.
-    fn add_tasks(&mut self, hosts: &BTreeMap<NodeId, Host>, load: &mut BTreeMap<NodeId, u32>, at_ms: u64) {
-        let candidates: Vec<&NodeId> = hosts.values().filter(|it| self.accepts(it)).map(|it| &it.listed.id).collect();
+    fn add_tasks(
+        &mut self,
+        hosts: &BTreeMap<NodeId, Host>,
+        load: &mut BTreeMap<NodeId, u32>,
+        at_ms: u64,
+    ) {
+        let candidates: Vec<&NodeId> = hosts
+            .values()
+            .filter(|it| self.accepts(it))
+            .map(|it| &it.listed.id)
+            .collect();
         let slots: Vec<Slot> = match self.settings.mode {
             ServiceMode::Replicated(replicas) => (1..=replicas).map(Slot::Replica).collect(),
-            ServiceMode::Global => candidates.iter().map(|node| Slot::Global((*node).clone())).collect(),
+            ServiceMode::Global => candidates
+                .iter()
+                .map(|node| Slot::Global((*node).clone()))
+                .collect(),
             ServiceMode::Job => Vec::new(),
         };
         for slot in slots {
-            let is_filled = |task: &SimTask| task.slot == slot && task.is_wanted() && !self.is_leaving(task);
+            let is_filled =
+                |task: &SimTask| task.slot == slot && task.is_wanted() && !self.is_leaving(task);
             if self.tasks.iter().any(is_filled) || self.started.contains(&slot) {
                 continue;
             }
-            let former: Vec<&SimTask> =
-                self.tasks.iter().filter(|task| task.slot == slot && !task.is_wanted()).collect();
-            let failures = former.iter().rev().take_while(|task| task.state == TaskState::Failed).count();
+            let former: Vec<&SimTask> = self
+                .tasks
+                .iter()
+                .filter(|task| task.slot == slot && !task.is_wanted())
+                .collect();
+            let failures = former
+                .iter()
+                .rev()
+                .take_while(|task| task.state == TaskState::Failed)
+                .count();
             let begin_ms = match former.last() {
                 Some(task) if task.state == TaskState::Stopping => task.due_ms,
                 Some(_) => at_ms + RESTART_DELAY_MS,
@@ -526,35 +806,65 @@ impl RunningService {
                 Some(_) => TaskState::Starting,
             };
             if former.len() > HISTORY
-                && let Some(oldest) = self.tasks.iter().position(|task| task.slot == slot && !task.is_wanted())
+                && let Some(oldest) = self
+                    .tasks
+                    .iter()
+                    .position(|task| task.slot == slot && !task.is_wanted())
             {
                 self.tasks.remove(oldest);
             }
             if node.is_some() && self.settings.hazard == Some(DrainHazard::NoRestart) {
                 self.started.push(slot.clone());
             }
-            node.iter().for_each(|node| *load.entry(node.clone()).or_default() += 1);
-            self.tasks.push(SimTask { slot, node, state, due_ms: begin_ms + self.settings.start_ms });
+            node.iter()
+                .for_each(|node| *load.entry(node.clone()).or_default() += 1);
+            self.tasks.push(SimTask {
+                slot,
+                node,
+                state,
+                due_ms: begin_ms + self.settings.start_ms,
+            });
         }
     }
 
     fn choose_node(&self, candidates: &[&NodeId], load: &BTreeMap<NodeId, u32>) -> Option<NodeId> {
         let rank = |node: &&NodeId| {
-            let is_faulty = self.failures.iter().filter(|(failed, _)| failed == *node).count() >= FAULTY_NODE_FAILURES;
-            (is_faulty, self.wanted_on(node), load.get(*node).copied().unwrap_or(0))
+            let is_faulty = self
+                .failures
+                .iter()
+                .filter(|(failed, _)| failed == *node)
+                .count()
+                >= FAULTY_NODE_FAILURES;
+            (
+                is_faulty,
+                self.wanted_on(node),
+                load.get(*node).copied().unwrap_or(0),
+            )
         };
-        candidates.iter().copied().filter(|node| self.has_room(node)).min_by_key(rank).cloned()
+        candidates
+            .iter()
+            .copied()
+            .filter(|node| self.has_room(node))
+            .min_by_key(rank)
+            .cloned()
     }
 
     /// Records how many tasks really serve.
     fn measure(&mut self, hosts: &BTreeMap<NodeId, Host>, at_ms: u64) {
-        let serves =
-            |task: &&SimTask| task.state == TaskState::Running && task.host(hosts).is_some_and(|it| it.actual.runs);
+        let serves = |task: &&SimTask| {
+            task.state == TaskState::Running && task.host(hosts).is_some_and(|it| it.actual.runs)
+        };
         let serving = count(self.tasks.iter().filter(serves));
-        let Some(outage) = self.outage.as_mut().filter(|outage| outage.first_tasks > 0) else { return };
+        let Some(outage) = self.outage.as_mut().filter(|outage| outage.first_tasks > 0) else {
+            return;
+        };
         outage.is_down = serving == 0;
         outage.fewest_tasks = outage.fewest_tasks.min(serving);
-        let down_ms = self.down_since_ms.map_or(if serving == 0 { TICK_MS } else { 0 }, |since_ms| at_ms - since_ms);
+        let down_ms = self
+            .down_since_ms
+            .map_or(if serving == 0 { TICK_MS } else { 0 }, |since_ms| {
+                at_ms - since_ms
+            });
         outage.longest_ms = outage.longest_ms.max(down_ms);
         self.down_since_ms = (serving == 0).then(|| self.down_since_ms.unwrap_or(at_ms));
     }
@@ -568,9 +878,19 @@ impl RunningService {
                 TaskState::Failed => Some("task: non-zero exit (1)".to_owned()),
                 _ => None,
             };
-            kit_model::Task { node: task.node.clone(), state: task.state, error }
+            kit_model::Task {
+                node: task.node.clone(),
+                state: task.state,
+                error,
+            }
         };
-        let eligible = || hosts.values().filter(|host| self.fits(host)).map(|host| host.listed.id.clone()).collect();
+        let eligible = || {
+            hosts
+                .values()
+                .filter(|host| self.fits(host))
+                .map(|host| host.listed.id.clone())
+                .collect()
+        };
         SwarmService {
             eligible: (!settings.constraints.is_empty()).then(eligible),
             leaving: (!self.leaving.is_empty()).then(|| self.leaving.keys().cloned().collect()),

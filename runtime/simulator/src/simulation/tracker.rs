@@ -1,12 +1,13 @@
-//! Tracks changes of the cloud after each event: commits, boots, voters, workers, recoveries, and convergence.
+//! Tracks changes of the cloud after each event: commits, boots, voters, workers, recoveries, and
+//! convergence.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 
 use kit_model::{
-    Action, Address, Availability, Call, ControllerIdentity, Event, MachineId, MachineState, NodeId, Outcome, Role,
-    Spec, VolumeId,
+    Action, Address, Availability, Call, ControllerIdentity, Event, MachineId, MachineState,
+    NodeId, Outcome, Role, Spec, VolumeId,
 };
 use kit_planner::Reconciler;
 use kit_sim::{SimMachine, SimNode};
@@ -20,7 +21,8 @@ use crate::run::{Recovery, Run, TimelineActor, Totals};
 /// Usual time from the boot of a machine until kitc starts, in milliseconds.
 const START_MS: u64 = 800;
 
-/// Maximum error of a boot clock's speed, in millionths. Ten times that of real hardware, to use the margin of the lease.
+/// Maximum error of a boot clock's speed, in millionths. Ten times that of real hardware, to use
+/// the margin of the lease.
 const MAX_DRIFT_PPM: i64 = 10_000;
 
 /// Maximum error of a wall clock, in milliseconds.
@@ -32,8 +34,8 @@ const RECOVERY_LISTS_EVERY_MS: u64 = 5_000;
 /// Number of machines from which workers are checked only at intervals.
 const MANY_MACHINES: u64 = 100;
 
-/// Shortest such interval in milliseconds, and its length for each machine. An update lasts longer with more machines, so it gets
-/// about the same number of checks at each size.
+/// Shortest such interval in milliseconds, and its length for each machine. An update lasts longer
+/// with more machines, so it gets about the same number of checks at each size.
 const MIN_CHECK_EVERY_MS: u64 = 20_000;
 const CHECK_EVERY_PER_MACHINE_MS: u64 = 12;
 
@@ -78,15 +80,23 @@ pub(super) struct Identity {
 }
 
 impl Tracker {
-    pub(super) fn note_fault(&mut self, fault: usize, target: &Address, at_ms: u64, before: Identity) {
+    pub(super) fn note_fault(
+        &mut self,
+        fault: usize,
+        target: &Address,
+        at_ms: u64,
+        before: Identity,
+    ) {
         self.targets.insert(fault, target.clone());
-        self.faulted.entry(target.clone()).or_insert_with(|| FaultedMember {
-            faulted_ms: at_ms,
-            healthy_ms: None,
-            before,
-            after: Identity::default(),
-            was_unhealthy: false,
-        });
+        self.faulted
+            .entry(target.clone())
+            .or_insert_with(|| FaultedMember {
+                faulted_ms: at_ms,
+                healthy_ms: None,
+                before,
+                after: Identity::default(),
+                was_unhealthy: false,
+            });
     }
 
     /// Returns the target of a fault, if it has started.
@@ -136,11 +146,17 @@ impl Simulation {
         for state in self.cloud.take_commits() {
             let old = self.history.state.clone();
             if let Some(holder) = &state.holder
-                && let Some(write) = self.history.writes.get_mut(&(holder.member.clone(), state.epoch))
+                && let Some(write) = self
+                    .history
+                    .writes
+                    .get_mut(&(holder.member.clone(), state.epoch))
             {
                 write.committed = true;
             }
-            self.check_invariants(history::Event::Committed { old: old.as_deref(), new: &state });
+            self.check_invariants(history::Event::Committed {
+                old: old.as_deref(),
+                new: &state,
+            });
             let was_stopped = old.is_some_and(|old| old.guard.stopped.is_some());
             self.tracker.stops += u32::from(state.guard.stopped.is_some() && !was_stopped);
             self.history.note_committed(state, self.at_ms);
@@ -155,39 +171,72 @@ impl Simulation {
             let machine = self.cloud.live_machines_at(member).last();
             let machine = machine.filter(|machine| machine.state == MachineState::Running);
             let booted = machine.and_then(|machine| Some((machine, machine.completed_boot()?)));
-            let known = self.controllers.get(member).map(|controller| (&controller.machine, controller.boot));
+            let known = self
+                .controllers
+                .get(member)
+                .map(|controller| (&controller.machine, controller.boot));
             if booted.map(|(machine, boot)| (&machine.id, boot)) == known {
                 continue;
             }
             self.controllers.remove(member);
-            let Some((machine, boot)) = booted else { continue };
+            let Some((machine, boot)) = booted else {
+                continue;
+            };
             let (machine, boot_id) = (machine.id.clone(), machine.boot_id());
             self.processes += 1;
             let process = self.processes;
-            let mut error = |max: i64| self.random.below(2 * max.unsigned_abs() + 1).cast_signed() - max;
+            let mut error =
+                |max: i64| self.random.below(2 * max.unsigned_abs() + 1).cast_signed() - max;
             let drift_ppm = error(MAX_DRIFT_PPM);
-            let clocks = Clocks { booted_ms: self.at_ms, drift_ppm, wall_skew_ms: error(MAX_SKEW_MS) };
+            let clocks = Clocks {
+                booted_ms: self.at_ms,
+                drift_ppm,
+                wall_skew_ms: error(MAX_SKEW_MS),
+            };
             let (running, frozen_until_ms, pending_faults) = (None, 0, Vec::new());
-            let controller =
-                Controller { machine, boot, boot_id, clocks, process, running, frozen_until_ms, pending_faults };
+            let controller = Controller {
+                machine,
+                boot,
+                boot_id,
+                clocks,
+                process,
+                running,
+                frozen_until_ms,
+                pending_faults,
+            };
             self.controllers.insert(member.clone(), controller);
             let start_ms = self.at_ms + self.random.latency(START_MS);
-            self.schedule(start_ms, Task::StartController { member: member.clone(), process });
+            self.schedule(
+                start_ms,
+                Task::StartController {
+                    member: member.clone(),
+                    process,
+                },
+            );
         }
     }
 
     /// Starts kitc, as the supervisor does.
     pub(super) fn start_controller(&mut self, member: &Address) {
-        let Some(controller) = self.controllers.get_mut(member) else { return };
+        let Some(controller) = self.controllers.get_mut(member) else {
+            return;
+        };
         let uid = Some(self.uid.clone());
-        let identity = ControllerIdentity { member: member.clone(), boot_id: controller.boot_id.clone(), uid };
+        let identity = ControllerIdentity {
+            member: member.clone(),
+            boot_id: controller.boot_id.clone(),
+            uid,
+        };
         let now = controller.clocks.now(self.at_ms);
         let mut reconciler = Reconciler::new(identity, self.policy.clone());
         let boot = self.cloud.boot_document(member);
         if let Some(boot) = boot.filter(|boot| boot.seed) {
             reconciler = reconciler.with_first_revision(boot.revision.clone());
         }
-        if let Some(state) = self.volumes.get(member).and_then(|volume| volume.state.clone())
+        if let Some(state) = self
+            .volumes
+            .get(member)
+            .and_then(|volume| volume.state.clone())
             && boot.is_none_or(|boot| kit_planner::may_restore(boot, &state.value))
             && let Some(spec) = self.history.specs.get(&state.value.revision)
         {
@@ -200,52 +249,89 @@ impl Simulation {
     fn track_voters(&mut self, voters: &[SimNode]) {
         let at_ms = self.at_ms;
         let history = &mut self.history;
-        history.voter_since.retain(|node, _| voters.iter().any(|voter| voter.id == *node));
+        history
+            .voter_since
+            .retain(|node, _| voters.iter().any(|voter| voter.id == *node));
         let was_down: Vec<NodeId> = history.voter_down_since.keys().cloned().collect();
-        history.voter_down_since.retain(|node, _| voters.iter().any(|voter| voter.id == *node && !voter.healthy));
+        history.voter_down_since.retain(|node, _| {
+            voters
+                .iter()
+                .any(|voter| voter.id == *node && !voter.healthy)
+        });
         for voter in voters {
             history.voter_since.entry(voter.id.clone()).or_insert(at_ms);
             if !voter.healthy {
-                history.voter_down_since.entry(voter.id.clone()).or_insert(at_ms);
+                history
+                    .voter_down_since
+                    .entry(voter.id.clone())
+                    .or_insert(at_ms);
             } else if was_down.contains(&voter.id) {
                 history.voter_back_ms.insert(voter.address.clone(), at_ms);
             }
         }
         if !voters.is_empty() {
             let cloud = &self.cloud;
-            let is_up = |machine: &SimMachine| machine.state == MachineState::Running && cloud.has_own_volume(machine);
+            let is_up = |machine: &SimMachine| {
+                machine.state == MachineState::Running && cloud.has_own_volume(machine)
+            };
             let runs = |id: &MachineId| cloud.machine(id).is_some_and(is_up);
             let is_present = |member: &&Address| cloud.live_machines_at(member).any(is_up);
             let managers = self.cluster.managers();
             let present = managers.iter().filter(is_present).count();
             // A manager that has not joined yet runs, but does not vote.
-            let voting = voters.iter().filter(|voter| voter.machine.as_ref().is_some_and(runs)).count();
+            let voting = voters
+                .iter()
+                .filter(|voter| voter.machine.as_ref().is_some_and(runs))
+                .count();
             let healthy = voters.iter().filter(|voter| voter.healthy).count();
-            let has_quorum = present > managers.len().max(voters.len()) / 2 && voting > voters.len() / 2;
-            // A recovery cannot know the vote of a manager whose volume is not tagged yet, or that a revision removes: it may not know
-            // the rollback. It is right if the Swarm really has no quorum.
-            let is_removed =
-                |voter: &SimNode| history.specs.values().any(|spec| spec.content_of(&voter.address).is_none());
-            let is_untagged = |voter: &SimNode| cloud.volumes_at(&voter.address).any(|volume| !volume.formed);
+            let has_quorum =
+                present > managers.len().max(voters.len()) / 2 && voting > voters.len() / 2;
+            // A recovery cannot know the vote of a manager whose volume is not tagged yet, or that
+            // a revision removes: it may not know the rollback. It is right if the Swarm really has
+            // no quorum.
+            let is_removed = |voter: &SimNode| {
+                history
+                    .specs
+                    .values()
+                    .any(|spec| spec.content_of(&voter.address).is_none())
+            };
+            let is_untagged = |voter: &SimNode| {
+                cloud
+                    .volumes_at(&voter.address)
+                    .any(|volume| !volume.formed)
+            };
             let has_quorum = has_quorum
-                && (healthy > voters.len() / 2 || !voters.iter().any(|voter| is_untagged(voter) || is_removed(voter)));
+                && (healthy > voters.len() / 2
+                    || !voters
+                        .iter()
+                        .any(|voter| is_untagged(voter) || is_removed(voter)));
             // A new machine without its volume has no vote, and no listing may show it yet.
-            let has_state =
-                |voter: &&SimNode| cloud.live_machines_at(&voter.address).any(|it| cloud.has_own_volume(it));
+            let has_state = |voter: &&SimNode| {
+                cloud
+                    .live_machines_at(&voter.address)
+                    .any(|it| cloud.has_own_volume(it))
+            };
             let with_machine = voters.iter().filter(has_state);
             if with_machine.count() <= voters.len() / 2 && !history.has_hosts {
                 history.majority_terminated_ms = Some(at_ms);
             }
             let unnoticed_ms = self.policy.standby_every_ms + RECOVERY_LISTS_EVERY_MS;
             note_span(&mut history.no_quorum, !has_quorum, at_ms, unnoticed_ms);
-            note_span(&mut history.no_answers, healthy <= voters.len() / 2, at_ms, unnoticed_ms);
+            note_span(
+                &mut history.no_answers,
+                healthy <= voters.len() / 2,
+                at_ms,
+                unnoticed_ms,
+            );
         }
         if history.formed_since.is_none() && self.cloud.volumes().any(|volume| volume.formed) {
             history.formed_since = Some(at_ms);
         }
         let cluster = Arc::clone(&self.cluster);
         for member in cluster.managers() {
-            if self.history.creations.contains_key(member) || self.history.repeats.contains_key(member) {
+            if self.history.creations.contains_key(member)
+                || self.history.repeats.contains_key(member)
+            {
                 self.note_service(member, self.serves(member));
             }
         }
@@ -257,23 +343,30 @@ impl Simulation {
         let spec = self.history.spec().cloned();
         let state = self.history.state.as_deref();
         self.history.disruptions.retain(|member, disruption| {
-            let is_manager = |spec: &Spec| spec.manager_group().is_some_and(|group| group.members.contains(member));
+            let is_manager = |spec: &Spec| {
+                spec.manager_group()
+                    .is_some_and(|group| group.members.contains(member))
+            };
             let is_removed = spec.as_deref().is_some_and(|spec| !is_manager(spec));
             if is_removed && !voters.iter().any(|voter| voter.address == *member) {
                 return false;
             }
             // An operator gave up its state.
             let mut approvals = state.into_iter().flat_map(|state| &state.approvals);
-            let is_lost = approvals.any(|approval| approval.address() == member && approval.discards_swarm_state());
-            let answers = voters.iter().any(|voter| voter.healthy && voter.address == *member);
+            let is_lost = approvals
+                .any(|approval| approval.address() == member && approval.discards_swarm_state());
+            let answers = voters
+                .iter()
+                .any(|voter| voter.healthy && voter.address == *member);
             disruption.was_down |= !answers;
             if disruption.ended_ms.is_none() && (is_lost || (answers && disruption.was_down)) {
                 disruption.ended_ms = Some(at_ms);
             }
             // Without an operation, the request never takes effect.
             let operation = state.and_then(|state| state.operations.get(member));
-            let is_pending =
-                |it: &kit_model::Operation| disruption.what != "terminated" || !it.pending_termination.is_empty();
+            let is_pending = |it: &kit_model::Operation| {
+                disruption.what != "terminated" || !it.pending_termination.is_empty()
+            };
             disruption.was_down || operation.is_some_and(is_pending)
         });
     }
@@ -285,15 +378,24 @@ impl Simulation {
         if leader == self.tracker.leader {
             return;
         }
-        self.log(TimelineActor::Swarm, "leader", leader.as_ref(), || match &leader {
-            Some(leader) => format!("{leader} is the leader"),
-            None => "the Swarm has no leader".to_owned(),
-        });
+        self.log(
+            TimelineActor::Swarm,
+            "leader",
+            leader.as_ref(),
+            || match &leader {
+                Some(leader) => format!("{leader} is the leader"),
+                None => "the Swarm has no leader".to_owned(),
+            },
+        );
         self.tracker.leader = leader;
     }
 
     fn machine_count(&self) -> u64 {
-        let groups = self.history.spec().into_iter().flat_map(|spec| spec.groups.values());
+        let groups = self
+            .history
+            .spec()
+            .into_iter()
+            .flat_map(|spec| spec.groups.values());
         groups.map(|group| u64::from(group.count)).sum()
     }
 
@@ -309,14 +411,20 @@ impl Simulation {
     }
 
     fn track_workers(&mut self) {
-        let Some(spec) = self.history.spec().cloned() else { return };
+        let Some(spec) = self.history.spec().cloned() else {
+            return;
+        };
         self.tracker.has_unchecked_workers = !self.is_check_due(self.tracker.workers_checked_ms);
         if self.tracker.has_unchecked_workers {
             return;
         }
         self.tracker.workers_checked_ms = self.at_ms;
         let mut down = BTreeSet::new();
-        for group in spec.groups.values().filter(|group| group.role != Role::Manager) {
+        for group in spec
+            .groups
+            .values()
+            .filter(|group| group.role != Role::Manager)
+        {
             for address in group.addresses() {
                 let serves = self.serves(&address);
                 self.note_service(&address, serves);
@@ -350,14 +458,23 @@ impl Simulation {
         self.tracker.faulted = faulted;
     }
 
-    /// Records if a member serves: then its machine did not fail, and earlier requests had an effect.
+    /// Records if a member serves: then its machine did not fail, and earlier requests had an
+    /// effect.
     fn note_service(&mut self, address: &Address, serves: bool) {
-        if !serves && self.history.creations.contains_key(address) && self.has_ready_successor(address) {
+        if !serves
+            && self.history.creations.contains_key(address)
+            && self.has_ready_successor(address)
+        {
             self.history.creations.remove(address);
         }
         if serves {
             self.history.creations.remove(address);
-            if self.history.repeats.get(address).is_some_and(|repeat| repeat.was_down) {
+            if self
+                .history
+                .repeats
+                .get(address)
+                .is_some_and(|repeat| repeat.was_down)
+            {
                 self.history.repeats.remove(address);
             }
         } else if let Some(repeat) = self.history.repeats.get_mut(address) {
@@ -368,14 +485,29 @@ impl Simulation {
     /// True if the newer one of two machines of a slot has a healthy node.
     fn has_ready_successor(&self, address: &Address) -> bool {
         let live = || self.cloud.live_machines_at(address);
-        let newest = live().max_by_key(|machine| machine.ownership.generation).filter(|_| live().nth(1).is_some());
-        newest.and_then(|machine| self.cloud.node_of_machine(machine)).is_some_and(|node| node.healthy)
+        let newest = live()
+            .max_by_key(|machine| machine.ownership.generation)
+            .filter(|_| live().nth(1).is_some());
+        newest
+            .and_then(|machine| self.cloud.node_of_machine(machine))
+            .is_some_and(|node| node.healthy)
     }
 
     /// Records that Kit disrupts a manager.
     pub(super) fn note_disruption(&mut self, address: &Address, what: &'static str) {
-        let was_down = !self.cloud.voters().iter().any(|voter| voter.healthy && voter.address == *address);
-        self.history.disruptions.insert(address.clone(), Disruption { what, was_down, ended_ms: None });
+        let was_down = !self
+            .cloud
+            .voters()
+            .iter()
+            .any(|voter| voter.healthy && voter.address == *address);
+        self.history.disruptions.insert(
+            address.clone(),
+            Disruption {
+                what,
+                was_down,
+                ended_ms: None,
+            },
+        );
     }
 
     /// Counts identical requests that succeeded without an effect.
@@ -385,7 +517,9 @@ impl Simulation {
         }
         let action = match &call.action {
             // The version of a node changes with other writes.
-            Action::SetAvailability { node, availability, .. } => format!("availability {node} {availability:?}"),
+            Action::SetAvailability {
+                node, availability, ..
+            } => format!("availability {node} {availability:?}"),
             Action::SetRole { node, role, .. } => format!("role {node} {role:?}"),
             Action::SetLabels { node, labels, .. } => format!("labels {node} {labels:?}"),
             Action::CreateMachine(request) => format!("create machine {}", request.token),
@@ -395,7 +529,14 @@ impl Simulation {
         match self.history.repeats.get_mut(&call.address) {
             Some(repeat) if repeat.what == what => repeat.count += 1,
             _ => {
-                self.history.repeats.insert(call.address.clone(), Repeat { what, count: 1, was_down: false });
+                self.history.repeats.insert(
+                    call.address.clone(),
+                    Repeat {
+                        what,
+                        count: 1,
+                        was_down: false,
+                    },
+                );
             }
         }
     }
@@ -404,8 +545,14 @@ impl Simulation {
         let machine = self.cloud.live_machines_at(address).next();
         Identity {
             ip: machine.and_then(|machine| machine.ip),
-            volume: self.cloud.volumes_at(address).next().map(|volume| volume.id.clone()),
-            node: machine.and_then(|machine| self.cloud.node_on(&machine.id)).map(|node| node.id),
+            volume: self
+                .cloud
+                .volumes_at(address)
+                .next()
+                .map(|volume| volume.id.clone()),
+            node: machine
+                .and_then(|machine| self.cloud.node_on(&machine.id))
+                .map(|node| node.id),
             machine: machine.map(|machine| machine.id.clone()),
         }
     }
@@ -417,15 +564,21 @@ impl Simulation {
 
     pub(super) fn is_up_to_date(&self, address: &Address) -> bool {
         let wanted = self.operator.wanted.content_of(address);
-        self.cloud.live_machines_at(address).any(|machine| Some(&machine.ownership.content) == wanted)
+        self.cloud
+            .live_machines_at(address)
+            .any(|machine| Some(&machine.ownership.content) == wanted)
     }
 
     /// True if a member or slot has one machine, with its IP address, its volume and a ready node.
     pub(super) fn serves(&self, address: &Address) -> bool {
         let spec = &self.operator.wanted;
         let mut live = self.cloud.live_machines_at(address);
-        let (Some(machine), None) = (live.next(), live.next()) else { return false };
-        let Some(group) = spec.group_of(address) else { return false };
+        let (Some(machine), None) = (live.next(), live.next()) else {
+            return false;
+        };
+        let Some(group) = spec.group_of(address) else {
+            return false;
+        };
         let ip = spec.members.get(address).and_then(|member| member.ip);
         if machine.state != MachineState::Running
             || (ip.is_some() && ip != machine.ip)
@@ -435,14 +588,21 @@ impl Simulation {
         }
         let is_ready = |node: SimNode| {
             node.healthy
-                && node.availability == if group.tasks { Availability::Active } else { Availability::Drain }
+                && node.availability
+                    == if group.tasks {
+                        Availability::Active
+                    } else {
+                        Availability::Drain
+                    }
                 && node.generation == machine.ownership.generation
                 && (group.role != Role::Manager || node.votes)
         };
         match group.role {
             Role::Plain => true,
             Role::Stateful => self.cloud.service_of(address).is_some(),
-            Role::Manager | Role::Worker => self.cloud.node_of_machine(machine).is_some_and(is_ready),
+            Role::Manager | Role::Worker => {
+                self.cloud.node_of_machine(machine).is_some_and(is_ready)
+            }
         }
     }
 
@@ -453,7 +613,9 @@ impl Simulation {
 
     /// Describes why the cluster has not converged.
     pub(super) fn describe_missing(&self) -> String {
-        let mut text = self.missing().unwrap_or_else(|| "the run has too many events".to_owned());
+        let mut text = self
+            .missing()
+            .unwrap_or_else(|| "the run has too many events".to_owned());
         for blocked in self.blocked() {
             let address = blocked.address.as_ref().map_or("cluster", Address::as_str);
             text.push_str(&format!("; {address}: {}", blocked.reason));
@@ -462,7 +624,10 @@ impl Simulation {
         let groups = self.operator.wanted.groups.values();
         for group in groups.filter(|group| self.policy.start_timeout_ms(group) <= start_ms) {
             let start = kit_graph::format_duration(start_ms);
-            text.push_str(&format!("; a start takes {start}: set a longer `start_timeout` in group {}", group.name));
+            text.push_str(&format!(
+                "; a start takes {start}: set a longer `start_timeout` in group {}",
+                group.name
+            ));
         }
         text
     }
@@ -472,7 +637,9 @@ impl Simulation {
             return Some("the operator is busy".to_owned());
         }
         let wanted = &self.operator.wanted;
-        let Some(state) = self.history.state.as_deref() else { return Some("no cluster state exists".to_owned()) };
+        let Some(state) = self.history.state.as_deref() else {
+            return Some("no cluster state exists".to_owned());
+        };
         if state.revision != wanted.revision {
             return Some("the last revision is not committed".to_owned());
         }
@@ -491,36 +658,67 @@ impl Simulation {
         if let Some(batch) = state.batches.first() {
             return Some(format!("{} has an open batch", batch.group));
         }
-        let slots = wanted.groups.values().filter(|group| group.members.is_empty()).flat_map(|group| group.addresses());
-        if let Some(address) = wanted.members.keys().cloned().chain(slots).find(|address| !self.is_healthy(address)) {
+        let slots = wanted
+            .groups
+            .values()
+            .filter(|group| group.members.is_empty())
+            .flat_map(|group| group.addresses());
+        if let Some(address) = wanted
+            .members
+            .keys()
+            .cloned()
+            .chain(slots)
+            .find(|address| !self.is_healthy(address))
+        {
             return Some(format!("{address} is not healthy"));
         }
         if self.cloud.has_pending_role_change() {
             return Some("a promotion or demotion has not taken effect".to_owned());
         }
         let count = |is_node: bool| {
-            let groups =
-                wanted.groups.values().filter(|group| !is_node || matches!(group.role, Role::Manager | Role::Worker));
+            let groups = wanted
+                .groups
+                .values()
+                .filter(|group| !is_node || matches!(group.role, Role::Manager | Role::Worker));
             groups.map(|group| group.count as usize).sum::<usize>()
         };
         let machines = self.cloud.live_machine_count() as usize;
         if machines != count(false) {
-            return Some(format!("there are {machines} machines instead of {}", count(false)));
+            return Some(format!(
+                "there are {machines} machines instead of {}",
+                count(false)
+            ));
         }
         // The node of a former engine may have to stay until its machine is replaced.
         let must_be_wanted = |node: &SimNode| {
             let mut live = self.cloud.live_machines_at(&node.address);
-            node.votes || node.machine.is_some() || !live.any(|machine| machine.ownership.generation == node.generation)
+            node.votes
+                || node.machine.is_some()
+                || !live.any(|machine| machine.ownership.generation == node.generation)
         };
         let nodes = self.cloud.sim_nodes().filter(must_be_wanted).count();
-        (nodes != count(true)).then(|| format!("the Swarm has {nodes} nodes instead of {}", count(true)))
+        (nodes != count(true))
+            .then(|| format!("the Swarm has {nodes} nodes instead of {}", count(true)))
     }
 
     /// Returns the result of the run.
     pub(crate) fn into_run(self, seed: u64, faults: &[Fault]) -> Run {
-        let unhealthy = self.tracker.faulted.into_iter().filter(|(_, member)| member.was_unhealthy);
-        let recoveries =
-            unhealthy.map(|(address, FaultedMember { before, after, faulted_ms, healthy_ms, .. })| Recovery {
+        let unhealthy = self
+            .tracker
+            .faulted
+            .into_iter()
+            .filter(|(_, member)| member.was_unhealthy);
+        let recoveries = unhealthy.map(
+            |(
+                address,
+                FaultedMember {
+                    before,
+                    after,
+                    faulted_ms,
+                    healthy_ms,
+                    ..
+                },
+            )| Recovery {
                 address,
                 faulted_ms,
                 healthy_ms,
@@ -529,11 +727,21 @@ impl Simulation {
                 same_volume: before.volume.is_some() && after.volume == before.volume,
                 same_node: before.node.is_some() && after.node == before.node,
                 machine: after.machine,
-            });
-        let created = self.history.tokens.values().filter(|request| request.starts_with("machine "));
+            },
+        );
+        let created = self
+            .history
+            .tokens
+            .values()
+            .filter(|request| request.starts_with("machine "));
         let totals = Totals {
             machines: self.cloud.live_machine_count() as usize,
-            voters: self.cloud.voters().iter().filter(|voter| voter.healthy).count(),
+            voters: self
+                .cloud
+                .voters()
+                .iter()
+                .filter(|voter| voter.healthy)
+                .count(),
             epoch: self.history.state.as_ref().map_or(0, |state| state.epoch.0),
             created: created.count() as u64,
             stops: self.tracker.stops,
@@ -555,8 +763,8 @@ impl Simulation {
     }
 }
 
-/// Updates the last time span in which a condition held. An interruption of less than `unnoticed_ms` may not have been observed, so
-/// it does not count.
+/// Updates the last time span in which a condition held. An interruption of less than
+/// `unnoticed_ms` may not have been observed, so it does not count.
 fn note_span(span: &mut Option<Span>, holds: bool, at_ms: u64, unnoticed_ms: u64) {
     match span {
         Some((_, until @ None)) if !holds => *until = Some(at_ms),

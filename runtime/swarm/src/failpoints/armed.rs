@@ -13,7 +13,9 @@ use super::Point;
 
 /// Directory of armed failpoints. Services of a machine get no environment variables.
 static DIRECTORY: LazyLock<PathBuf> = LazyLock::new(|| {
-    std::env::var_os("KIT_FAILPOINTS").unwrap_or_else(|| OsString::from("/run/kit/failpoints")).into()
+    std::env::var_os("KIT_FAILPOINTS")
+        .unwrap_or_else(|| OsString::from("/run/kit/failpoints"))
+        .into()
 });
 
 /// Maximum size of the file `armed`.
@@ -30,12 +32,19 @@ pub(super) fn fail_point(point: Point, detail: &str) {
     if !directory.is_dir() || !is_private(directory) {
         return;
     }
-    if let Ok(mut passed) = OpenOptions::new().append(true).open(directory.join("passed")) {
+    if let Ok(mut passed) = OpenOptions::new()
+        .append(true)
+        .open(directory.join("passed"))
+    {
         let _ = passed.write_all(format!("{} {detail}\n", point.name()).as_bytes());
     }
     let armed = directory.join("armed");
-    let Some(line) = first_line(&armed) else { return };
-    let Some(count) = matching(&line, point, detail) else { return };
+    let Some(line) = first_line(&armed) else {
+        return;
+    };
+    let Some(count) = matching(&line, point, detail) else {
+        return;
+    };
     let mut passes = PASSES.lock().unwrap_or_else(PoisonError::into_inner);
     if passes.0 != line {
         *passes = (line, 0);
@@ -50,7 +59,8 @@ pub(super) fn fail_point(point: Point, detail: &str) {
 
 /// Returns true if only the user of this process can write the file.
 fn is_private(path: &Path) -> bool {
-    fs::metadata(path).is_ok_and(|found| found.uid() == geteuid().as_raw() && found.mode() & OTHERS_WRITE == 0)
+    fs::metadata(path)
+        .is_ok_and(|found| found.uid() == geteuid().as_raw() && found.mode() & OTHERS_WRITE == 0)
 }
 
 fn first_line(armed: &Path) -> Option<String> {
@@ -64,7 +74,10 @@ fn first_line(armed: &Path) -> Option<String> {
 fn matching(line: &str, point: Point, detail: &str) -> Option<u32> {
     let mut words = line.splitn(3, ' ');
     let is_point = words.next() == Some(point.name());
-    let count = words.next().and_then(|count| count.parse().ok()).unwrap_or(1);
+    let count = words
+        .next()
+        .and_then(|count| count.parse().ok())
+        .unwrap_or(1);
     (is_point && words.next().is_none_or(|wanted| wanted == detail)).then_some(count)
 }
 
@@ -78,7 +91,12 @@ mod tests {
         assert_eq!(matching("call-admitted"), Some(1));
         assert_eq!(matching("call-admitted 2"), Some(2));
         assert_eq!(matching("call-admitted 3 create machine"), Some(3));
-        for line in ["", "call-answered", "call-admitted 1 attach volume", "call-admitted 1 create"] {
+        for line in [
+            "",
+            "call-answered",
+            "call-admitted 1 attach volume",
+            "call-admitted 1 create",
+        ] {
             assert_eq!(matching(line), None, "{line}");
         }
     }

@@ -17,8 +17,12 @@ const HEAD_LABEL: &str = "kit.head";
 /// One byte in base 64, because Docker refuses a config without data.
 const ONE_BYTE: &str = "AA==";
 
-/// Reads the cluster state with a short timeout: a manager that becomes the leader must not wait for the previous one.
-pub(crate) async fn read(engine: &Engine, names: &Names) -> Result<Option<Versioned<ClusterState>>, StoreError> {
+/// Reads the cluster state with a short timeout: a manager that becomes the leader must not wait
+/// for the previous one.
+pub(crate) async fn read(
+    engine: &Engine,
+    names: &Names,
+) -> Result<Option<Versioned<ClusterState>>, StoreError> {
     read_within(QUERY_TIMEOUT, engine, names).await
 }
 
@@ -35,17 +39,32 @@ fn state_in(config: &StoredConfig, names: &Names) -> Result<Versioned<ClusterSta
     let name = names.cluster_state();
     let corrupt = |why: String| StoreError::Corrupt(format!("config {name}: {why}"));
     if config.name != name {
-        return Err(corrupt(format!("Docker returned config {} instead", config.name)));
+        return Err(corrupt(format!(
+            "Docker returned config {} instead",
+            config.name
+        )));
     }
-    let text = config.labels.get(HEAD_LABEL).ok_or_else(|| corrupt(format!("label {HEAD_LABEL} is missing")))?;
+    let text = config
+        .labels
+        .get(HEAD_LABEL)
+        .ok_or_else(|| corrupt(format!("label {HEAD_LABEL} is missing")))?;
     let value = ClusterState::from_bytes(text.as_bytes()).map_err(|error| match error {
         StateError::TooNew { format } => StoreError::TooNew { format },
-        other @ (StateError::Malformed(_) | StateError::TooLarge { .. }) => corrupt(other.to_string()),
+        other @ (StateError::Malformed(_) | StateError::TooLarge { .. }) => {
+            corrupt(other.to_string())
+        }
     })?;
-    Ok(Versioned { version: StateVersion(config.version), value })
+    Ok(Versioned {
+        version: StateVersion(config.version),
+        value,
+    })
 }
 
-pub(crate) async fn create(engine: &Engine, names: &Names, cluster_state: &ClusterState) -> CommitResult {
+pub(crate) async fn create(
+    engine: &Engine,
+    names: &Names,
+    cluster_state: &ClusterState,
+) -> CommitResult {
     let labels = match labels_of(cluster_state) {
         Ok(labels) => labels,
         Err(result) => return result,
@@ -76,7 +95,8 @@ pub(crate) async fn update(
         Ok(labels) => labels,
         Err(result) => return result,
     };
-    // An update must repeat the name and the data. The name serves as the ID, because no other config ever has it.
+    // An update must repeat the name and the data. The name serves as the ID, because no other
+    // config ever has it.
     let kept = StoredConfig {
         id: names.cluster_state(),
         version: base.0,
@@ -96,16 +116,24 @@ pub(crate) async fn update(
 
 fn labels_of(cluster_state: &ClusterState) -> Result<HashMap<String, String>, CommitResult> {
     // Not sent, so not committed. The contract has no better result for that.
-    let bytes = cluster_state.to_bytes().map_err(|error| CommitResult::Unknown(error.to_string()))?;
-    let text = String::from_utf8(bytes).map_err(|error| CommitResult::Unknown(error.to_string()))?;
+    let bytes = cluster_state
+        .to_bytes()
+        .map_err(|error| CommitResult::Unknown(error.to_string()))?;
+    let text =
+        String::from_utf8(bytes).map_err(|error| CommitResult::Unknown(error.to_string()))?;
     Ok(HashMap::from([(HEAD_LABEL.to_owned(), text)]))
 }
 
-/// Reads the version of the committed state, which Docker's answer does not have. If another process replaced the state, the writer's lease is lost.
+/// Reads the version of the committed state, which Docker's answer does not have. If another
+/// process replaced the state, the writer's lease is lost.
 async fn confirmed(engine: &Engine, names: &Names, cluster_state: &ClusterState) -> CommitResult {
     match read_within(CALL_TIMEOUT, engine, names).await {
-        Ok(Some(current)) if current.value == *cluster_state => CommitResult::Committed(current.version),
-        Ok(_) => CommitResult::Unknown("committed, but another process replaced it at once".to_owned()),
+        Ok(Some(current)) if current.value == *cluster_state => {
+            CommitResult::Committed(current.version)
+        }
+        Ok(_) => {
+            CommitResult::Unknown("committed, but another process replaced it at once".to_owned())
+        }
         Err(error) => CommitResult::Unknown(format!("committed, but cannot read it back: {error}")),
     }
 }
@@ -128,15 +156,27 @@ mod tests {
     fn kept(version: u64, label: &str) -> Reply {
         let labels = serde_json::json!({ HEAD_LABEL: label });
         let spec = serde_json::json!({ "Name": "kit-u-head", "Labels": labels, "Data": ONE_BYTE });
-        reply(&serde_json::json!({ "ID": "id", "Version": { "Index": version }, "Spec": spec }).to_string())
+        reply(
+            &serde_json::json!({ "ID": "id", "Version": { "Index": version }, "Spec": spec })
+                .to_string(),
+        )
     }
 
     fn kept_state(version: u64, cluster_state: &ClusterState) -> Reply {
-        kept(version, &String::from_utf8(cluster_state.to_bytes().unwrap()).unwrap())
+        kept(
+            version,
+            &String::from_utf8(cluster_state.to_bytes().unwrap()).unwrap(),
+        )
     }
 
     async fn updated(answers: Vec<Reply>) -> CommitResult {
-        update(&FakeEngine::with_replies(answers).engine, &names(), StateVersion(7), &cluster_state("b")).await
+        update(
+            &FakeEngine::with_replies(answers).engine,
+            &names(),
+            StateVersion(7),
+            &cluster_state("b"),
+        )
+        .await
     }
 
     #[tokio::test]
@@ -145,17 +185,34 @@ mod tests {
         let result = update(&fake.engine, &names(), StateVersion(7), &cluster_state("b")).await;
         assert_eq!(result, CommitResult::Committed(StateVersion(9)));
         let asked = fake.asked();
-        assert!(asked[0].starts_with("POST /configs/kit-u-head/update?version=7 "), "{}", asked[0]);
-        assert!(asked[0].contains(r#""Name":"kit-u-head""#) && asked[0].contains(r#""Data":"AA==""#), "{}", asked[0]);
+        assert!(
+            asked[0].starts_with("POST /configs/kit-u-head/update?version=7 "),
+            "{}",
+            asked[0]
+        );
+        assert!(
+            asked[0].contains(r#""Name":"kit-u-head""#) && asked[0].contains(r#""Data":"AA==""#),
+            "{}",
+            asked[0]
+        );
     }
 
     #[tokio::test]
     async fn commit_without_answer_is_unknown() {
         let stale = "rpc error: code = Unknown desc = update out of sequence";
-        assert_eq!(updated(vec![error_reply(500, stale)]).await, CommitResult::Stale);
-        assert_eq!(updated(vec![error_reply(404, "config kit-u-head not found")]).await, CommitResult::Stale);
+        assert_eq!(
+            updated(vec![error_reply(500, stale)]).await,
+            CommitResult::Stale
+        );
+        assert_eq!(
+            updated(vec![error_reply(404, "config kit-u-head not found")]).await,
+            CommitResult::Stale
+        );
         for answers in [
-            vec![error_reply(500, "rpc error: code = DeadlineExceeded desc = context deadline exceeded")],
+            vec![error_reply(
+                500,
+                "rpc error: code = DeadlineExceeded desc = context deadline exceeded",
+            )],
             vec![error_reply(503, "The swarm does not have a leader")],
             vec![error_reply(404, "page not found")],
             vec![Reply::Disconnect],
@@ -171,38 +228,68 @@ mod tests {
 
     #[tokio::test]
     async fn second_create_is_stale_and_large_state_is_not_sent() {
-        let second = error_reply(409, "rpc error: code = AlreadyExists desc = config kit-u-head already exists");
-        let created = create(&FakeEngine::with_replies(vec![second]).engine, &names(), &cluster_state("a")).await;
+        let second = error_reply(
+            409,
+            "rpc error: code = AlreadyExists desc = config kit-u-head already exists",
+        );
+        let created = create(
+            &FakeEngine::with_replies(vec![second]).engine,
+            &names(),
+            &cluster_state("a"),
+        )
+        .await;
         assert_eq!(created, CommitResult::Stale);
         let mut large = cluster_state("a");
         large.paused = Some("x".repeat(MAX_STATE_BYTES));
         let fake = FakeEngine::with_replies(Vec::new());
-        assert!(matches!(create(&fake.engine, &names(), &large).await, CommitResult::Unknown(_)));
+        assert!(matches!(
+            create(&fake.engine, &names(), &large).await,
+            CommitResult::Unknown(_)
+        ));
         assert!(fake.asked().is_empty());
     }
 
     #[tokio::test]
     async fn missing_unavailable_and_corrupt_state_differ() {
-        let read = async |answer: Reply| read(&FakeEngine::with_replies(vec![answer]).engine, &names()).await;
-        assert_eq!(read(error_reply(404, "config kit-u-head not found")).await, Ok(None));
+        let read = async |answer: Reply| {
+            read(&FakeEngine::with_replies(vec![answer]).engine, &names()).await
+        };
+        assert_eq!(
+            read(error_reply(404, "config kit-u-head not found")).await,
+            Ok(None)
+        );
         for silent in [
             error_reply(404, "page not found"),
             error_reply(503, "This node is not a swarm manager."),
-            error_reply(500, "rpc error: code = Unknown desc = The swarm does not have a leader."),
+            error_reply(
+                500,
+                "rpc error: code = Unknown desc = The swarm does not have a leader.",
+            ),
             Reply::Incomplete,
         ] {
             let result = read(silent).await;
-            assert!(matches!(result, Err(StoreError::Unavailable(_))), "{result:?}");
+            assert!(
+                matches!(result, Err(StoreError::Unavailable(_))),
+                "{result:?}"
+            );
         }
-        assert_eq!(read(kept(3, r#"{"format":99,"new":true}"#)).await, Err(StoreError::TooNew { format: 99 }));
+        assert_eq!(
+            read(kept(3, r#"{"format":99,"new":true}"#)).await,
+            Err(StoreError::TooNew { format: 99 })
+        );
         for damaged in [
             kept(3, "{"),
             kept(3, &" ".repeat(MAX_STATE_BYTES + 1)),
             reply(r#"{"ID":"id","Version":{"Index":3},"Spec":{"Name":"kit-u-head"}}"#),
-            reply(r#"{"ID":"id","Version":{"Index":3},"Spec":{"Name":"kit-u-head-2","Labels":{"kit.head":"{}"}}}"#),
+            reply(
+                r#"{"ID":"id","Version":{"Index":3},"Spec":{"Name":"kit-u-head-2","Labels":{"kit.head":"{}"}}}"#,
+            ),
         ] {
             let result = read(damaged).await;
-            assert!(matches!(&result, Err(StoreError::Corrupt(why)) if why.contains("kit-u-head")), "{result:?}");
+            assert!(
+                matches!(&result, Err(StoreError::Corrupt(why)) if why.contains("kit-u-head")),
+                "{result:?}"
+            );
         }
     }
 }

@@ -1,4 +1,5 @@
-//! Keys of a cluster: for its secrets, and for its join tickets. Each is a config that is written once. Only managers can read configs.
+//! Keys of a cluster: for its secrets, and for its join tickets. Each is a config that is written
+//! once. Only managers can read configs.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -10,23 +11,43 @@ use super::{inspect, unavailable};
 use crate::engine::Engine;
 
 /// Reads the key in a config.
-pub(crate) async fn read(engine: &Engine, name: &str) -> Result<Option<[u8; KEY_BYTES]>, StoreError> {
-    let Some(config) = inspect(engine, name).await? else { return Ok(None) };
-    let bytes = STANDARD.decode(&config.data).ok().and_then(|bytes| <[u8; KEY_BYTES]>::try_from(bytes).ok());
+pub(crate) async fn read(
+    engine: &Engine,
+    name: &str,
+) -> Result<Option<[u8; KEY_BYTES]>, StoreError> {
+    let Some(config) = inspect(engine, name).await? else {
+        return Ok(None);
+    };
+    let bytes = STANDARD
+        .decode(&config.data)
+        .ok()
+        .and_then(|bytes| <[u8; KEY_BYTES]>::try_from(bytes).ok());
     match bytes {
         Some(bytes) => Ok(Some(bytes)),
         // The error must not repeat the data.
-        None => Err(StoreError::Corrupt(format!("config {name} has no key of {KEY_BYTES} bytes"))),
+        None => Err(StoreError::Corrupt(format!(
+            "config {name} has no key of {KEY_BYTES} bytes"
+        ))),
     }
 }
 
 /// Stores a key. Returns false if there is another one.
-pub(crate) async fn store(engine: &Engine, name: &str, key: &[u8; KEY_BYTES]) -> Result<bool, StoreError> {
-    let spec =
-        ConfigSpec { name: Some(name.to_owned()), labels: None, data: Some(STANDARD.encode(key)), templating: None };
+pub(crate) async fn store(
+    engine: &Engine,
+    name: &str,
+    key: &[u8; KEY_BYTES],
+) -> Result<bool, StoreError> {
+    let spec = ConfigSpec {
+        name: Some(name.to_owned()),
+        labels: None,
+        data: Some(STANDARD.encode(key)),
+        templating: None,
+    };
     match super::create(engine, spec).await {
         Ok(_) => Ok(true),
-        Err(error) if error.is_conflict() => Ok(read(engine, name).await?.is_some_and(|stored| stored == *key)),
+        Err(error) if error.is_conflict() => Ok(read(engine, name)
+            .await?
+            .is_some_and(|stored| stored == *key)),
         Err(error) => Err(unavailable(&error)),
     }
 }

@@ -1,4 +1,5 @@
-//! Cluster state and revisions as configs of the Swarm. Only the labels of a config can change, and an update must have the current version.
+//! Cluster state and revisions as configs of the Swarm. Only the labels of a config can change, and
+//! an update must have the current version.
 
 pub(crate) mod cluster_state;
 pub(crate) mod key;
@@ -34,11 +35,19 @@ pub(crate) struct StoredConfig {
 
 impl StoredConfig {
     fn of(config: Config) -> Result<Self, StoreError> {
-        let without = |what: &str| StoreError::Corrupt(format!("Docker returned a config without its {what}"));
+        let without = |what: &str| {
+            StoreError::Corrupt(format!("Docker returned a config without its {what}"))
+        };
         let spec = config.spec.ok_or_else(|| without("spec"))?;
         Ok(Self {
-            id: config.id.filter(|id| !id.is_empty()).ok_or_else(|| without("ID"))?,
-            version: config.version.and_then(|version| version.index).ok_or_else(|| without("version"))?,
+            id: config
+                .id
+                .filter(|id| !id.is_empty())
+                .ok_or_else(|| without("ID"))?,
+            version: config
+                .version
+                .and_then(|version| version.index)
+                .ok_or_else(|| without("version"))?,
             name: spec.name.unwrap_or_default(),
             labels: spec.labels.unwrap_or_default(),
             data: spec.data.unwrap_or_default(),
@@ -70,7 +79,10 @@ pub(crate) fn unavailable(error: &EngineError) -> StoreError {
 }
 
 /// Returns the config with this name or ID, if it exists.
-pub(crate) async fn inspect(engine: &Engine, name: &str) -> Result<Option<StoredConfig>, StoreError> {
+pub(crate) async fn inspect(
+    engine: &Engine,
+    name: &str,
+) -> Result<Option<StoredConfig>, StoreError> {
     inspect_within(CALL_TIMEOUT, engine, name).await
 }
 
@@ -80,7 +92,10 @@ pub(crate) async fn inspect_within(
     engine: &Engine,
     name: &str,
 ) -> Result<Option<StoredConfig>, StoreError> {
-    match engine.send_request(time_limit, async |docker| docker.inspect_config(name).await).await {
+    match engine
+        .send_request(time_limit, async |docker| docker.inspect_config(name).await)
+        .await
+    {
         Ok(config) => StoredConfig::of(config).map(Some),
         Err(error) if error.is_missing(name) => Ok(None),
         Err(error) => Err(unavailable(&error)),
@@ -88,25 +103,55 @@ pub(crate) async fn inspect_within(
 }
 
 /// Returns all configs whose names have this prefix.
-pub(crate) async fn all_named(engine: &Engine, prefix: &str) -> Result<Vec<StoredConfig>, StoreError> {
+pub(crate) async fn all_named(
+    engine: &Engine,
+    prefix: &str,
+) -> Result<Vec<StoredConfig>, StoreError> {
     let filters = HashMap::from([("name".to_owned(), vec![prefix.to_owned()])]);
-    let options = Some(ListConfigsOptions { filters: Some(filters) });
-    let found = engine.send_request(CALL_TIMEOUT, async |docker| docker.list_configs(options).await).await;
+    let options = Some(ListConfigsOptions {
+        filters: Some(filters),
+    });
+    let found = engine
+        .send_request(CALL_TIMEOUT, async |docker| {
+            docker.list_configs(options).await
+        })
+        .await;
     let found = found.map_err(|error| unavailable(&error))?;
-    let configs = found.into_iter().map(StoredConfig::of).collect::<Result<Vec<_>, _>>()?;
-    Ok(configs.into_iter().filter(|config| config.name.starts_with(prefix)).collect())
+    let configs = found
+        .into_iter()
+        .map(StoredConfig::of)
+        .collect::<Result<Vec<_>, _>>()?;
+    Ok(configs
+        .into_iter()
+        .filter(|config| config.name.starts_with(prefix))
+        .collect())
 }
 
 /// Creates a config and returns its ID.
 pub(crate) async fn create(engine: &Engine, spec: ConfigSpec) -> Result<String, EngineError> {
-    Ok(engine.send_request(CALL_TIMEOUT, async |docker| docker.create_config(spec).await).await?.id)
+    Ok(engine
+        .send_request(CALL_TIMEOUT, async |docker| {
+            docker.create_config(spec).await
+        })
+        .await?
+        .id)
 }
 
 /// Replaces the labels of a config, if it still has the version that was read.
-pub(crate) async fn relabel(engine: &Engine, config: &StoredConfig, labels: HashMap<String, String>) -> Written {
-    let Ok(version) = i64::try_from(config.version) else { return Written::Stale };
+pub(crate) async fn relabel(
+    engine: &Engine,
+    config: &StoredConfig,
+    labels: HashMap<String, String>,
+) -> Written {
+    let Ok(version) = i64::try_from(config.version) else {
+        return Written::Stale;
+    };
     let (spec, options) = (config.with(labels), UpdateConfigOptions { version });
-    match engine.send_request(CALL_TIMEOUT, async |docker| docker.update_config(&config.id, spec, options).await).await
+    match engine
+        .send_request(CALL_TIMEOUT, async |docker| {
+            docker.update_config(&config.id, spec, options).await
+        })
+        .await
     {
         Ok(()) => Written::Done,
         Err(error) if error.is_out_of_sequence() || error.is_missing(&config.id) => Written::Stale,
@@ -114,9 +159,13 @@ pub(crate) async fn relabel(engine: &Engine, config: &StoredConfig, labels: Hash
     }
 }
 
-/// Deletes a config by its ID, so that a new one with the same name stays. A missing one is no error.
+/// Deletes a config by its ID, so that a new one with the same name stays. A missing one is no
+/// error.
 pub(crate) async fn remove(engine: &Engine, id: &str) -> Result<(), EngineError> {
-    match engine.send_request(CALL_TIMEOUT, async |docker| docker.delete_config(id).await).await {
+    match engine
+        .send_request(CALL_TIMEOUT, async |docker| docker.delete_config(id).await)
+        .await
+    {
         Err(error) if !error.is_missing(id) => Err(error),
         _ => Ok(()),
     }

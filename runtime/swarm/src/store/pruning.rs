@@ -1,23 +1,38 @@
 //! Deletion of old revisions.
 //!
-//! A config is marked by a versioned update before it is deleted by its ID. If another process stores the same revision at that time, the mark fails, or the
-//! process sees it and writes the revision with a new ID, which the deletion does not affect.
+//! A config is marked by a versioned update before it is deleted by its ID. If another process
+//! stores the same revision at that time, the mark fails, or the process sees it and writes the
+//! revision with a new ID, which the deletion does not affect.
 
 use std::collections::BTreeSet;
 
 use kit_model::{RevisionId, StoreError};
 
-use super::revisions::{PENDING_DELETION_LABEL, PUT_LABEL, is_pending_deletion, parts_of, revision_in};
-use super::{RETAINED_REVISIONS, StoredConfig, Written, all_named, cluster_state, relabel, remove, unavailable};
+use super::revisions::{
+    PENDING_DELETION_LABEL, PUT_LABEL, is_pending_deletion, parts_of, revision_in,
+};
+use super::{
+    RETAINED_REVISIONS, StoredConfig, Written, all_named, cluster_state, relabel, remove,
+    unavailable,
+};
 use crate::engine::Engine;
 use crate::names::Names;
 
-/// Minimum age of a revision before it is deleted. A commit stores its revision before the cluster state that refers to it.
+/// Minimum age of a revision before it is deleted. A commit stores its revision before the cluster
+/// state that refers to it.
 const PRUNE_AFTER_MS: u64 = 3_600_000;
 
-/// Deletes revisions beyond the newest [`RETAINED_REVISIONS`] that the cluster state does not use. `put` was just stored.
-pub(crate) async fn prune(engine: &Engine, names: &Names, put: &RevisionId, now_ms: u64) -> Result<(), StoreError> {
-    let Some(cluster_state) = cluster_state::read(engine, names).await? else { return Ok(()) };
+/// Deletes revisions beyond the newest [`RETAINED_REVISIONS`] that the cluster state does not use.
+/// `put` was just stored.
+pub(crate) async fn prune(
+    engine: &Engine,
+    names: &Names,
+    put: &RevisionId,
+    now_ms: u64,
+) -> Result<(), StoreError> {
+    let Some(cluster_state) = cluster_state::read(engine, names).await? else {
+        return Ok(());
+    };
     let named: BTreeSet<&RevisionId> = cluster_state.value.revisions().chain([put]).collect();
     let configs = all_named(engine, &names.revisions()).await?;
     for first in surplus(&configs, &named, names, now_ms) {
@@ -32,11 +47,15 @@ pub(crate) async fn prune(engine: &Engine, names: &Names, put: &RevisionId, now_
             }
         }
         for id in std::iter::once(first.id.as_str()).chain(parts_of(first)) {
-            remove(engine, id).await.map_err(|error| unavailable(&error))?;
+            remove(engine, id)
+                .await
+                .map_err(|error| unavailable(&error))?;
         }
     }
     for part in orphans(&configs, names, now_ms) {
-        remove(engine, &part.id).await.map_err(|error| unavailable(&error))?;
+        remove(engine, &part.id)
+            .await
+            .map_err(|error| unavailable(&error))?;
     }
     Ok(())
 }
@@ -50,11 +69,17 @@ fn surplus<'a>(
 ) -> Vec<&'a StoredConfig> {
     let mut spare: Vec<&StoredConfig> = configs
         .iter()
-        .filter(|config| revision_in(config, names).is_some_and(|revision| !named.contains(&revision)))
+        .filter(|config| {
+            revision_in(config, names).is_some_and(|revision| !named.contains(&revision))
+        })
         .collect();
     spare.sort_unstable_by_key(|config| (put_ms(config), config.id.clone()));
-    let condemned = spare.iter().filter(|config| is_pending_deletion(config)).count();
-    let surplus = (spare.len() - condemned).saturating_sub(RETAINED_REVISIONS.saturating_sub(named.len()));
+    let condemned = spare
+        .iter()
+        .filter(|config| is_pending_deletion(config))
+        .count();
+    let surplus =
+        (spare.len() - condemned).saturating_sub(RETAINED_REVISIONS.saturating_sub(named.len()));
     let mut living = 0;
     spare.retain(|config| {
         let goes = is_pending_deletion(config) || living < surplus;
@@ -66,8 +91,9 @@ fn surplus<'a>(
 
 /// Returns further parts without a first one, from interrupted writes.
 fn orphans<'a>(configs: &'a [StoredConfig], names: &Names, now_ms: u64) -> Vec<&'a StoredConfig> {
-    let (firsts, parts): (Vec<&StoredConfig>, Vec<&StoredConfig>) =
-        configs.iter().partition(|config| revision_in(config, names).is_some());
+    let (firsts, parts): (Vec<&StoredConfig>, Vec<&StoredConfig>) = configs
+        .iter()
+        .partition(|config| revision_in(config, names).is_some());
     let named: BTreeSet<&str> = firsts.into_iter().flat_map(parts_of).collect();
     let is_ours = |config: &StoredConfig| config.labels.contains_key(super::revisions::PART_LABEL);
     parts
@@ -78,7 +104,11 @@ fn orphans<'a>(configs: &'a [StoredConfig], names: &Names, now_ms: u64) -> Vec<&
 
 /// Returns the time of a config. Without one, it counts as old.
 fn put_ms(config: &StoredConfig) -> u64 {
-    config.labels.get(PUT_LABEL).and_then(|text| text.parse().ok()).unwrap_or(0)
+    config
+        .labels
+        .get(PUT_LABEL)
+        .and_then(|text| text.parse().ok())
+        .unwrap_or(0)
 }
 
 pub(crate) fn is_old(config: &StoredConfig, now_ms: u64) -> bool {
@@ -105,10 +135,18 @@ mod tests {
     }
 
     fn config(id: &str, name: String, put_ms: u64, labels: &[(&str, &str)]) -> StoredConfig {
-        let mut labels: HashMap<String, String> =
-            labels.iter().map(|(label, text)| ((*label).to_owned(), (*text).to_owned())).collect();
+        let mut labels: HashMap<String, String> = labels
+            .iter()
+            .map(|(label, text)| ((*label).to_owned(), (*text).to_owned()))
+            .collect();
         labels.insert(PUT_LABEL.to_owned(), put_ms.to_string());
-        StoredConfig { id: id.to_owned(), version: 1, name, labels, data: String::new() }
+        StoredConfig {
+            id: id.to_owned(),
+            version: 1,
+            name,
+            labels,
+            data: String::new(),
+        }
     }
 
     fn first(number: u64, put_ms: u64, labels: &[(&str, &str)]) -> StoredConfig {
@@ -123,11 +161,16 @@ mod tests {
 
     #[test]
     fn prune_deletes_oldest_unused_revisions() {
-        let kept: Vec<StoredConfig> = (0..14).map(|number| first(number, number * HOUR_MS / 2, &[])).collect();
+        let kept: Vec<StoredConfig> = (0..14)
+            .map(|number| first(number, number * HOUR_MS / 2, &[]))
+            .collect();
         let (zero, five) = (revision(0), revision(5));
         let named = BTreeSet::from([&zero, &five]);
         // Twelve without a reference, of which eight remain in addition to the two.
-        assert_eq!(ids(&surplus(&kept, &named, &names(), 100 * HOUR_MS)), ["1", "2", "3", "4"]);
+        assert_eq!(
+            ids(&surplus(&kept, &named, &names(), 100 * HOUR_MS)),
+            ["1", "2", "3", "4"]
+        );
         assert_eq!(ids(&surplus(&kept, &named, &names(), 2 * HOUR_MS)), ["1"]);
         assert!(surplus(&kept[..10], &named, &names(), 100 * HOUR_MS).is_empty());
     }
@@ -138,17 +181,36 @@ mod tests {
         kept.push(first(4, 0, &[(PENDING_DELETION_LABEL, "")]));
         kept.push(first(5, 0, &[(PENDING_DELETION_LABEL, "")]));
         let five = revision(5);
-        assert_eq!(ids(&surplus(&kept, &BTreeSet::from([&five]), &names(), 9 * HOUR_MS)), ["4"]);
+        assert_eq!(
+            ids(&surplus(
+                &kept,
+                &BTreeSet::from([&five]),
+                &names(),
+                9 * HOUR_MS
+            )),
+            ["4"]
+        );
     }
 
     #[test]
     fn prune_deletes_old_orphaned_parts() {
         let part = |id: &str, put_ms: u64| {
-            config(id, names().part(&revision(1), 7), put_ms, &[(PART_LABEL, revision(1).as_str())])
+            config(
+                id,
+                names().part(&revision(1), 7),
+                put_ms,
+                &[(PART_LABEL, revision(1).as_str())],
+            )
         };
         let other = config("stranger", format!("{}other", names().revisions()), 0, &[]);
-        let kept =
-            [first(1, 0, &[(PARTS_LABEL, "a,b")]), part("a", 0), part("b", 0), part("c", 0), part("d", HOUR_MS), other];
+        let kept = [
+            first(1, 0, &[(PARTS_LABEL, "a,b")]),
+            part("a", 0),
+            part("b", 0),
+            part("c", 0),
+            part("d", HOUR_MS),
+            other,
+        ];
         assert_eq!(ids(&orphans(&kept, &names(), 2 * HOUR_MS)), ["c"]);
     }
 }

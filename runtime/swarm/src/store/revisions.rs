@@ -1,7 +1,7 @@
 //! Revisions as compressed configs that never change. A large revision has several parts.
 //!
-//! The first part is written last and has the IDs of the others, so a revision is complete or does not exist. Its labels also have its time, and
-//! whether it is about to be deleted.
+//! The first part is written last and has the IDs of the others, so a revision is complete or does
+//! not exist. Its labels also have its time, and whether it is about to be deleted.
 
 use std::collections::HashMap;
 use std::hash::{BuildHasher as _, Hasher as _};
@@ -17,15 +17,18 @@ use flate2::read::{ZlibDecoder, ZlibEncoder};
 use kit_graph::sha256_hex;
 use kit_model::{RevisionId, StoreError};
 
-use super::{MAX_REVISION_BYTES, StoredConfig, Written, all_named, inspect, pruning, relabel, remove, unavailable};
+use super::{
+    MAX_REVISION_BYTES, StoredConfig, Written, all_named, inspect, pruning, relabel, remove,
+    unavailable,
+};
 use crate::engine::Engine;
 use crate::names::Names;
 
 /// Maximum size of a part, in bytes. Docker allows 1,000 KiB for a config.
 const MAX_PART_BYTES: usize = 1_000_000;
 
-/// Maximum number of parts of a revision. Each manager has all revisions in memory. Graphs compress to a tenth, so this is enough for
-/// [`MAX_REVISION_BYTES`].
+/// Maximum number of parts of a revision. Each manager has all revisions in memory. Graphs compress
+/// to a tenth, so this is enough for [`MAX_REVISION_BYTES`].
 const MAX_PARTS: usize = 4;
 
 /// Maximum number of attempts, if other processes change the config at the same time.
@@ -46,10 +49,15 @@ const HASH_LABEL: &str = "kit.sha256";
 /// Label with the time of a config, in milliseconds since 1970.
 pub(crate) const PUT_LABEL: &str = "kit.put-ms";
 
-/// Label of a first part that is about to be deleted. A process that needs the revision writes it again.
+/// Label of a first part that is about to be deleted. A process that needs the revision writes it
+/// again.
 pub(crate) const PENDING_DELETION_LABEL: &str = "kit.condemned";
 
-pub(crate) async fn read(engine: &Engine, names: &Names, revision: &RevisionId) -> Result<Arc<[u8]>, StoreError> {
+pub(crate) async fn read(
+    engine: &Engine,
+    names: &Names,
+    revision: &RevisionId,
+) -> Result<Arc<[u8]>, StoreError> {
     let first = inspect(engine, &names.revision(revision)).await?;
     // A config that is about to be deleted counts as missing.
     let first = first.filter(|first| is_of(first, revision) && !is_pending_deletion(first));
@@ -59,26 +67,43 @@ pub(crate) async fn read(engine: &Engine, names: &Names, revision: &RevisionId) 
 
 async fn content(engine: &Engine, first: &StoredConfig) -> Result<Arc<[u8]>, StoreError> {
     let corrupt = |why: String| StoreError::Corrupt(format!("config {}: {why}", first.name));
-    let decoded = |data: &str| STANDARD.decode(data).map_err(|error| corrupt(format!("invalid data: {error}")));
+    let decoded = |data: &str| {
+        STANDARD
+            .decode(data)
+            .map_err(|error| corrupt(format!("invalid data: {error}")))
+    };
     let mut compressed = decoded(&first.data)?;
     let parts: Vec<&str> = parts_of(first).collect();
     if parts.len() >= MAX_PARTS {
         return Err(corrupt(format!("too many parts: {}", parts.len())));
     }
     for id in parts {
-        let part = inspect(engine, id).await?.ok_or_else(|| corrupt(format!("part {id} is gone")))?;
+        let part = inspect(engine, id)
+            .await?
+            .ok_or_else(|| corrupt(format!("part {id} is gone")))?;
         compressed.extend(decoded(&part.data)?);
     }
-    let bytes = decompress(&compressed).map_err(|error| corrupt(format!("cannot decompress it: {error}")))?;
+    let bytes = decompress(&compressed)
+        .map_err(|error| corrupt(format!("cannot decompress it: {error}")))?;
     match first.labels.get(HASH_LABEL) {
         Some(hash) if *hash == sha256_hex(&bytes) => Ok(bytes.into()),
-        _ => Err(corrupt("the data is damaged or was edited: its hash does not match".to_owned())),
+        _ => Err(corrupt(
+            "the data is damaged or was edited: its hash does not match".to_owned(),
+        )),
     }
 }
 
-pub(crate) async fn put(engine: &Engine, names: &Names, revision: &RevisionId, bytes: &[u8]) -> Result<(), StoreError> {
+pub(crate) async fn put(
+    engine: &Engine,
+    names: &Names,
+    revision: &RevisionId,
+    bytes: &[u8],
+) -> Result<(), StoreError> {
     if bytes.len() > MAX_REVISION_BYTES {
-        return Err(StoreError::TooLarge { bytes: bytes.len(), limit: MAX_REVISION_BYTES });
+        return Err(StoreError::TooLarge {
+            bytes: bytes.len(),
+            limit: MAX_REVISION_BYTES,
+        });
     }
     let name = names.revision(revision);
     for _ in 0..MAX_TRIES {
@@ -92,13 +117,27 @@ pub(crate) async fn put(engine: &Engine, names: &Names, revision: &RevisionId, b
             return Ok(());
         }
     }
-    Err(StoreError::Unavailable(format!("other processes changed config {name} during all {MAX_TRIES} attempts")))
+    Err(StoreError::Unavailable(format!(
+        "other processes changed config {name} during all {MAX_TRIES} attempts"
+    )))
 }
 
-/// Updates the time of an existing revision, so that it is not deleted before the cluster state refers to it. Returns false if it must be written again.
-async fn renew(engine: &Engine, revision: &RevisionId, first: &StoredConfig) -> Result<bool, StoreError> {
-    if let Some(other) = first.labels.get(REVISION_LABEL).filter(|other| *other != revision.as_str()) {
-        return Err(StoreError::Corrupt(format!("config {} has revision {other}", first.name)));
+/// Updates the time of an existing revision, so that it is not deleted before the cluster state
+/// refers to it. Returns false if it must be written again.
+async fn renew(
+    engine: &Engine,
+    revision: &RevisionId,
+    first: &StoredConfig,
+) -> Result<bool, StoreError> {
+    if let Some(other) = first
+        .labels
+        .get(REVISION_LABEL)
+        .filter(|other| *other != revision.as_str())
+    {
+        return Err(StoreError::Corrupt(format!(
+            "config {} has revision {other}",
+            first.name
+        )));
     }
     let whole = match content(engine, first).await {
         Ok(_) => true,
@@ -107,7 +146,9 @@ async fn renew(engine: &Engine, revision: &RevisionId, first: &StoredConfig) -> 
     };
     // A damaged config is deleted by its ID, and so is one that another process is about to delete.
     if !whole || is_pending_deletion(first) {
-        remove(engine, &first.id).await.map_err(|error| unavailable(&error))?;
+        remove(engine, &first.id)
+            .await
+            .map_err(|error| unavailable(&error))?;
         return Ok(false);
     }
     let mut labels = first.labels.clone();
@@ -120,21 +161,41 @@ async fn renew(engine: &Engine, revision: &RevisionId, first: &StoredConfig) -> 
 }
 
 /// Writes all parts, the first one last. Returns false if another process was faster.
-async fn make(engine: &Engine, names: &Names, revision: &RevisionId, bytes: &[u8]) -> Result<bool, StoreError> {
+async fn make(
+    engine: &Engine,
+    names: &Names,
+    revision: &RevisionId,
+    bytes: &[u8],
+) -> Result<bool, StoreError> {
     let hash = sha256_hex(bytes);
     let owned = bytes.to_vec();
-    let compressed = tokio::task::spawn_blocking(move || compress(&owned)).await.map_err(io::Error::other).flatten();
-    let compressed =
-        compressed.map_err(|error| StoreError::Unavailable(format!("cannot compress the revision: {error}")))?;
+    let compressed = tokio::task::spawn_blocking(move || compress(&owned))
+        .await
+        .map_err(io::Error::other)
+        .flatten();
+    let compressed = compressed.map_err(|error| {
+        StoreError::Unavailable(format!("cannot compress the revision: {error}"))
+    })?;
     if compressed.len() > MAX_PARTS * MAX_PART_BYTES {
-        return Err(StoreError::TooLarge { bytes: compressed.len(), limit: MAX_PARTS * MAX_PART_BYTES });
+        return Err(StoreError::TooLarge {
+            bytes: compressed.len(),
+            limit: MAX_PARTS * MAX_PART_BYTES,
+        });
     }
     let mut parts = compressed.chunks(MAX_PART_BYTES);
     let first = parts.next().unwrap_or_default();
     let mut ids = Vec::new();
     for part in parts {
-        let labels = [(PART_LABEL, revision.to_string()), (PUT_LABEL, now_ms().to_string())];
-        match super::create(engine, spec_of(names.part(revision, random()), &labels, part)).await {
+        let labels = [
+            (PART_LABEL, revision.to_string()),
+            (PUT_LABEL, now_ms().to_string()),
+        ];
+        match super::create(
+            engine,
+            spec_of(names.part(revision, random()), &labels, part),
+        )
+        .await
+        {
             Ok(id) => ids.push(id),
             Err(error) => {
                 discard(engine, &ids).await;
@@ -154,7 +215,8 @@ async fn make(engine: &Engine, names: &Names, revision: &RevisionId, bytes: &[u8
             discard(engine, &ids).await;
             Ok(false)
         }
-        // The config may still be created, and then needs its parts. Otherwise, they are deleted later.
+        // The config may still be created, and then needs its parts. Otherwise, they are deleted
+        // later.
         Err(error) => Err(unavailable(&error)),
     }
 }
@@ -168,7 +230,9 @@ fn compress(bytes: &[u8]) -> io::Result<Vec<u8>> {
 /// Decompresses at most [`MAX_REVISION_BYTES`]. The hash does not match if there are more.
 fn decompress(compressed: &[u8]) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
-    ZlibDecoder::new(compressed).take(MAX_REVISION_BYTES as u64).read_to_end(&mut bytes)?;
+    ZlibDecoder::new(compressed)
+        .take(MAX_REVISION_BYTES as u64)
+        .read_to_end(&mut bytes)?;
     Ok(bytes)
 }
 
@@ -198,11 +262,19 @@ pub(crate) fn revision_in(config: &StoredConfig, names: &Names) -> Option<Revisi
 }
 
 pub(crate) fn parts_of(first: &StoredConfig) -> impl Iterator<Item = &str> {
-    first.labels.get(PARTS_LABEL).into_iter().flat_map(|ids| ids.split(',')).filter(|id| !id.is_empty())
+    first
+        .labels
+        .get(PARTS_LABEL)
+        .into_iter()
+        .flat_map(|ids| ids.split(','))
+        .filter(|id| !id.is_empty())
 }
 
 fn is_of(first: &StoredConfig, revision: &RevisionId) -> bool {
-    first.labels.get(REVISION_LABEL).is_some_and(|named| named == revision.as_str())
+    first
+        .labels
+        .get(REVISION_LABEL)
+        .is_some_and(|named| named == revision.as_str())
 }
 
 pub(crate) fn is_pending_deletion(config: &StoredConfig) -> bool {
@@ -210,13 +282,22 @@ pub(crate) fn is_pending_deletion(config: &StoredConfig) -> bool {
 }
 
 fn spec_of(name: String, labels: &[(&str, String)], data: &[u8]) -> ConfigSpec {
-    let labels: HashMap<String, String> =
-        labels.iter().map(|(label, text)| ((*label).to_owned(), text.clone())).collect();
-    ConfigSpec { name: Some(name), labels: Some(labels), data: Some(STANDARD.encode(data)), templating: None }
+    let labels: HashMap<String, String> = labels
+        .iter()
+        .map(|(label, text)| ((*label).to_owned(), text.clone()))
+        .collect();
+    ConfigSpec {
+        name: Some(name),
+        labels: Some(labels),
+        data: Some(STANDARD.encode(data)),
+        templating: None,
+    }
 }
 
 pub(crate) fn now_ms() -> u64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    let since = SystemTime::now()
+        .duration_since(UNIX_EPOCH)
+        .unwrap_or_default();
     u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
 }
 

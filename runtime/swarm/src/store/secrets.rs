@@ -1,5 +1,5 @@
-//! Secrets of the cluster: one config each, named by its fingerprint. Docker returns the data of a config to managers alone, and
-//! never returns that of a Swarm secret.
+//! Secrets of the cluster: one config each, named by its fingerprint. Docker returns the data of a
+//! config to managers alone, and never returns that of a Swarm secret.
 
 use std::collections::{BTreeSet, HashMap};
 
@@ -12,7 +12,9 @@ use zeroize::Zeroizing;
 
 use super::pruning::is_old;
 use super::revisions::{PENDING_DELETION_LABEL, PUT_LABEL, is_pending_deletion, now_ms};
-use super::{StoredConfig, Written, all_named, create, inspect, relabel, remove, revisions, unavailable};
+use super::{
+    StoredConfig, Written, all_named, create, inspect, relabel, remove, revisions, unavailable,
+};
 use crate::engine::Engine;
 use crate::names::Names;
 
@@ -20,19 +22,29 @@ use crate::names::Names;
 const MAX_TRIES: usize = 5;
 
 /// Returns the secret with this fingerprint.
-pub(crate) async fn read(engine: &Engine, names: &Names, fingerprint: &str) -> Result<Option<SecretText>, StoreError> {
-    let Some(stored) = inspect(engine, &names.secret(fingerprint)).await?.filter(|stored| !is_pending_deletion(stored))
+pub(crate) async fn read(
+    engine: &Engine,
+    names: &Names,
+    fingerprint: &str,
+) -> Result<Option<SecretText>, StoreError> {
+    let Some(stored) = inspect(engine, &names.secret(fingerprint))
+        .await?
+        .filter(|stored| !is_pending_deletion(stored))
     else {
         return Ok(None);
     };
     let data = Zeroizing::new(stored.data);
-    let text = STANDARD.decode(&*data).ok().and_then(|bytes| String::from_utf8(bytes).ok());
+    let text = STANDARD
+        .decode(&*data)
+        .ok()
+        .and_then(|bytes| String::from_utf8(bytes).ok());
     // The error must not repeat the data.
     text.map(|text| Some(SecretText::new(text)))
         .ok_or_else(|| StoreError::Corrupt(format!("config {} is not valid UTF-8", stored.name)))
 }
 
-/// Stores a secret. The time of an existing one is updated, so that it is not deleted before a revision refers to it.
+/// Stores a secret. The time of an existing one is updated, so that it is not deleted before a
+/// revision refers to it.
 pub(crate) async fn put(
     engine: &Engine,
     names: &Names,
@@ -44,7 +56,9 @@ pub(crate) async fn put(
         let labels = HashMap::from([(PUT_LABEL.to_owned(), now_ms().to_string())]);
         match inspect(engine, &name).await? {
             Some(stored) if is_pending_deletion(&stored) => {
-                remove(engine, &stored.id).await.map_err(|error| unavailable(&error))?;
+                remove(engine, &stored.id)
+                    .await
+                    .map_err(|error| unavailable(&error))?;
             }
             Some(stored) => match relabel(engine, &stored, labels).await {
                 Written::Done => return Ok(()),
@@ -53,7 +67,12 @@ pub(crate) async fn put(
             },
             None => {
                 let data = Some(STANDARD.encode(secret.expose()));
-                let spec = ConfigSpec { name: Some(name.clone()), labels: Some(labels), data, templating: None };
+                let spec = ConfigSpec {
+                    name: Some(name.clone()),
+                    labels: Some(labels),
+                    data,
+                    templating: None,
+                };
                 match create(engine, spec).await {
                     Ok(_) => return Ok(()),
                     Err(error) if error.is_conflict() => {}
@@ -62,24 +81,42 @@ pub(crate) async fn put(
             }
         }
     }
-    Err(StoreError::Unavailable(format!("other processes changed config {name} during all {MAX_TRIES} attempts")))
+    Err(StoreError::Unavailable(format!(
+        "other processes changed config {name} during all {MAX_TRIES} attempts"
+    )))
 }
 
-/// Deletes secrets that no stored revision uses and that are older than an hour. A commit stores them before its revision.
-pub(crate) async fn prune(engine: &Engine, names: &Names, revisions: &[RevisionId]) -> Result<(), StoreError> {
+/// Deletes secrets that no stored revision uses and that are older than an hour. A commit stores
+/// them before its revision.
+pub(crate) async fn prune(
+    engine: &Engine,
+    names: &Names,
+    revisions: &[RevisionId],
+) -> Result<(), StoreError> {
     let configs = all_named(engine, &names.secrets()).await?;
-    let old: Vec<&StoredConfig> =
-        configs.iter().filter(|config| is_pending_deletion(config) || is_old(config, now_ms())).collect();
+    let old: Vec<&StoredConfig> = configs
+        .iter()
+        .filter(|config| is_pending_deletion(config) || is_old(config, now_ms()))
+        .collect();
     if old.is_empty() {
         return Ok(());
     }
     let mut named = BTreeSet::new();
     for revision in revisions {
         let bytes = revisions::read(engine, names, revision).await?;
-        let graph = Graph::from_bytes(&bytes).map_err(|error| StoreError::Corrupt(error.to_string()))?;
-        named.extend(graph.fingerprints.values().map(|fingerprint| names.secret(fingerprint)));
+        let graph =
+            Graph::from_bytes(&bytes).map_err(|error| StoreError::Corrupt(error.to_string()))?;
+        named.extend(
+            graph
+                .fingerprints
+                .values()
+                .map(|fingerprint| names.secret(fingerprint)),
+        );
     }
-    for config in old.into_iter().filter(|config| !named.contains(&config.name)) {
+    for config in old
+        .into_iter()
+        .filter(|config| !named.contains(&config.name))
+    {
         if !is_pending_deletion(config) {
             let labels = HashMap::from([(PENDING_DELETION_LABEL.to_owned(), String::new())]);
             match relabel(engine, config, labels).await {
@@ -89,7 +126,9 @@ pub(crate) async fn prune(engine: &Engine, names: &Names, revisions: &[RevisionI
                 Written::Unknown(why) => return Err(StoreError::Unavailable(why)),
             }
         }
-        remove(engine, &config.id).await.map_err(|error| unavailable(&error))?;
+        remove(engine, &config.id)
+            .await
+            .map_err(|error| unavailable(&error))?;
     }
     Ok(())
 }

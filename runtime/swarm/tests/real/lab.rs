@@ -1,7 +1,9 @@
-//! Test environment: a real Swarm with three managers and a worker. Each is a lab machine with its own Docker Engine.
+//! Test environment: a real Swarm with three managers and a worker. Each is a lab machine with its
+//! own Docker Engine.
 //!
-//! Needs root and a Docker Engine. Tests are skipped with a message unless `KIT_LAB_REQUIRED=1` is set. Each test has a
-//! Swarm to itself. A child process removes the machines when this process ends, even if it is killed.
+//! Needs root and a Docker Engine. Tests are skipped with a message unless `KIT_LAB_REQUIRED=1` is
+//! set. Each test has a Swarm to itself. A child process removes the machines when this process
+//! ends, even if it is killed.
 
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::path::{Path, PathBuf};
@@ -13,7 +15,8 @@ use std::time::{Duration, Instant};
 use async_trait::async_trait;
 use kit_conformance::{StoreWorld, SwarmWorld};
 use kit_model::{
-    Address, ClusterState, ClusterUid, CommitResult, LeaderDetector as _, Leadership, StateStore, SwarmControl as _,
+    Address, ClusterState, ClusterUid, CommitResult, LeaderDetector as _, Leadership, StateStore,
+    SwarmControl as _,
 };
 use kit_swarm::{Engine, ManagerEngine, ServiceCommands};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -24,7 +27,8 @@ const REQUIRED: &str = "KIT_LAB_REQUIRED";
 /// Cluster ID of the machines.
 pub(crate) const UID: &str = "contract";
 
-/// Timeout for an election and the update of the node states: usually up to 40 s, twice that on a busy machine.
+/// Timeout for an election and the update of the node states: usually up to 40 s, twice that on a
+/// busy machine.
 const TIME_LIMIT: Duration = Duration::from_secs(90);
 
 /// Maximum number of simultaneous Swarms. Each has four Docker Engines to boot.
@@ -57,7 +61,10 @@ pub(crate) struct Lab {
 /// Root of the repository. Several crates include this file.
 fn root() -> PathBuf {
     let here = Path::new(env!("CARGO_MANIFEST_DIR"));
-    here.ancestors().find(|above| above.join("tests/lab/swarm").is_file()).expect("the lab is there").to_owned()
+    here.ancestors()
+        .find(|above| above.join("tests/lab/swarm").is_file())
+        .expect("the lab is there")
+        .to_owned()
 }
 
 /// Writes to standard error directly, because the test runner captures the output of macros.
@@ -69,16 +76,25 @@ pub(crate) fn say(what: &str) {
 pub(crate) async fn swarm() -> Option<Lab> {
     if std::env::var(REQUIRED).as_deref() != Ok("1") {
         let test = std::thread::current().name().unwrap_or_default().to_owned();
-        say(&format!("SKIPPED {test}: needs root and a Docker Engine; set {REQUIRED}=1 to run it"));
+        say(&format!(
+            "SKIPPED {test}: needs root and a Docker Engine; set {REQUIRED}=1 to run it"
+        ));
         return None;
     }
-    let place = Arc::clone(&*PLACES).acquire_owned().await.expect("never closed");
+    let place = Arc::clone(&*PLACES)
+        .acquire_owned()
+        .await
+        .expect("never closed");
     let left = WHOLE.lock().expect("nothing panics with it").pop();
     let machines = match left {
         Some(machines) if machines.are_whole().await => machines,
         _ => Machines::make().await,
     };
-    Some(Lab { machines: Some(machines), is_faulted: AtomicBool::new(false), _place: place })
+    Some(Lab {
+        machines: Some(machines),
+        is_faulted: AtomicBool::new(false),
+        _place: place,
+    })
 }
 
 /// Returns the index of the leader.
@@ -113,7 +129,10 @@ impl Machines {
                 ["machine", member, container, socket, _ip] => {
                     let address = Address::from(*member);
                     if member.starts_with("managers.") {
-                        managers.push((address.clone(), manager_engine(&engine, container, socket, &UID.into())));
+                        managers.push((
+                            address.clone(),
+                            manager_engine(&engine, container, socket, &UID.into()),
+                        ));
                     }
                     containers.push((address, (*container).to_owned()));
                 }
@@ -124,16 +143,25 @@ impl Machines {
         let first = ClusterState::first(UID.into(), "sha256:0".into());
         let created = managers[0].1.create_state(&first).await;
         assert!(matches!(created, CommitResult::Committed(_)), "{created:?}");
-        Self { holder, open, engine, managers, containers }
+        Self {
+            holder,
+            open,
+            engine,
+            managers,
+            containers,
+        }
     }
 
-    /// Returns true if each manager sees all managers voting. A test may have left a stopped engine.
+    /// Returns true if each manager sees all managers voting. A test may have left a stopped
+    /// engine.
     async fn are_whole(&self) -> bool {
         for (_, manager) in &self.managers {
-            let voters = manager
-                .nodes()
-                .await
-                .map_or(0, |view| view.nodes.iter().filter(|node| node.is_healthy_voter()).count());
+            let voters = manager.nodes().await.map_or(0, |view| {
+                view.nodes
+                    .iter()
+                    .filter(|node| node.is_healthy_voter())
+                    .count()
+            });
             if voters != self.managers.len() {
                 return false;
             }
@@ -144,12 +172,27 @@ impl Machines {
 
 fn manager_engine(engine: &str, container: &str, socket: &str, uid: &ClusterUid) -> ManagerEngine {
     let command = |verb: &str| {
-        let line = ["docker", "-H", engine, "exec", container, "systemctl", verb, "docker.socket", "docker.service"];
+        let line = [
+            "docker",
+            "-H",
+            engine,
+            "exec",
+            container,
+            "systemctl",
+            verb,
+            "docker.socket",
+            "docker.service",
+        ];
         // The lab's `systemctl` does not have a socket unit to start.
-        let line = line.iter().filter(|word| verb == "stop" || **word != "docker.socket");
+        let line = line
+            .iter()
+            .filter(|word| verb == "stop" || **word != "docker.socket");
         line.map(|word| (*word).to_owned()).collect::<Vec<_>>()
     };
-    let service = Arc::new(ServiceCommands::of_commands(command("stop"), command("start")));
+    let service = Arc::new(ServiceCommands::of_commands(
+        command("stop"),
+        command("start"),
+    ));
     ManagerEngine::new(Engine::at(socket), uid.clone(), service).expect("a uid that fits")
 }
 
@@ -176,14 +219,27 @@ impl Lab {
 
     fn docker(&self, arguments: &[&str]) -> String {
         self.is_faulted.store(true, Ordering::SeqCst);
-        let output =
-            Command::new("docker").args(["-H", &self.machines().engine]).args(arguments).output().expect("docker runs");
-        assert!(output.status.success(), "docker {arguments:?}: {}", String::from_utf8_lossy(&output.stderr));
+        let output = Command::new("docker")
+            .args(["-H", &self.machines().engine])
+            .args(arguments)
+            .output()
+            .expect("docker runs");
+        assert!(
+            output.status.success(),
+            "docker {arguments:?}: {}",
+            String::from_utf8_lossy(&output.stderr)
+        );
         String::from_utf8_lossy(&output.stdout).trim().to_owned()
     }
 
     fn container(&self, member: &Address) -> &str {
-        &self.machines().containers.iter().find(|(address, _)| address == member).expect("a machine").1
+        &self
+            .machines()
+            .containers
+            .iter()
+            .find(|(address, _)| address == member)
+            .expect("a machine")
+            .1
     }
 
     fn on(&self, member: &Address, script: &str) -> String {
@@ -194,9 +250,15 @@ impl Lab {
     pub(crate) fn rejoin_wiped(&self, manager: &Address, through: &Address) {
         let token = self.on(through, "docker swarm join-token -q manager");
         let at = self.on(through, "docker info -f '{{.Swarm.NodeAddr}}'");
-        self.on(manager, "systemctl stop docker && rm -rf /var/lib/docker/swarm && systemctl start docker");
+        self.on(
+            manager,
+            "systemctl stop docker && rm -rf /var/lib/docker/swarm && systemctl start docker",
+        );
         let own = self.on(manager, "hostname -i");
-        self.on(manager, &format!("docker swarm join --token {token} --advertise-addr {own} {at}:2377"));
+        self.on(
+            manager,
+            &format!("docker swarm join --token {token} --advertise-addr {own} {at}:2377"),
+        );
     }
 
     /// Suspends the manager's dockerd.
@@ -215,7 +277,8 @@ impl Lab {
         let uid = ClusterUid::new(format!("store-{}", NEXT.fetch_add(1, Ordering::SeqCst)));
         let via = NEXT.load(Ordering::SeqCst) as usize % self.managers().len();
         let engine = self.managers()[via].1.engine().clone();
-        let store = ManagerEngine::new(engine, uid, Arc::new(ServiceCommands::of_systemd())).expect("a uid that fits");
+        let store = ManagerEngine::new(engine, uid, Arc::new(ServiceCommands::of_systemd()))
+            .expect("a uid that fits");
         Store { store, _lab: self }
     }
 }

@@ -29,12 +29,20 @@ async fn largest_state_and_revision_are_stored() {
     let world = lab.fresh_store();
     let store = world.store();
     let mut cluster_state = ClusterState::first("limits".into(), "sha256:0".into());
-    let CommitResult::Committed(version) = store.create_state(&cluster_state).await else { panic!("not created") };
+    let CommitResult::Committed(version) = store.create_state(&cluster_state).await else {
+        panic!("not created")
+    };
     let used = cluster_state.to_bytes().unwrap().len() + r#","paused":"""#.len();
     cluster_state.paused = Some("x".repeat(MAX_STATE_BYTES - used));
     assert_eq!(cluster_state.to_bytes().unwrap().len(), MAX_STATE_BYTES);
-    assert!(matches!(store.update_state(version, &cluster_state).await, CommitResult::Committed(_)));
-    assert_eq!(store.cluster_state().await.unwrap().unwrap().value, cluster_state);
+    assert!(matches!(
+        store.update_state(version, &cluster_state).await,
+        CommitResult::Committed(_)
+    ));
+    assert_eq!(
+        store.cluster_state().await.unwrap().unwrap().value,
+        cluster_state
+    );
 
     let bytes = noise(3_990_000);
     let revision = RevisionId::new(sha256_hex(&bytes));
@@ -60,14 +68,19 @@ async fn commit_time_is_short_compared_to_lease() {
         for epoch in 1..=50 {
             current.value.epoch.0 += epoch;
             let begun = Instant::now();
-            let CommitResult::Committed(version) = manager.update_state(current.version, &current.value).await else {
+            let CommitResult::Committed(version) =
+                manager.update_state(current.version, &current.value).await
+            else {
                 panic!("not committed")
             };
             took.push(begun.elapsed());
             current.version = version;
         }
         took.sort_unstable();
-        say(&format!("a commit through {who}: median {:?}, maximum {:?} of 50", took[25], took[49]));
+        say(&format!(
+            "a commit through {who}: median {:?}, maximum {:?} of 50",
+            took[25], took[49]
+        ));
         assert!(took[25] < MAX_COMMIT, "{took:?}");
     }
 }

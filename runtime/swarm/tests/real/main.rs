@@ -1,5 +1,5 @@
-//! Conformance tests and leader failures with a real Swarm of three Docker Engines. Needs root and the lab, see
-//! `lab.rs`.
+//! Conformance tests and leader failures with a real Swarm of three Docker Engines. Needs root and
+//! the lab, see `lab.rs`.
 
 mod drills;
 mod lab;

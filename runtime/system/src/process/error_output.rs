@@ -11,7 +11,8 @@ use tokio::time::timeout;
 /// Maximum length of a quoted line, in bytes.
 const MAX_BYTES: usize = 300;
 
-/// Time for the last output of a program that has ended. Processes that it started may keep the pipe open.
+/// Time for the last output of a program that has ended. Processes that it started may keep the
+/// pipe open.
 const TIME_LIMIT: Duration = Duration::from_millis(200);
 
 /// Copies the error output of a program until all its processes have closed it.

@@ -20,22 +20,33 @@ pub const MAX_FILE_BYTES: u64 = 64 << 20;
 pub async fn output_of(command: Command, input: Stdio) -> Result<Vec<u8>, String> {
     let mut command = tokio::process::Command::from(command);
     command.kill_on_drop(true);
-    command.stdin(input).stdout(Stdio::piped()).stderr(Stdio::piped());
+    command
+        .stdin(input)
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped());
     let io_message = |error: io::Error| error.to_string();
     let mut ssh = command.spawn().map_err(io_message)?;
-    let (printed, error_output) =
-        tokio::join!(all_of(ssh.stdout.take(), MAX_FILE_BYTES), all_of(ssh.stderr.take(), MAX_STDERR_BYTES));
-    let (printed, error_output) = (printed.map_err(io_message)?, error_output.map_err(io_message)?);
+    let (printed, error_output) = tokio::join!(
+        all_of(ssh.stdout.take(), MAX_FILE_BYTES),
+        all_of(ssh.stderr.take(), MAX_STDERR_BYTES)
+    );
+    let (printed, error_output) = (
+        printed.map_err(io_message)?,
+        error_output.map_err(io_message)?,
+    );
     if ssh.wait().await.map_err(io_message)?.success() {
         return Ok(printed);
     }
     Err(last_error_line(&String::from_utf8_lossy(&error_output)))
 }
 
-/// Reads at most `limit` bytes of `pipe`. The rest is discarded, so that it does not block the other end.
+/// Reads at most `limit` bytes of `pipe`. The rest is discarded, so that it does not block the
+/// other end.
 pub async fn all_of(pipe: Option<impl AsyncRead + Unpin>, limit: u64) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
-    let Some(mut pipe) = pipe else { return Ok(bytes) };
+    let Some(mut pipe) = pipe else {
+        return Ok(bytes);
+    };
     (&mut pipe).take(limit).read_to_end(&mut bytes).await?;
     tokio::io::copy(&mut pipe, &mut tokio::io::sink()).await?;
     Ok(bytes)
@@ -43,11 +54,17 @@ pub async fn all_of(pipe: Option<impl AsyncRead + Unpin>, limit: u64) -> io::Res
 
 /// Returns the last line of ssh's error output.
 pub fn last_error_line(stderr_text: &str) -> String {
-    let last = stderr_text.lines().rev().map(str::trim).find(|line| !line.is_empty());
-    last.unwrap_or("ssh ended without an error message").to_owned()
+    let last = stderr_text
+        .lines()
+        .rev()
+        .map(str::trim)
+        .find(|line| !line.is_empty());
+    last.unwrap_or("ssh ended without an error message")
+        .to_owned()
 }
 
-/// True if `text` needs no quoting in a shell, and cannot be an option of ssh. `also` has more allowed characters.
+/// True if `text` needs no quoting in a shell, and cannot be an option of ssh. `also` has more
+/// allowed characters.
 pub fn is_plain(text: &str, also: &str) -> bool {
     let fits = |one: char| one.is_ascii_alphanumeric() || "-_.".contains(one) || also.contains(one);
     !text.is_empty() && !text.starts_with('-') && text.chars().all(fits)

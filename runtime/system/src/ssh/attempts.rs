@@ -10,7 +10,8 @@ use tokio::time::timeout;
 use super::SshLogin;
 use crate::process::output_of;
 
-/// Time after which the next login is tried while the earlier ones still connect. A firewall that drops packets costs ssh 10 s.
+/// Time after which the next login is tried while the earlier ones still connect. A firewall that
+/// drops packets costs ssh 10 s.
 const NEXT_ATTEMPT_AFTER: Duration = Duration::from_secs(3);
 
 /// Returns the first of `logins` that works.
@@ -24,10 +25,13 @@ pub async fn working_login(logins: Vec<SshLogin>) -> Result<SshLogin, String> {
         output_of(ssh, Stdio::null()).await.map(|_| login)
     });
     let no_address = || "no running machine has a login".to_owned();
-    first_success(attempts).await.map_err(|errors| errors.into_iter().next().unwrap_or_else(no_address))
+    first_success(attempts)
+        .await
+        .map_err(|errors| errors.into_iter().next().unwrap_or_else(no_address))
 }
 
-/// Starts one attempt after the other, until one succeeds. Slow ones continue in parallel, as in RFC 8305.
+/// Starts one attempt after the other, until one succeeds. Slow ones continue in parallel, as in
+/// RFC 8305.
 ///
 /// # Errors
 /// The errors of all attempts, in their order.
@@ -63,9 +67,19 @@ mod tests {
             result
         };
         let started = Instant::now();
-        let attempts = [attempt(10, Err("silent")), attempt(0, Err("refused")), attempt(1, Ok("open"))];
-        assert_eq!((first_success(attempts).await, started.elapsed().as_secs()), (Ok("open"), 4));
+        let attempts = [
+            attempt(10, Err("silent")),
+            attempt(0, Err("refused")),
+            attempt(1, Ok("open")),
+        ];
+        assert_eq!(
+            (first_success(attempts).await, started.elapsed().as_secs()),
+            (Ok("open"), 4)
+        );
         let attempts = [attempt(10, Err("silent")), attempt(0, Err("refused"))];
-        assert_eq!(first_success(attempts).await, Err(vec!["silent", "refused"]));
+        assert_eq!(
+            first_success(attempts).await,
+            Err(vec!["silent", "refused"])
+        );
     }
 }

@@ -9,18 +9,19 @@ use super::destination::Destination;
 /// Connection timeout of ssh, in seconds.
 const CONNECT_S: u32 = 10;
 
-/// Runs the rest of the command as root, which alone may read a controller's files. Never asks for a password. Works in every login
-/// shell.
+/// Runs the rest of the command as root, which alone may read a controller's files. Never asks for
+/// a password. Works in every login shell.
 pub const AS_ROOT: &str = "sh -c 'test \"$(id -u)\" = 0 || exec sudo -n \"$@\"; exec \"$@\"' sh";
 
 /// Environment variable with a program to use instead of `ssh`.
 const SSH_VARIABLE: &str = "KIT_SSH";
 
-/// Options of every login, which override the configuration of ssh: a machine gets no SSH agent, Kerberos ticket or X11 display. Root on a
-/// worker could log in to the managers with them.
+/// Options of every login, which override the configuration of ssh: a machine gets no SSH agent,
+/// Kerberos ticket or X11 display. Root on a worker could log in to the managers with them.
 pub(super) const NO_CREDENTIALS: [&str; 3] = ["-a", "-k", "-x"];
 
-/// Options that turn off the `RemoteForward`s of the configuration, which can carry an agent too. They would also turn off a tunnel.
+/// Options that turn off the `RemoteForward`s of the configuration, which can carry an agent too.
+/// They would also turn off a tunnel.
 pub(super) const NO_FORWARDINGS: [&str; 2] = ["-o", "ClearAllForwardings=yes"];
 
 pub(super) fn ssh_program() -> OsString {
@@ -36,11 +37,17 @@ pub struct PinnedKey {
     pub file: PathBuf,
 }
 
-/// Makes ssh accept only the `pinned` key, and overrides its configuration. A shared connection would skip the check.
+/// Makes ssh accept only the `pinned` key, and overrides its configuration. A shared connection
+/// would skip the check.
 pub(super) fn require_key(ssh: &mut Command, pinned: Option<&PinnedKey>) {
-    let Some(PinnedKey { alias, file }) = pinned else { return };
+    let Some(PinnedKey { alias, file }) = pinned else {
+        return;
+    };
     let file = file.display().to_string().replace('%', "%%");
-    let own = [format!("HostKeyAlias={alias}"), format!("UserKnownHostsFile=\"{file}\"")];
+    let own = [
+        format!("HostKeyAlias={alias}"),
+        format!("UserKnownHostsFile=\"{file}\""),
+    ];
     let fixed = [
         "StrictHostKeyChecking=yes",
         "GlobalKnownHostsFile=/dev/null",
@@ -66,7 +73,13 @@ pub(super) fn ssh_to(program: &OsStr, destination: &Destination) -> Command {
 }
 
 pub(super) fn batch_mode(command: &mut Command) {
-    command.args(["-T", "-o", "BatchMode=yes", "-o", &format!("ConnectTimeout={CONNECT_S}")]);
+    command.args([
+        "-T",
+        "-o",
+        "BatchMode=yes",
+        "-o",
+        &format!("ConnectTimeout={CONNECT_S}"),
+    ]);
     command.args(["-o", "ServerAliveInterval=5", "-o", "ServerAliveCountMax=3"]);
     command.args(["-o", "ControlMaster=no", "-o", "ControlPath=none"]);
 }

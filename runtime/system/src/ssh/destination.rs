@@ -22,43 +22,76 @@ pub(super) struct Destination {
 
 impl Destination {
     pub(super) fn of(login: &SshLogin) -> Result<Self, OperatorError> {
-        Ok(Self { pinned: login.pinned_key().cloned(), ..destination(&login.url())? })
+        Ok(Self {
+            pinned: login.pinned_key().cloned(),
+            ..destination(&login.url())?
+        })
     }
 
     /// Returns the same user, port and socket on another machine.
     pub(super) fn at(&self, ip: IpAddr) -> Self {
-        let host = self.host.rsplit_once('@').map_or_else(|| ip.to_string(), |(user, _)| format!("{user}@{ip}"));
-        Self { host, ..self.clone() }
+        let host = self
+            .host
+            .rsplit_once('@')
+            .map_or_else(|| ip.to_string(), |(user, _)| format!("{user}@{ip}"));
+        Self {
+            host,
+            ..self.clone()
+        }
     }
 }
 
 pub(super) fn destination(to: &str) -> Result<Destination, OperatorError> {
     let invalid = |why: &str| {
-        OperatorError::new(codes::NOT_REACHABLE, format!("invalid address `{to}`: {why}"))
-            .with_help("expected ssh://USER@MANAGER, optionally with :PORT and /PATH/OF/THE/SOCKET")
+        OperatorError::new(
+            codes::NOT_REACHABLE,
+            format!("invalid address `{to}`: {why}"),
+        )
+        .with_help("expected ssh://USER@MANAGER, optionally with :PORT and /PATH/OF/THE/SOCKET")
     };
-    let rest = to.strip_prefix("ssh://").ok_or_else(|| invalid("it must begin with ssh://"))?;
+    let rest = to
+        .strip_prefix("ssh://")
+        .ok_or_else(|| invalid("it must begin with ssh://"))?;
     let (host, socket) = match rest.split_once('/') {
         Some((host, path)) if !path.is_empty() => (host, format!("/{path}")),
         Some((host, _)) => (host, DEFAULT_SOCKET.to_owned()),
         None => (rest, DEFAULT_SOCKET.to_owned()),
     };
-    let colon = host.rfind(':').filter(|colon| !host[*colon..].contains(']'));
+    let colon = host
+        .rfind(':')
+        .filter(|colon| !host[*colon..].contains(']'));
     let (host, port) = match colon {
         Some(colon) => {
-            let port = host[colon + 1..].parse().map_err(|_| invalid("the port must be a number from 0 to 65535"))?;
+            let port = host[colon + 1..]
+                .parse()
+                .map_err(|_| invalid("the port must be a number from 0 to 65535"))?;
             (&host[..colon], Some(port))
         }
         None => (host, None),
     };
-    let (user, name) = host.split_once('@').map_or((None, host), |(user, name)| (Some(user), name));
-    let name = name.strip_prefix('[').and_then(|name| name.strip_suffix(']')).unwrap_or(name);
+    let (user, name) = host
+        .split_once('@')
+        .map_or((None, host), |(user, name)| (Some(user), name));
+    let name = name
+        .strip_prefix('[')
+        .and_then(|name| name.strip_suffix(']'))
+        .unwrap_or(name);
     // Rejects everything that ssh could read as an option, or a shell could interpret.
-    if !is_plain(name, ":%") || !user.is_none_or(|user| is_plain(user, "")) || !is_plain(&socket, "/") {
-        return Err(invalid("the user, host or path is empty, or has unsupported characters"));
+    if !is_plain(name, ":%")
+        || !user.is_none_or(|user| is_plain(user, ""))
+        || !is_plain(&socket, "/")
+    {
+        return Err(invalid(
+            "the user, host or path is empty, or has unsupported characters",
+        ));
     }
     let host = user.map_or_else(|| name.to_owned(), |user| format!("{user}@{name}"));
-    Ok(Destination { host, port, socket, pinned: None })
+    Ok(Destination {
+        host,
+        port,
+        socket,
+        pinned: None,
+    })
 }
 
 #[cfg(test)]
@@ -67,12 +100,27 @@ mod tests {
     #[test]
     fn destination_is_parsed() {
         let is = |to: &str, host: &str, port: Option<u16>, socket: &str| {
-            let expected = Destination { host: host.to_owned(), port, socket: socket.to_owned(), pinned: None };
+            let expected = Destination {
+                host: host.to_owned(),
+                port,
+                socket: socket.to_owned(),
+                pinned: None,
+            };
             assert_eq!(destination(to).unwrap(), expected, "{to}");
         };
-        is("ssh://admin@172.31.16.101", "admin@172.31.16.101", None, DEFAULT_SOCKET);
+        is(
+            "ssh://admin@172.31.16.101",
+            "admin@172.31.16.101",
+            None,
+            DEFAULT_SOCKET,
+        );
         is("ssh://m1/", "m1", None, DEFAULT_SOCKET);
-        is("ssh://admin@m1.example:2222/run/d.sock", "admin@m1.example", Some(2222), "/run/d.sock");
+        is(
+            "ssh://admin@m1.example:2222/run/d.sock",
+            "admin@m1.example",
+            Some(2222),
+            "/run/d.sock",
+        );
         is("ssh://[fd00::1]:22", "fd00::1", Some(22), DEFAULT_SOCKET);
         is("ssh://a@[fd00::1]", "a@fd00::1", None, DEFAULT_SOCKET);
     }
@@ -93,7 +141,10 @@ mod tests {
             "ssh://m1\n",
         ] {
             let error = destination(wrong).unwrap_err();
-            assert!(error.code == codes::NOT_REACHABLE && error.help.is_some(), "{wrong}: {error:?}");
+            assert!(
+                error.code == codes::NOT_REACHABLE && error.help.is_some(),
+                "{wrong}: {error:?}"
+            );
         }
     }
 }

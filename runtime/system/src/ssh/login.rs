@@ -8,7 +8,9 @@ use kit_model::MemberSpec;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
-use super::command::{AS_ROOT, NO_CREDENTIALS, NO_FORWARDINGS, PinnedKey, batch_mode, require_key, ssh_program};
+use super::command::{
+    AS_ROOT, NO_CREDENTIALS, NO_FORWARDINGS, PinnedKey, batch_mode, require_key, ssh_program,
+};
 use super::destination::{Destination, destination};
 use crate::own_program::{INSTALL, KITC};
 use crate::process::{is_plain, output_of};
@@ -16,8 +18,9 @@ use crate::{OperatorError, codes};
 
 /// Options of ssh for a login to a machine. `None` leaves an option to the configuration of ssh.
 ///
-/// Logins come from files and from managers, and ssh passes them to a shell if it uses a jump host. So each constructor, and reading one as JSON,
-/// accepts only characters that mean nothing to a shell, to ssh or to Ansible.
+/// Logins come from files and from managers, and ssh passes them to a shell if it uses a jump host.
+/// So each constructor, and reading one as JSON, accepts only characters that mean nothing to a
+/// shell, to ssh or to Ansible.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "StoredLogin")]
 pub struct SshLogin {
@@ -76,12 +79,22 @@ impl SshLogin {
         if !is_plain(host, ":%") {
             return Err(InvalidLogin::Host(host.to_owned()));
         }
-        Self { host: host.to_owned(), user: None, port, jump: None, pinned: None }.with_user(user)
+        Self {
+            host: host.to_owned(),
+            user: None,
+            port,
+            jump: None,
+            pinned: None,
+        }
+        .with_user(user)
     }
 
     /// Returns the same login, which accepts only this host key.
     pub fn with_pinned_key(self, pinned: PinnedKey) -> Self {
-        Self { pinned: Some(pinned), ..self }
+        Self {
+            pinned: Some(pinned),
+            ..self
+        }
     }
 
     pub(super) const fn pinned_key(&self) -> Option<&PinnedKey> {
@@ -90,7 +103,10 @@ impl SshLogin {
 
     /// Returns the same login with `jump` as its jump host.
     pub fn through(self, jump: &Self) -> Self {
-        Self { jump: jump.url().strip_prefix("ssh://").map(str::to_owned), ..self }
+        Self {
+            jump: jump.url().strip_prefix("ssh://").map(str::to_owned),
+            ..self
+        }
     }
 
     /// Returns the same login as another `user`, if that is set.
@@ -101,7 +117,10 @@ impl SshLogin {
         match user {
             None => Ok(self),
             // Users of a directory service have a domain.
-            Some(user) if is_plain(user, "@") => Ok(Self { user: Some(user.to_owned()), ..self }),
+            Some(user) if is_plain(user, "@") => Ok(Self {
+                user: Some(user.to_owned()),
+                ..self
+            }),
             Some(user) => Err(InvalidLogin::User(user.to_owned())),
         }
     }
@@ -130,15 +149,23 @@ impl SshLogin {
         self.jump.as_deref()
     }
 
-    /// Returns the login to the machine at `ip`. The manager in `via` gives the default user, and is the jump host unless it `is_via` itself.
+    /// Returns the login to the machine at `ip`. The manager in `via` gives the default user, and
+    /// is the jump host unless it `is_via` itself.
     ///
     /// # Errors
     /// If `via` is not `ssh://USER@MANAGER`, or `user` has special characters.
-    pub fn new(via: Option<&str>, is_via: bool, ip: IpAddr, user: Option<&str>) -> Result<Self, OperatorError> {
+    pub fn new(
+        via: Option<&str>,
+        is_via: bool,
+        ip: IpAddr,
+        user: Option<&str>,
+    ) -> Result<Self, OperatorError> {
         let mut login = Self::direct(&ip.to_string(), user, None)?;
         let Some(via) = via else { return Ok(login) };
         let Destination { host, port, .. } = destination(via)?;
-        let (user, name) = host.split_once('@').map_or((None, &*host), |(user, name)| (Some(user), name));
+        let (user, name) = host
+            .split_once('@')
+            .map_or((None, &*host), |(user, name)| (Some(user), name));
         login.user = login.user.or(user.map(str::to_owned));
         if is_via {
             (login.host, login.port) = (name.to_owned(), port);
@@ -170,9 +197,17 @@ impl SshLogin {
     /// Returns it as `ssh://USER@HOST:PORT`.
     #[must_use]
     pub fn url(&self) -> String {
-        let user = self.user.as_ref().map(|user| format!("{user}@")).unwrap_or_default();
+        let user = self
+            .user
+            .as_ref()
+            .map(|user| format!("{user}@"))
+            .unwrap_or_default();
         let port = self.port.map(|port| format!(":{port}")).unwrap_or_default();
-        let host = if self.host.contains(':') { format!("[{}]", self.host) } else { self.host.clone() };
+        let host = if self.host.contains(':') {
+            format!("[{}]", self.host)
+        } else {
+            self.host.clone()
+        };
         format!("ssh://{user}{host}{port}")
     }
 
@@ -182,7 +217,8 @@ impl SshLogin {
         self.with(Command::new(ssh_program()))
     }
 
-    /// Returns the ssh command that never asks a question. `options` are arguments of ssh, and override the others.
+    /// Returns the ssh command that never asks a question. `options` are arguments of ssh, and
+    /// override the others.
     pub fn batch_command(&self, options: &[String]) -> Command {
         let mut ssh = Command::new(ssh_program());
         // The first value of an option counts.
@@ -194,7 +230,11 @@ impl SshLogin {
     fn with(&self, mut ssh: Command) -> Command {
         ssh.args(NO_CREDENTIALS).args(NO_FORWARDINGS);
         require_key(&mut ssh, self.pinned.as_ref());
-        for (option, value) in [("-l", &self.user), ("-p", &self.port.map(|it| it.to_string())), ("-J", &self.jump)] {
+        for (option, value) in [
+            ("-l", &self.user),
+            ("-p", &self.port.map(|it| it.to_string())),
+            ("-J", &self.jump),
+        ] {
             ssh.args(value.iter().flat_map(|value| [option, value]));
         }
         ssh.args(["--", &self.host]);
@@ -216,10 +256,17 @@ impl SshLogin {
         output_of(ssh, input).await
     }
 
-    /// Installs the `kitc` at `program`, with this SHA-256, on a machine that has none. See [`INSTALL`].
+    /// Installs the `kitc` at `program`, with this SHA-256, on a machine that has none. See
+    /// [`INSTALL`].
     pub async fn install_kitc(&self, program: &Path, sha256: &str) -> Result<(), String> {
-        let file = std::fs::File::open(program).map_err(|error| format!("{}: {error}", program.display()))?;
-        self.run_as_root(&format!("sh -c '{INSTALL}' sh {KITC} {sha256} no-controller"), file.into()).await.map(drop)
+        let file = std::fs::File::open(program)
+            .map_err(|error| format!("{}: {error}", program.display()))?;
+        self.run_as_root(
+            &format!("sh -c '{INSTALL}' sh {KITC} {sha256} no-controller"),
+            file.into(),
+        )
+        .await
+        .map(drop)
     }
 }
 
@@ -238,23 +285,41 @@ mod tests {
     #[test]
     fn login_jumps_through_the_manager() {
         let arguments = |via, is_via, user| {
-            let ssh = SshLogin::new(via, is_via, [10, 0, 0, 7].into(), user).unwrap().command();
-            let arguments = ssh.get_args().skip(NO_CREDENTIALS.len() + NO_FORWARDINGS.len());
+            let ssh = SshLogin::new(via, is_via, [10, 0, 0, 7].into(), user)
+                .unwrap()
+                .command();
+            let arguments = ssh
+                .get_args()
+                .skip(NO_CREDENTIALS.len() + NO_FORWARDINGS.len());
             Vec::from_iter(arguments).join(OsStr::new(" "))
         };
         let via = Some("ssh://admin@[fd00::1]:2222/run/d.sock");
         assert_eq!(arguments(None, false, None), "-- 10.0.0.7");
-        assert_eq!(arguments(via, false, None), "-l admin -J admin@[fd00::1]:2222 -- 10.0.0.7");
-        assert_eq!(arguments(via, true, Some("root")), "-l root -p 2222 -- fd00::1");
+        assert_eq!(
+            arguments(via, false, None),
+            "-l admin -J admin@[fd00::1]:2222 -- 10.0.0.7"
+        );
+        assert_eq!(
+            arguments(via, true, Some("root")),
+            "-l root -p 2222 -- fd00::1"
+        );
     }
 
     #[test]
     fn no_login_forwards_the_agent_of_the_operator() {
-        let configuration = "ForwardAgent yes\nForwardX11 yes\nRemoteForward /tmp/far.sock /tmp/near.sock\n";
+        let configuration =
+            "ForwardAgent yes\nForwardX11 yes\nRemoteForward /tmp/far.sock /tmp/near.sock\n";
         let login = SshLogin::parse("ssh://admin@10.0.0.21").unwrap();
-        for command in [login.command(), login.as_root("true"), login.batch_command(&[])] {
+        for command in [
+            login.command(),
+            login.as_root("true"),
+            login.batch_command(&[]),
+        ] {
             let settings = settings_of(&command, configuration);
-            assert!(settings.contains("\nforwardagent no\n") && settings.contains("\nforwardx11 no\n"), "{settings}");
+            assert!(
+                settings.contains("\nforwardagent no\n") && settings.contains("\nforwardx11 no\n"),
+                "{settings}"
+            );
             assert!(!settings.contains("far.sock"), "{settings}");
         }
         let mut tunnel = ssh_to(OsStr::new("ssh"), &destination("ssh://m1").unwrap());
@@ -263,26 +328,47 @@ mod tests {
 
     #[test]
     fn pinned_key_overrides_the_configuration() {
-        let pinned = PinnedKey { alias: "i-1".to_owned(), file: "/a b/100%/i-1".into() };
-        let login = SshLogin::parse("ssh://admin@10.0.0.21").unwrap().with_pinned_key(pinned);
-        let settings =
-            settings_of(&login.command(), "StrictHostKeyChecking no\nUserKnownHostsFile /dev/null\nHostKeyAlias any\n");
-        for setting in ["stricthostkeychecking true", "hostkeyalias i-1", "userknownhostsfile /a b/100%/i-1"] {
-            assert!(settings.lines().any(|line| line == setting), "{setting}: {settings}");
+        let pinned = PinnedKey {
+            alias: "i-1".to_owned(),
+            file: "/a b/100%/i-1".into(),
+        };
+        let login = SshLogin::parse("ssh://admin@10.0.0.21")
+            .unwrap()
+            .with_pinned_key(pinned);
+        let settings = settings_of(
+            &login.command(),
+            "StrictHostKeyChecking no\nUserKnownHostsFile /dev/null\nHostKeyAlias any\n",
+        );
+        for setting in [
+            "stricthostkeychecking true",
+            "hostkeyalias i-1",
+            "userknownhostsfile /a b/100%/i-1",
+        ] {
+            assert!(
+                settings.lines().any(|line| line == setting),
+                "{setting}: {settings}"
+            );
         }
     }
 
     #[test]
     fn stored_login_has_no_special_character_and_no_jump_host() {
-        let read = |json: &str| serde_json::from_str::<SshLogin>(json).map_err(|error| error.to_string());
+        let read =
+            |json: &str| serde_json::from_str::<SshLogin>(json).map_err(|error| error.to_string());
         let login = SshLogin::direct("fe80::1%eth0", Some("a.b@example.org"), Some(2222)).unwrap();
         assert_eq!(read(&serde_json::to_string(&login).unwrap()), Ok(login));
         for (json, error) in [
             (r#"{"host": "m1;b"}"#, "invalid SSH host"),
             (r#"{"host": "-v"}"#, "invalid SSH host"),
             (r#"{"host": "m1", "user": "{{a}}"}"#, "invalid SSH user"),
-            (r#"{"host": "m1", "jump": "a b"}"#, "unexpected SSH jump host"),
-            (r#"{"host": "m1", "jump": "m2"}"#, "unexpected SSH jump host"),
+            (
+                r#"{"host": "m1", "jump": "a b"}"#,
+                "unexpected SSH jump host",
+            ),
+            (
+                r#"{"host": "m1", "jump": "m2"}"#,
+                "unexpected SSH jump host",
+            ),
         ] {
             assert!(read(json).unwrap_err().starts_with(error), "{json}");
         }

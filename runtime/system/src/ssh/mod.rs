@@ -1,4 +1,5 @@
-//! Logins and tunnels with the user's `ssh` program, so that its keys, agent and configuration apply.
+//! Logins and tunnels with the user's `ssh` program, so that its keys, agent and configuration
+//! apply.
 
 mod attempts;
 mod command;

@@ -11,15 +11,23 @@ use super::command::ssh_program;
 use crate::process::output_of;
 
 impl SshLogin {
-    /// Adds the verified host key of this login to the user's `known_hosts`, so that `ssh`, `DOCKER_HOST` and Ansible accept it. If that
-    /// fails, they ask as for any new host.
+    /// Adds the verified host key of this login to the user's `known_hosts`, so that `ssh`,
+    /// `DOCKER_HOST` and Ansible accept it. If that fails, they ask as for any new host.
     pub async fn add_to_known_hosts(&self) {
-        let Some(entry) = self.pinned_key().and_then(|pinned| fs::read_to_string(&pinned.file).ok()) else { return };
+        let Some(entry) = self
+            .pinned_key()
+            .and_then(|pinned| fs::read_to_string(&pinned.file).ok())
+        else {
+            return;
+        };
         let key = Vec::from_iter(entry.split_whitespace().skip(1).take(2)).join(" ");
         if let Ok(settings) = SshSettings::of(self.host()).await
             && let Some(path) = settings.known_hosts()
         {
-            let _ = add_known_host(&path, &format!("{} {key}", settings.name_in_known_hosts(self.host())));
+            let _ = add_known_host(
+                &path,
+                &format!("{} {key}", settings.name_in_known_hosts(self.host())),
+            );
         }
     }
 }
@@ -38,10 +46,13 @@ impl SshSettings {
 
     /// Returns a setting by its name in lower case, such as `proxyjump`.
     pub fn get(&self, name: &str) -> Option<&str> {
-        self.0.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '))
+        self.0
+            .lines()
+            .find_map(|line| line.strip_prefix(name)?.strip_prefix(' '))
     }
 
-    /// Returns the user's first `known_hosts` file. ssh prints its paths without quotes, and before version 8.5 with `~`.
+    /// Returns the user's first `known_hosts` file. ssh prints its paths without quotes, and before
+    /// version 8.5 with `~`.
     fn known_hosts(&self) -> Option<PathBuf> {
         let files = self.get("userknownhostsfile")?;
         let first = files.split(" /").next()?.split(" ~/").next()?;
@@ -51,7 +62,8 @@ impl SshSettings {
         }
     }
 
-    /// Returns the name under which ssh looks up the key of `host`. Source: sshd(8), "SSH_KNOWN_HOSTS FILE FORMAT".
+    /// Returns the name under which ssh looks up the key of `host`. Source: sshd(8),
+    /// "SSH_KNOWN_HOSTS FILE FORMAT".
     fn name_in_known_hosts(&self, host: &str) -> String {
         let name = self.get("hostname").unwrap_or(host);
         match (self.get("hostkeyalias"), self.get("port")) {
@@ -62,20 +74,35 @@ impl SshSettings {
     }
 }
 
-/// Appends a line to a `known_hosts` file, unless it has that line. Other lines stay: ssh accepts a host if one of its keys matches.
+/// Appends a line to a `known_hosts` file, unless it has that line. Other lines stay: ssh accepts a
+/// host if one of its keys matches.
 fn add_known_host(path: &Path, entry: &str) -> io::Result<()> {
     let known = match fs::read(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
         known => known?,
     };
-    if known.split(|byte| *byte == b'\n').any(|line| line == entry.as_bytes()) {
+    if known
+        .split(|byte| *byte == b'\n')
+        .any(|line| line == entry.as_bytes())
+    {
         return Ok(());
     }
     if let Some(directory) = path.parent() {
-        DirBuilder::new().recursive(true).mode(0o700).create(directory)?;
+        DirBuilder::new()
+            .recursive(true)
+            .mode(0o700)
+            .create(directory)?;
     }
-    let separator = if known.last().is_none_or(|byte| *byte == b'\n') { "" } else { "\n" };
-    OpenOptions::new().create(true).append(true).open(path)?.write_all(format!("{separator}{entry}\n").as_bytes())
+    let separator = if known.last().is_none_or(|byte| *byte == b'\n') {
+        ""
+    } else {
+        "\n"
+    };
+    OpenOptions::new()
+        .create(true)
+        .append(true)
+        .open(path)?
+        .write_all(format!("{separator}{entry}\n").as_bytes())
 }
 
 #[cfg(test)]
@@ -90,21 +117,34 @@ mod tests {
         for _ in 0..2 {
             add_known_host(&path, "10.0.0.1 key").unwrap();
         }
-        assert_eq!(fs::read_to_string(&path).unwrap(), "other key\n10.0.0.1 key\n");
+        assert_eq!(
+            fs::read_to_string(&path).unwrap(),
+            "other key\n10.0.0.1 key\n"
+        );
     }
 
     #[test]
     fn key_is_stored_under_the_name_that_ssh_looks_up() {
-        let name = |settings: &str| SshSettings(settings.to_owned()).name_in_known_hosts("10.0.0.1");
+        let name =
+            |settings: &str| SshSettings(settings.to_owned()).name_in_known_hosts("10.0.0.1");
         assert_eq!(name("hostname 10.0.0.1\nport 22\n"), "10.0.0.1");
-        assert_eq!(name("hostname m1.example\nport 2222\n"), "[m1.example]:2222");
-        assert_eq!(name("hostname 10.0.0.1\nport 2222\nhostkeyalias shop\n"), "shop");
+        assert_eq!(
+            name("hostname m1.example\nport 2222\n"),
+            "[m1.example]:2222"
+        );
+        assert_eq!(
+            name("hostname 10.0.0.1\nport 2222\nhostkeyalias shop\n"),
+            "shop"
+        );
     }
 
     #[test]
     fn path_of_known_hosts_may_have_spaces() {
         let path = |files: &str| SshSettings(format!("userknownhostsfile {files}\n")).known_hosts();
-        assert_eq!(path("/home/a b/known_hosts /home/a b/known_hosts2"), Some("/home/a b/known_hosts".into()));
+        assert_eq!(
+            path("/home/a b/known_hosts /home/a b/known_hosts2"),
+            Some("/home/a b/known_hosts".into())
+        );
         assert_eq!(path("none"), None);
     }
 }

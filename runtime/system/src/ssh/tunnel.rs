@@ -1,5 +1,5 @@
-//! SSH tunnel to a manager: forwards the unix socket of its Docker Engine with the `ssh` program, and reads the files of its controller.
-//! Docker's socket is never opened on TCP.
+//! SSH tunnel to a manager: forwards the unix socket of its Docker Engine with the `ssh` program,
+//! and reads the files of its controller. Docker's socket is never opened on TCP.
 
 use std::collections::BTreeMap;
 use std::ffi::{OsStr, OsString};
@@ -34,8 +34,8 @@ const STDERR_TIMEOUT: Duration = Duration::from_secs(1);
 /// Line that the other end prints once the tunnel is open.
 const OPEN: &str = "kit: open";
 
-/// An open tunnel. It closes when this is dropped or the process ends. If ssh ends before, for example because the manager is replaced, the
-/// tunnel is opened again at the same socket.
+/// An open tunnel. It closes when this is dropped or the process ends. If ssh ends before, for
+/// example because the manager is replaced, the tunnel is opened again at the same socket.
 #[derive(Debug)]
 pub struct SshTunnel {
     to: String,
@@ -68,7 +68,10 @@ struct Others {
 
 impl std::fmt::Debug for Others {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Others").field("ips", &self.ips).field("current", &self.current).finish_non_exhaustive()
+        f.debug_struct("Others")
+            .field("ips", &self.ips)
+            .field("current", &self.current)
+            .finish_non_exhaustive()
     }
 }
 
@@ -89,8 +92,8 @@ impl Drop for SshProcess {
 }
 
 impl SshTunnel {
-    /// Opens a tunnel to `to`: `ssh://USER@MANAGER`, with `:PORT` and `/PATH/OF/THE/SOCKET` if they differ from the defaults. Never asks for a
-    /// password.
+    /// Opens a tunnel to `to`: `ssh://USER@MANAGER`, with `:PORT` and `/PATH/OF/THE/SOCKET` if they
+    /// differ from the defaults. Never asks for a password.
     ///
     /// # Errors
     /// If `to` is not such an address, or ssh cannot connect in time.
@@ -98,9 +101,15 @@ impl SshTunnel {
         Self::open_by(&ssh_program(), to, TIME_LIMIT)
     }
 
-    /// Opens a tunnel to a manager that was found through the provider. If it ends, `find` names the managers to continue with.
+    /// Opens a tunnel to a manager that was found through the provider. If it ends, `find` names
+    /// the managers to continue with.
     pub fn open_found(login: &SshLogin, find: FindManagers) -> Result<Self, OperatorError> {
-        let tunnel = Self::open_at(&ssh_program(), &login.url(), Destination::of(login)?, TIME_LIMIT)?;
+        let tunnel = Self::open_at(
+            &ssh_program(),
+            &login.url(),
+            Destination::of(login)?,
+            TIME_LIMIT,
+        )?;
         tunnel.others.lock().find = Some(find);
         Ok(tunnel)
     }
@@ -115,20 +124,31 @@ impl SshTunnel {
         destination: Destination,
         time_limit: Duration,
     ) -> Result<Self, OperatorError> {
-        let port = destination.port.map(|port| format!("-p {port} ")).unwrap_or_default();
+        let port = destination
+            .port
+            .map(|port| format!("-p {port} "))
+            .unwrap_or_default();
         let failed = |why: String| {
-            OperatorError::new(codes::NOT_REACHABLE, format!("cannot connect to {to}: {why}"))
-                .with_help(format!("check that `ssh {port}{} docker info` works without a password", destination.host))
+            OperatorError::new(
+                codes::NOT_REACHABLE,
+                format!("cannot connect to {to}: {why}"),
+            )
+            .with_help(format!(
+                "check that `ssh {port}{} docker info` works without a password",
+                destination.host
+            ))
         };
         let directory = private_directory::temporary()
             .map_err(|error| failed(format!("cannot create a temporary directory: {error}")))?;
         let socket = directory.path().join("docker.sock");
-        let (line, far_s) = SshProcess::open(program, &destination, &socket, time_limit).map_err(failed)?;
+        let (line, far_s) =
+            SshProcess::open(program, &destination, &socket, time_limit).map_err(failed)?;
         let here_ms = i64::try_from(SystemClock.now().wall_ms).unwrap_or(i64::MAX);
         let line = Arc::new(Mutex::new(line));
         let others = Arc::new(Mutex::new(Others::default()));
         let again = {
-            let (program, destination, socket) = (program.to_owned(), destination.clone(), socket.clone());
+            let (program, destination, socket) =
+                (program.to_owned(), destination.clone(), socket.clone());
             let others = Arc::clone(&others);
             move || {
                 let find = others.lock().find.clone();
@@ -139,7 +159,9 @@ impl SshTunnel {
                         .collect(),
                     None => {
                         let ips = others.lock().ips.clone();
-                        std::iter::once(None).chain(ips.into_iter().map(|ip| Some((ip, destination.at(ip))))).collect()
+                        std::iter::once(None)
+                            .chain(ips.into_iter().map(|ip| Some((ip, destination.at(ip)))))
+                            .collect()
                     }
                 };
                 managers.into_iter().find_map(|manager| {
@@ -182,14 +204,27 @@ impl SshTunnel {
     }
 
     fn end(&self) -> Destination {
-        self.others.lock().current.as_ref().map_or(&self.destination, |(_, to)| to).clone()
+        self.others
+            .lock()
+            .current
+            .as_ref()
+            .map_or(&self.destination, |(_, to)| to)
+            .clone()
     }
 
     /// Returns the login to the manager that is in use now, if it was found through the provider.
     pub fn found_login(&self) -> Option<SshLogin> {
-        let Destination { host, port, pinned, .. } = self.end();
-        let (user, name) = host.split_once('@').map_or((None, &*host), |(user, name)| (Some(user), name));
-        Some(SshLogin::direct(name, user, port).ok()?.with_pinned_key(pinned?))
+        let Destination {
+            host, port, pinned, ..
+        } = self.end();
+        let (user, name) = host
+            .split_once('@')
+            .map_or((None, &*host), |(user, name)| (Some(user), name));
+        Some(
+            SshLogin::direct(name, user, port)
+                .ok()?
+                .with_pinned_key(pinned?),
+        )
     }
 
     /// Returns the socket on this machine that leads to the manager's Docker Engine.
@@ -198,7 +233,8 @@ impl SshTunnel {
         &self.socket
     }
 
-    /// Returns the difference between the clock of the manager and that of this machine, to a second.
+    /// Returns the difference between the clock of the manager and that of this machine, to a
+    /// second.
     #[must_use]
     pub const fn ahead_ms(&self) -> i64 {
         self.ahead_ms
@@ -207,30 +243,64 @@ impl SshTunnel {
     /// Runs `kitc` with these arguments as root on the manager at `ip` and returns its output.
     ///
     /// # Errors
-    /// If ssh cannot connect, its user may not become root, or `kitc` fails; the error message of that program.
+    /// If ssh cannot connect, its user may not become root, or `kitc` fails; the error message of
+    /// that program.
     pub async fn run_kitc(&self, ip: IpAddr, arguments: &[&str]) -> Result<Vec<u8>, String> {
-        self.run(Some(ip), &format!("{KITC} {}", arguments.join(" ")), Stdio::null()).await
+        self.run(
+            Some(ip),
+            &format!("{KITC} {}", arguments.join(" ")),
+            Stdio::null(),
+        )
+        .await
     }
 
-    /// Installs the `kitc` at `program`, with this SHA-256, on the manager at `ip`, or else on the manager of this tunnel. See [`INSTALL`].
+    /// Installs the `kitc` at `program`, with this SHA-256, on the manager at `ip`, or else on the
+    /// manager of this tunnel. See [`INSTALL`].
     ///
     /// # Errors
-    /// If ssh cannot connect, its user may not become root, or the new version does not run; the error message of that program.
-    pub async fn install_kitc(&self, ip: Option<IpAddr>, program: &Path, sha256: &str) -> Result<(), String> {
-        let file = std::fs::File::open(program).map_err(|error| format!("{}: {error}", program.display()))?;
-        self.run(ip, &format!("sh -c '{INSTALL}' sh {KITC} {sha256}"), file.into()).await.map(|_| ())
+    /// If ssh cannot connect, its user may not become root, or the new version does not run; the
+    /// error message of that program.
+    pub async fn install_kitc(
+        &self,
+        ip: Option<IpAddr>,
+        program: &Path,
+        sha256: &str,
+    ) -> Result<(), String> {
+        let file = std::fs::File::open(program)
+            .map_err(|error| format!("{}: {error}", program.display()))?;
+        self.run(
+            ip,
+            &format!("sh -c '{INSTALL}' sh {KITC} {sha256}"),
+            file.into(),
+        )
+        .await
+        .map(|_| ())
     }
 
     /// Runs a command as root on the manager at `ip`, with a login of the provider.
-    async fn run_found(&self, find: FindManagers, ip: IpAddr, command: &str, input: Stdio) -> Result<Vec<u8>, String> {
+    async fn run_found(
+        &self,
+        find: FindManagers,
+        ip: IpAddr,
+        command: &str,
+        input: Stdio,
+    ) -> Result<Vec<u8>, String> {
         // After an error, the next call searches again: the machine may have been replaced.
         let known = self.others.lock().working.remove(&ip);
         let login = match known {
             Some(login) => login,
             None => {
-                let managers = tokio::task::spawn_blocking(move || find()).await.map_err(|error| error.to_string())?;
-                working_login(managers.into_iter().filter(|(at, _)| *at == ip).map(|(_, login)| login).collect())
-                    .await?
+                let managers = tokio::task::spawn_blocking(move || find())
+                    .await
+                    .map_err(|error| error.to_string())?;
+                working_login(
+                    managers
+                        .into_iter()
+                        .filter(|(at, _)| *at == ip)
+                        .map(|(_, login)| login)
+                        .collect(),
+                )
+                .await?
             }
         };
         let output = login.run_as_root(command, input).await?;
@@ -238,8 +308,14 @@ impl SshTunnel {
         Ok(output)
     }
 
-    /// Runs a command as root on the manager at `ip`, or else on that of this tunnel. With `--via`, the latter is the jump host.
-    async fn run(&self, ip: Option<IpAddr>, command: &str, input: Stdio) -> Result<Vec<u8>, String> {
+    /// Runs a command as root on the manager at `ip`, or else on that of this tunnel. With `--via`,
+    /// the latter is the jump host.
+    async fn run(
+        &self,
+        ip: Option<IpAddr>,
+        command: &str,
+        input: Stdio,
+    ) -> Result<Vec<u8>, String> {
         let find = self.others.lock().find.clone();
         if let Some((find, ip)) = find.zip(ip) {
             return self.run_found(find, ip, command, input).await;
@@ -258,9 +334,12 @@ impl SshTunnel {
     /// Reads the file at `path` on the manager at `ip`.
     pub async fn file_on(&self, ip: IpAddr, path: &str) -> Result<Vec<u8>, String> {
         if !is_plain(path, "/") {
-            return Err(format!("cannot read {path:?}: unsupported characters in the path"));
+            return Err(format!(
+                "cannot read {path:?}: unsupported characters in the path"
+            ));
         }
-        self.run(Some(ip), &format!("cat {path}"), Stdio::null()).await
+        self.run(Some(ip), &format!("cat {path}"), Stdio::null())
+            .await
     }
 
     /// Reads the file at `path` on the manager. None if it does not exist or is empty.
@@ -269,7 +348,9 @@ impl SshTunnel {
     /// If ssh cannot connect, or its user may not become root; the error message of that program.
     pub async fn file(&self, path: &str) -> Result<Option<Vec<u8>>, String> {
         if !is_plain(path, "/") {
-            return Err(format!("cannot read {path:?}: unsupported characters in the path"));
+            return Err(format!(
+                "cannot read {path:?}: unsupported characters in the path"
+            ));
         }
         let end = self.end();
         let mut command = ssh_to(&self.program, &end);
@@ -282,25 +363,51 @@ impl SshTunnel {
 }
 
 /// Runs a program at `host` with `ssh` and returns its output, or the reason of its failure.
-async fn remote_output(mut ssh: Command, host: &str, program: &str, input: Stdio) -> Result<Vec<u8>, String> {
+async fn remote_output(
+    mut ssh: Command,
+    host: &str,
+    program: &str,
+    input: Stdio,
+) -> Result<Vec<u8>, String> {
     ssh.args(NO_FORWARDINGS).args(["--", host, program]);
     output_of(ssh, input).await
 }
 
 impl SshProcess {
-    /// Starts ssh, which forwards the manager's socket to `socket`. Also returns the manager's time, in seconds since 1970.
-    fn open(program: &OsStr, to: &Destination, socket: &Path, time_limit: Duration) -> Result<(Self, i64), String> {
+    /// Starts ssh, which forwards the manager's socket to `socket`. Also returns the manager's
+    /// time, in seconds since 1970.
+    fn open(
+        program: &OsStr,
+        to: &Destination,
+        socket: &Path,
+        time_limit: Duration,
+    ) -> Result<(Self, i64), String> {
         // An earlier ssh process may have left it.
         let _ = std::fs::remove_file(socket);
         let mut command = ssh_to(program, to);
         command.args(["-o", "ExitOnForwardFailure=yes"]);
-        command.arg("-L").arg(format!("{}:{}", socket.display(), to.socket));
-        // A session keeps the groups of its start, so one that begins while a machine boots could never open the socket.
-        let check = format!("test -w {0} || echo 'cannot open {0}' >&2; test -w {0} && ", to.socket);
+        command
+            .arg("-L")
+            .arg(format!("{}:{}", socket.display(), to.socket));
+        // A session keeps the groups of its start, so one that begins while a machine boots could
+        // never open the socket.
+        let check = format!(
+            "test -w {0} || echo 'cannot open {0}' >&2; test -w {0} && ",
+            to.socket
+        );
         let check = if to.pinned.is_some() { &check } else { "" };
-        command.args(["--", &to.host, &format!("{check}echo {OPEN:?} && date +%s && exec cat")]);
-        command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
-        let mut ssh = command.spawn().map_err(|error| format!("cannot run {}: {error}", program.to_string_lossy()))?;
+        command.args([
+            "--",
+            &to.host,
+            &format!("{check}echo {OPEN:?} && date +%s && exec cat"),
+        ]);
+        command
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped());
+        let mut ssh = command
+            .spawn()
+            .map_err(|error| format!("cannot run {}: {error}", program.to_string_lossy()))?;
         let pipes = (ssh.stdin.take(), ssh.stdout.take(), ssh.stderr.take());
         let (Some(stdin), Some(stdout), Some(stderr)) = pipes else {
             return Err("cannot read the output of ssh".to_owned());
@@ -312,7 +419,10 @@ impl SshProcess {
         thread::spawn(move || {
             let mut bytes = Vec::new();
             let mut stderr = stderr;
-            let _ = stderr.by_ref().take(MAX_STDERR_BYTES).read_to_end(&mut bytes);
+            let _ = stderr
+                .by_ref()
+                .take(MAX_STDERR_BYTES)
+                .read_to_end(&mut bytes);
             let _ = error_sender.send(String::from_utf8_lossy(&bytes).into_owned());
             // The rest is discarded, so that it does not block ssh.
             let _ = io::copy(&mut stderr, &mut io::sink());
@@ -320,8 +430,15 @@ impl SshProcess {
         thread::spawn(move || {
             let mut lines = BufReader::new(stdout).lines();
             // The login shell may print a greeting before it.
-            let open = lines.by_ref().take(64).map_while(Result::ok).any(|line| line == OPEN);
-            let time = lines.next().and_then(Result::ok).and_then(|line| line.trim().parse::<i64>().ok());
+            let open = lines
+                .by_ref()
+                .take(64)
+                .map_while(Result::ok)
+                .any(|line| line == OPEN);
+            let time = lines
+                .next()
+                .and_then(Result::ok)
+                .and_then(|line| line.trim().parse::<i64>().ok());
             // After the timeout, the channel is closed.
             let _ = line_sender.send(time.filter(|_| open));
         });
@@ -330,9 +447,13 @@ impl SshProcess {
             return Ok((line, far_s));
         }
         drop(line);
-        let late = outcome.is_err().then(|| format!("no connection within {} s", time_limit.as_secs()));
+        let late = outcome
+            .is_err()
+            .then(|| format!("no connection within {} s", time_limit.as_secs()));
         // A child process of ssh may keep the pipe open.
-        let stderr_text = error_output.recv_timeout(STDERR_TIMEOUT).unwrap_or_default();
+        let stderr_text = error_output
+            .recv_timeout(STDERR_TIMEOUT)
+            .unwrap_or_default();
         Err(late.unwrap_or_else(|| last_error_line(&stderr_text)))
     }
 }
@@ -341,7 +462,12 @@ impl SshProcess {
 fn keep_open(line: &Weak<Mutex<SshProcess>>, again: impl Fn() -> Option<SshProcess>) {
     loop {
         thread::sleep(POLL_INTERVAL);
-        let Some(ended) = line.upgrade().map(|line| matches!(line.lock().ssh.try_wait(), Ok(Some(_)))) else { return };
+        let Some(ended) = line
+            .upgrade()
+            .map(|line| matches!(line.lock().ssh.try_wait(), Ok(Some(_))))
+        else {
+            return;
+        };
         // The lock is free during this, so that dropping the tunnel does not wait.
         if ended
             && let Some(another) = again()
@@ -359,32 +485,56 @@ mod tests {
     /// Replacement for ssh that runs `script`, which knows both ends of the tunnel.
     fn fake_ssh(script: &str) -> tempfile::TempDir {
         let directory = tempfile::tempdir().unwrap();
-        let ends =
-            "all=$*; while [ \"$1\" != -- ]; do [ \"$1\" != -L ] || { near=${2%%:*} far=${2#*:}; }; shift; done; shift";
+        let ends = "all=$*; while [ \"$1\" != -- ]; do [ \"$1\" != -L ] || { near=${2%%:*} far=${2#*:}; }; shift; done; shift";
         program(&directory, "ssh", &format!("{ends}\n{script}"));
         directory
     }
 
     fn program(directory: &tempfile::TempDir, name: &str, script: &str) {
-        // Written by a process of its own: what this one holds open while another test forks cannot be run.
+        // Written by a process of its own: what this one holds open while another test forks cannot
+        // be run.
         let mut write = Command::new("sh");
-        write.args(["-c", "printf '#!/bin/sh\\n%s\\n' \"$1\" > \"$2\" && chmod 755 \"$2\"", "sh"]);
-        assert!(write.arg(script).arg(directory.path().join(name)).status().unwrap().success());
+        write.args([
+            "-c",
+            "printf '#!/bin/sh\\n%s\\n' \"$1\" > \"$2\" && chmod 755 \"$2\"",
+            "sh",
+        ]);
+        assert!(
+            write
+                .arg(script)
+                .arg(directory.path().join(name))
+                .status()
+                .unwrap()
+                .success()
+        );
     }
 
     fn opened(script: &str, timeout_ms: u64) -> Result<SshTunnel, OperatorError> {
         let directory = fake_ssh(script);
         let program = directory.path().join("ssh");
-        SshTunnel::open_by(program.as_os_str(), "ssh://admin@m1/run/d.sock", Duration::from_millis(timeout_ms))
+        SshTunnel::open_by(
+            program.as_os_str(),
+            "ssh://admin@m1/run/d.sock",
+            Duration::from_millis(timeout_ms),
+        )
     }
 
     #[test]
     fn tunnel_stays_open_until_it_is_dropped() {
-        let tunnel = opened("[ \"$1\" = admin@m1 ] && ln -s \"$far\" \"$near\" && exec sh -c \"$2\"", 5_000).unwrap();
+        let tunnel = opened(
+            "[ \"$1\" = admin@m1 ] && ln -s \"$far\" \"$near\" && exec sh -c \"$2\"",
+            5_000,
+        )
+        .unwrap();
         assert_eq!(tunnel.to(), "ssh://admin@m1/run/d.sock");
         let socket = tunnel.socket().to_owned();
-        assert_eq!(std::fs::read_link(&socket).unwrap(), std::path::Path::new("/run/d.sock"));
-        let mode = std::os::unix::fs::MetadataExt::mode(&std::fs::metadata(socket.parent().unwrap()).unwrap());
+        assert_eq!(
+            std::fs::read_link(&socket).unwrap(),
+            std::path::Path::new("/run/d.sock")
+        );
+        let mode = std::os::unix::fs::MetadataExt::mode(
+            &std::fs::metadata(socket.parent().unwrap()).unwrap(),
+        );
         assert_eq!(mode & 0o777, 0o700, "only this user has access");
         drop(tunnel);
         assert!(!socket.parent().unwrap().exists());
@@ -397,12 +547,20 @@ mod tests {
             "echo >>\"$0.runs\"; run=$(wc -l <\"$0.runs\"); ln -s \"$far-$run\" \"$near\"
              [ \"$run\" = 1 ] && exec sh -c \"$2\" </dev/null || exec sh -c \"$2\"",
         );
-        let tunnel =
-            SshTunnel::open_by(ssh.path().join("ssh").as_os_str(), "ssh://m1/d.sock", Duration::from_secs(5)).unwrap();
+        let tunnel = SshTunnel::open_by(
+            ssh.path().join("ssh").as_os_str(),
+            "ssh://m1/d.sock",
+            Duration::from_secs(5),
+        )
+        .unwrap();
         let leads_to = || std::fs::read_link(tunnel.socket()).ok();
         let until = std::time::Instant::now() + 5 * POLL_INTERVAL;
         while leads_to().as_deref() != Some(Path::new("/d.sock-2")) {
-            assert!(std::time::Instant::now() < until, "it leads to {:?}", leads_to());
+            assert!(
+                std::time::Instant::now() < until,
+                "it leads to {:?}",
+                leads_to()
+            );
             thread::sleep(Duration::from_millis(50));
         }
     }
@@ -414,34 +572,68 @@ mod tests {
             "[ \"$1\" != admin@m1 ] || { [ ! -e \"$0.ran\" ] && : >\"$0.ran\" || exit 255; }
              ln -s \"$1\" \"$near\"; [ \"$1\" = admin@m1 ] && exec sh -c \"$2\" </dev/null || exec sh -c \"$2\"",
         );
-        let tunnel =
-            SshTunnel::open_by(ssh.path().join("ssh").as_os_str(), "ssh://admin@m1", Duration::from_secs(5)).unwrap();
+        let tunnel = SshTunnel::open_by(
+            ssh.path().join("ssh").as_os_str(),
+            "ssh://admin@m1",
+            Duration::from_secs(5),
+        )
+        .unwrap();
         let other: IpAddr = [10, 0, 0, 2].into();
         tunnel.add_managers(vec![other]);
         let until = std::time::Instant::now() + 5 * POLL_INTERVAL;
         while tunnel.fallback_manager() != Some(other) {
-            assert!(std::time::Instant::now() < until, "it leads to {:?}", std::fs::read_link(tunnel.socket()));
+            assert!(
+                std::time::Instant::now() < until,
+                "it leads to {:?}",
+                std::fs::read_link(tunnel.socket())
+            );
             thread::sleep(Duration::from_millis(50));
         }
-        assert_eq!(std::fs::read_link(tunnel.socket()).unwrap(), Path::new("admin@10.0.0.2"));
+        assert_eq!(
+            std::fs::read_link(tunnel.socket()).unwrap(),
+            Path::new("admin@10.0.0.2")
+        );
     }
 
     #[tokio::test]
     async fn remote_file_is_read_as_root() {
-        let far = fake_ssh("[ -z \"$near\" ] || ln -s \"$far\" \"$near\"\nPATH=${0%/*}:$PATH exec sh -c \"$2\"");
+        let far = fake_ssh(
+            "[ -z \"$near\" ] || ln -s \"$far\" \"$near\"\nPATH=${0%/*}:$PATH exec sh -c \"$2\"",
+        );
         // The SSH user is not root, but can become root.
         program(&far, "id", "echo 1000");
         program(&far, "sudo", "[ \"$1\" = -n ] && shift && exec \"$@\"");
-        let tunnel =
-            SshTunnel::open_by(far.path().join("ssh").as_os_str(), "ssh://admin@m1", Duration::from_secs(5)).unwrap();
-        assert!(tunnel.ahead_ms().abs() < 5_000, "both ends have one clock: {}", tunnel.ahead_ms());
+        let tunnel = SshTunnel::open_by(
+            far.path().join("ssh").as_os_str(),
+            "ssh://admin@m1",
+            Duration::from_secs(5),
+        )
+        .unwrap();
+        assert!(
+            tunnel.ahead_ms().abs() < 5_000,
+            "both ends have one clock: {}",
+            tunnel.ahead_ms()
+        );
         std::fs::write(far.path().join("events"), "a\nb").unwrap();
         let path = |name: &str| far.path().join(name).display().to_string();
-        assert_eq!(tunnel.file(&path("events")).await, Ok(Some(b"a\nb".to_vec())));
+        assert_eq!(
+            tunnel.file(&path("events")).await,
+            Ok(Some(b"a\nb".to_vec()))
+        );
         assert_eq!(tunnel.file(&path("nothing")).await, Ok(None));
-        assert!(tunnel.file("/tmp/$(id)").await.unwrap_err().contains("unsupported characters"));
+        assert!(
+            tunnel
+                .file("/tmp/$(id)")
+                .await
+                .unwrap_err()
+                .contains("unsupported characters")
+        );
 
-        program(&far, "sudo", "echo 'sudo: a password is required' >&2; exit 1");
+        program(
+            &far,
+            "sudo",
+            "echo 'sudo: a password is required' >&2; exit 1",
+        );
         let refused = tunnel.file(&path("events")).await.unwrap_err();
         assert!(refused.contains("a password is required"), "{refused}");
     }
@@ -449,26 +641,61 @@ mod tests {
     #[tokio::test]
     async fn kitc_runs_on_other_managers_through_the_named_one() {
         let far = fake_ssh("[ -z \"$near\" ] && echo \"$all\" || exec sh -c \"$2\"");
-        let tunnel = |to| SshTunnel::open_by(far.path().join("ssh").as_os_str(), to, Duration::from_secs(5)).unwrap();
+        let tunnel = |to| {
+            SshTunnel::open_by(
+                far.path().join("ssh").as_os_str(),
+                to,
+                Duration::from_secs(5),
+            )
+            .unwrap()
+        };
         let run = async |to| {
-            String::from_utf8(tunnel(to).run_kitc([10, 0, 0, 2].into(), &["boot", "--state"]).await.unwrap()).unwrap()
+            String::from_utf8(
+                tunnel(to)
+                    .run_kitc([10, 0, 0, 2].into(), &["boot", "--state"])
+                    .await
+                    .unwrap(),
+            )
+            .unwrap()
         };
         let ran = run("ssh://admin@m1.example:2222").await;
         assert!(ran.contains("-p 2222 -J admin@m1.example:2222 "), "{ran}");
         assert!(ran.contains(" -- admin@10.0.0.2 sh -c"), "{ran}");
-        assert!(ran.trim_end().ends_with("sh /usr/local/bin/kitc boot --state"), "{ran}");
-        assert!(run("ssh://m1").await.contains("-J m1 -o ClearAllForwardings=yes -- 10.0.0.2 "));
+        assert!(
+            ran.trim_end()
+                .ends_with("sh /usr/local/bin/kitc boot --state"),
+            "{ran}"
+        );
+        assert!(
+            run("ssh://m1")
+                .await
+                .contains("-J m1 -o ClearAllForwardings=yes -- 10.0.0.2 ")
+        );
     }
 
     #[test]
     fn failed_tunnel_reports_the_error_of_ssh() {
         let why = |script: &str| opened(script, 400).unwrap_err();
-        let denied = why("echo 'Warning: added' >&2; echo 'admin@m1: Permission denied (publickey).' >&2; exit 255");
-        assert!(denied.code == codes::NOT_REACHABLE && denied.message.contains("Permission denied"), "{denied:?}");
+        let denied = why(
+            "echo 'Warning: added' >&2; echo 'admin@m1: Permission denied (publickey).' >&2; exit 255",
+        );
+        assert!(
+            denied.code == codes::NOT_REACHABLE && denied.message.contains("Permission denied"),
+            "{denied:?}"
+        );
         assert!(denied.help.unwrap().contains("ssh admin@m1 docker info"));
         assert!(why("exit 1").message.contains("without an error message"));
-        assert!(why("exec sleep 60").message.contains("no connection within"));
-        let gone = SshTunnel::open_by(OsStr::new("/nowhere/ssh"), "ssh://m1", Duration::from_secs(1)).unwrap_err();
+        assert!(
+            why("exec sleep 60")
+                .message
+                .contains("no connection within")
+        );
+        let gone = SshTunnel::open_by(
+            OsStr::new("/nowhere/ssh"),
+            "ssh://m1",
+            Duration::from_secs(1),
+        )
+        .unwrap_err();
         assert!(gone.message.contains("cannot run /nowhere/ssh"), "{gone:?}");
     }
 }

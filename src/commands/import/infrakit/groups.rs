@@ -48,7 +48,10 @@ pub(super) struct Group {
 impl Group {
     /// Returns true if the member has a volume.
     pub(super) fn has_volume(&self, id: &str) -> bool {
-        self.flavor.attachments.iter().any(|(member, _)| member == "*" || member == id)
+        self.flavor
+            .attachments
+            .iter()
+            .any(|(member, _)| member == "*" || member == id)
     }
 
     pub(super) fn is_manager(&self) -> bool {
@@ -75,10 +78,16 @@ fn group(report: &mut Report, node: Node) -> Option<Group> {
     let at = node.at.clone();
     let mut fields = report.object(node, "a group")?;
     for name in ["Plugin", "kind"] {
-        let Some(plugin) = fields.take(name) else { continue };
+        let Some(plugin) = fields.take(name) else {
+            continue;
+        };
         let plugin = report.string(&plugin, "the name of a plugin")?;
         if !plugin.to_ascii_lowercase().starts_with("group") {
-            report.note(Outcome::NotConverted, &at, format!("`{plugin}` is not a group"));
+            report.note(
+                Outcome::NotConverted,
+                &at,
+                format!("`{plugin}` is not a group"),
+            );
             return None;
         }
     }
@@ -86,11 +95,18 @@ fn group(report: &mut Report, node: Node) -> Option<Group> {
     // InfraKit nests the properties once or twice.
     while let Some(properties) = fields.take("Properties") {
         id = fields.take("ID").or(id);
-        let outer = std::mem::replace(&mut fields, report.object(properties, "the properties of a group")?);
+        let outer = std::mem::replace(
+            &mut fields,
+            report.object(properties, "the properties of a group")?,
+        );
         report.note_rest(outer, NO_EQUIVALENT);
     }
     let Some(id_node) = id else {
-        report.error(codes::NOT_GROUPS, &at, format!("{}: group without an `ID`", at.path));
+        report.error(
+            codes::NOT_GROUPS,
+            &at,
+            format!("{}: group without an `ID`", at.path),
+        );
         return None;
     };
     let id = report.string(&id_node, "the ID of a group")?;
@@ -98,21 +114,38 @@ fn group(report: &mut Report, node: Node) -> Option<Group> {
     let parts = ["Allocation", "Instance", "Flavor"].map(|name| {
         let part = fields.take(name);
         if part.is_none() {
-            report.error(codes::NOT_GROUPS, &id_node.at, format!("group \"{id}\" has no `{name}`"));
+            report.error(
+                codes::NOT_GROUPS,
+                &id_node.at,
+                format!("group \"{id}\" has no `{name}`"),
+            );
         }
         part
     });
     let [allocation, instance, flavor] = parts;
     let allocation = allocation.and_then(|node| self::allocation(report, node));
     let machine = instance.and_then(|node| machines::read(report, node));
-    let mut combined = Flavor { role: Role::Plain, labels: Vec::new(), attachments: Vec::new(), script: Vec::new() };
+    let mut combined = Flavor {
+        role: Role::Plain,
+        labels: Vec::new(),
+        attachments: Vec::new(),
+        script: Vec::new(),
+    };
     let mut machine = machine?;
     self::flavor(report, flavor?, &mut combined, &mut machine);
     let allocation = allocation?;
     note_attachments(report, &allocation, &combined);
     let without_drain = updating(report, fields.take("Updating"));
     report.note_rest(fields, NO_EQUIVALENT);
-    Some(Group { place: report.place, id, at: id_node.at, allocation, machine, flavor: combined, without_drain })
+    Some(Group {
+        place: report.place,
+        id,
+        at: id_node.at,
+        allocation,
+        machine,
+        flavor: combined,
+        without_drain,
+    })
 }
 
 fn allocation(report: &mut Report, node: Node) -> Option<Allocation> {
@@ -132,7 +165,11 @@ fn allocation(report: &mut Report, node: Node) -> Option<Allocation> {
             Allocation::Ids(named)
         }
         (Some(_), Some(_)) => {
-            report.error(codes::NOT_GROUPS, &at, format!("{}: expected either `Size` or `LogicalIDs`", at.path));
+            report.error(
+                codes::NOT_GROUPS,
+                &at,
+                format!("{}: expected either `Size` or `LogicalIDs`", at.path),
+            );
             return None;
         }
     };
@@ -141,10 +178,17 @@ fn allocation(report: &mut Report, node: Node) -> Option<Allocation> {
 }
 
 /// Adds a flavor, or each flavor of a combination.
-fn flavor(report: &mut Report, node: Node, flavor: &mut Flavor, machine: &mut Machine) -> Option<()> {
+fn flavor(
+    report: &mut Report,
+    node: Node,
+    flavor: &mut Flavor,
+    machine: &mut Machine,
+) -> Option<()> {
     let mut fields = report.object(node, "an object with a plugin")?;
     let plugin = fields.take("Plugin")?;
-    let name = report.string(&plugin, "the name of a plugin")?.to_ascii_lowercase();
+    let name = report
+        .string(&plugin, "the name of a plugin")?
+        .to_ascii_lowercase();
     let name = name.trim_start_matches("flavor-");
     let properties = fields.take("Properties");
     report.note_rest(fields, NO_EQUIVALENT);
@@ -174,10 +218,23 @@ fn flavor(report: &mut Report, node: Node, flavor: &mut Flavor, machine: &mut Ma
     Some(())
 }
 
-fn common_fields(report: &mut Report, fields: &mut Object, flavor: &mut Flavor, machine: &mut Machine) {
+fn common_fields(
+    report: &mut Report,
+    fields: &mut Object,
+    flavor: &mut Flavor,
+    machine: &mut Machine,
+) {
     for (name, outcome, why) in [
-        ("SwarmJoinIP", Outcome::NotNeeded, "machines know the IP addresses of all managers"),
-        ("Docker", Outcome::NotNeeded, "managers use the local Docker socket"),
+        (
+            "SwarmJoinIP",
+            Outcome::NotNeeded,
+            "machines know the IP addresses of all managers",
+        ),
+        (
+            "Docker",
+            Outcome::NotNeeded,
+            "managers use the local Docker socket",
+        ),
         (
             "InitScriptTemplateURL",
             Outcome::NotConverted,
@@ -187,7 +244,8 @@ fn common_fields(report: &mut Report, fields: &mut Object, flavor: &mut Flavor, 
         report.note_field(fields, name, outcome, why);
     }
     if let Some(node) = fields.take("EngineLabels") {
-        let why = "now node labels: replace `engine.labels` by `node.labels` in placement constraints";
+        let why =
+            "now node labels: replace `engine.labels` by `node.labels` in placement constraints";
         report.note(Outcome::Changed, &node.at, why);
         flavor.labels.extend(report.strings(node));
     }
@@ -197,14 +255,20 @@ fn common_fields(report: &mut Report, fields: &mut Object, flavor: &mut Flavor, 
     if let Some(node) = fields.take("Tags") {
         machine.labels.extend(report.strings(node));
     }
-    let Some(node) = fields.take("Attachments") else { return };
+    let Some(node) = fields.take("Attachments") else {
+        return;
+    };
     let members = match node.value {
         Value::List(_) => vec![("*".to_owned(), node)],
         _ => report.fields(Some(node)).into_rest().collect(),
     };
     for (member, list) in members {
         let attached = report.list(list, "a list of attachments");
-        flavor.attachments.extend(attached.into_iter().map(|attachment| (member.clone(), attachment.at)));
+        flavor.attachments.extend(
+            attached
+                .into_iter()
+                .map(|attachment| (member.clone(), attachment.at)),
+        );
     }
 }
 
@@ -212,7 +276,10 @@ fn common_fields(report: &mut Report, fields: &mut Object, flavor: &mut Flavor, 
 fn needs_swarm(line: &str) -> bool {
     let words: Vec<&str> = line.split_whitespace().collect();
     words.windows(2).any(|pair| match pair {
-        ["docker", "config" | "node" | "secret" | "service" | "stack" | "swarm"] => true,
+        [
+            "docker",
+            "config" | "node" | "secret" | "service" | "stack" | "swarm",
+        ] => true,
         ["docker", "network"] => line.contains("overlay"),
         _ => false,
     })
@@ -229,8 +296,10 @@ fn script(report: &mut Report, node: Node, flavor: &mut Flavor) {
         };
         for text in text.split('\n') {
             if needs_swarm(text) {
-                let why =
-                    format!("the node joins the Swarm after its `setup`: run this once on a manager: {}", text.trim());
+                let why = format!(
+                    "the node joins the Swarm after its `setup`: run this once on a manager: {}",
+                    text.trim()
+                );
                 report.note(Outcome::NotConverted, &line.at, &why);
             } else {
                 lines.push(text.to_owned());
@@ -240,11 +309,16 @@ fn script(report: &mut Report, node: Node, flavor: &mut Flavor) {
     if lines.is_empty() {
         return;
     }
-    let is_shell = lines.first().is_none_or(|line| !line.starts_with("#!") || line.trim_end().ends_with("sh"));
+    let is_shell = lines
+        .first()
+        .is_none_or(|line| !line.starts_with("#!") || line.trim_end().ends_with("sh"));
     if !is_shell
-        || lines.iter().any(|line| line.contains("\"\"\"") || line.contains(|c: char| c.is_control() && c != '\t'))
+        || lines.iter().any(|line| {
+            line.contains("\"\"\"") || line.contains(|c: char| c.is_control() && c != '\t')
+        })
     {
-        let why = "not a shell script, or it contains \"\"\" or control characters; run it in the image";
+        let why =
+            "not a shell script, or it contains \"\"\" or control characters; run it in the image";
         report.note(Outcome::NotConverted, &at, why);
         return;
     }
@@ -263,7 +337,10 @@ fn note_attachments(report: &mut Report, allocation: &Allocation, flavor: &Flavo
                 "Kit creates an empty volume of `volume_size` for each member; copy the old data to it",
             ),
             (true, false) => (Outcome::NotConverted, "a member has one volume"),
-            (false, _) => (Outcome::NotConverted, "only machines with a logical ID have a volume"),
+            (false, _) => (
+                Outcome::NotConverted,
+                "only machines with a logical ID have a volume",
+            ),
         };
         report.note(outcome, at, why);
     }

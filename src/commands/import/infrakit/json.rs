@@ -31,7 +31,8 @@ pub(super) enum Value {
     Null,
 }
 
-/// Fields of an object, without zero values: InfraKit writes null, false, 0 and empty values for unset fields.
+/// Fields of an object, without zero values: InfraKit writes null, false, 0 and empty values for
+/// unset fields.
 #[derive(Debug, Default)]
 pub(super) struct Object(BTreeMap<String, Node>);
 
@@ -40,15 +41,29 @@ impl Node {
     pub(super) fn parse(source: SourceId, document: &str) -> Result<Self, serde_json::Error> {
         // A raw value is not fully validated, and its depth is not limited.
         serde_json::from_str::<serde_json::Value>(document)?;
-        Self::read(source, document, serde_json::from_str(document)?, String::new())
+        Self::read(
+            source,
+            document,
+            serde_json::from_str(document)?,
+            String::new(),
+        )
     }
 
-    fn read(source: SourceId, document: &str, raw: &RawValue, path: String) -> Result<Self, serde_json::Error> {
+    fn read(
+        source: SourceId,
+        document: &str,
+        raw: &RawValue,
+        path: String,
+    ) -> Result<Self, serde_json::Error> {
         let text = raw.get();
         let start = text.as_ptr() as usize - document.as_ptr() as usize;
         let end = start + text.lines().next().unwrap_or_default().len();
         let offset = |at: usize| u32::try_from(at).unwrap_or(u32::MAX);
-        let span = Span { source, start: offset(start), end: offset(end) };
+        let span = Span {
+            source,
+            start: offset(start),
+            end: offset(end),
+        };
         let value = match text.as_bytes().first() {
             Some(b'{') => {
                 let mut fields = BTreeMap::new();
@@ -61,8 +76,12 @@ impl Node {
                 Value::Object(Object(fields))
             }
             Some(b'[') => {
-                let items = serde_json::from_str::<Vec<&RawValue>>(text)?.into_iter().enumerate();
-                let items = items.map(|(index, raw)| Self::read(source, document, raw, format!("{path}[{index}]")));
+                let items = serde_json::from_str::<Vec<&RawValue>>(text)?
+                    .into_iter()
+                    .enumerate();
+                let items = items.map(|(index, raw)| {
+                    Self::read(source, document, raw, format!("{path}[{index}]"))
+                });
                 Value::List(items.collect::<Result<_, _>>()?)
             }
             Some(b'"') => Value::String(serde_json::from_str(text)?),
@@ -71,7 +90,10 @@ impl Node {
             Some(b'n') => Value::Null,
             _ => Value::Number(serde_json::from_str(text).ok()),
         };
-        Ok(Self { at: Position { path, span }, value })
+        Ok(Self {
+            at: Position { path, span },
+            value,
+        })
     }
 
     fn is_zero(&self) -> bool {
@@ -99,7 +121,10 @@ impl Node {
 }
 
 fn field_path(path: &str, name: &str) -> String {
-    let is_word = !name.is_empty() && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_' || c == '-');
+    let is_word = !name.is_empty()
+        && name
+            .chars()
+            .all(|c| c.is_ascii_alphanumeric() || c == '_' || c == '-');
     match (is_word, path) {
         (false, _) => format!("{path}[{name:?}]"),
         (true, "") => name.to_owned(),
@@ -110,7 +135,11 @@ fn field_path(path: &str, name: &str) -> String {
 impl Object {
     /// Removes and returns a field. Ignores case, as Go does.
     pub(super) fn take(&mut self, name: &str) -> Option<Node> {
-        let key = self.0.keys().find(|key| key.eq_ignore_ascii_case(name))?.clone();
+        let key = self
+            .0
+            .keys()
+            .find(|key| key.eq_ignore_ascii_case(name))?
+            .clone();
         self.0.remove(&key)
     }
 

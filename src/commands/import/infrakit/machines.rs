@@ -40,7 +40,9 @@ const OWN_NETWORK: &str = "Kit creates a network for the cluster";
 pub(super) fn read(report: &mut Report, node: Node) -> Option<Machine> {
     let mut fields = report.object(node, "an object with a plugin")?;
     let plugin = fields.take("Plugin")?;
-    let name = report.string(&plugin, "the name of a plugin")?.to_ascii_lowercase();
+    let name = report
+        .string(&plugin, "the name of a plugin")?
+        .to_ascii_lowercase();
     let mut properties = report.fields(fields.take("Properties"));
     report.note_rest(fields, NO_EQUIVALENT);
     let mut machine = Machine {
@@ -52,7 +54,12 @@ pub(super) fn read(report: &mut Report, node: Node) -> Option<Machine> {
         zone: None,
         labels: Vec::new(),
     };
-    match name.trim_start_matches("instance-").split('/').next().unwrap_or_default() {
+    match name
+        .trim_start_matches("instance-")
+        .split('/')
+        .next()
+        .unwrap_or_default()
+    {
         "aws" | "ec2-instance" => ec2(report, &mut properties, &mut machine),
         "docker" => docker(report, &mut properties, &mut machine),
         "terraform" => terraform(report, &mut properties, &mut machine, &plugin.at),
@@ -98,15 +105,33 @@ fn ec2(report: &mut Report, fields: &mut Object, machine: &mut Machine) {
     let mut placement = report.fields(input.take("Placement"));
     machine.zone = zone(report, placement.take("AvailabilityZone"));
     report.note_rest(placement, NO_EQUIVALENT);
-    network(report, &mut input, &["NetworkInterfaces", "SubnetId", "SecurityGroupIds", "SecurityGroups"]);
+    network(
+        report,
+        &mut input,
+        &[
+            "NetworkInterfaces",
+            "SubnetId",
+            "SecurityGroupIds",
+            "SecurityGroups",
+        ],
+    );
     // The plugin creates one instance per request, and sets its IP address to the logical ID.
     for name in ["MinCount", "MaxCount", "PrivateIpAddress"] {
         input.take(name);
     }
     for (name, why) in [
-        ("UserData", "Kit has its own user data; move other commands to the machine's `setup`"),
-        ("IamInstanceProfile", "Kit gives managers the permissions that they need, and workers none"),
-        ("BlockDeviceMappings", "the root disk is that of the image; persistent data belongs on a member's volume"),
+        (
+            "UserData",
+            "Kit has its own user data; move other commands to the machine's `setup`",
+        ),
+        (
+            "IamInstanceProfile",
+            "Kit gives managers the permissions that they need, and workers none",
+        ),
+        (
+            "BlockDeviceMappings",
+            "the root disk is that of the image; persistent data belongs on a member's volume",
+        ),
     ] {
         report.note_field(&mut input, name, Outcome::NotConverted, why);
     }
@@ -125,16 +150,21 @@ fn docker(report: &mut Report, fields: &mut Object, machine: &mut Machine) {
     labels(report, config.take("Labels"), machine);
     report.note_rest(config, NO_EQUIVALENT);
     let mut host = report.fields(fields.take("HostConfig"));
-    machine.memory = host.take("Memory").and_then(|node| report.number(&node, "a number of bytes"));
+    machine.memory = host
+        .take("Memory")
+        .and_then(|node| report.number(&node, "a number of bytes"));
     report.note_rest(host, NO_EQUIVALENT);
     network(report, fields, &["NetworkAttachments"]);
 }
 
-/// Reads a Terraform resource: its `type` and `value`, or `resource` with the type as its only field.
+/// Reads a Terraform resource: its `type` and `value`, or `resource` with the type as its only
+/// field.
 fn terraform(report: &mut Report, fields: &mut Object, machine: &mut Machine, at: &Position) {
     let resource = match fields.take("resource") {
         Some(resource) => report.fields(Some(resource)).into_rest().next(),
-        None => report.optional_string(fields.take("type")).zip(fields.take("value")),
+        None => report
+            .optional_string(fields.take("type"))
+            .zip(fields.take("value")),
     };
     let mut value = match resource {
         Some((kind, value)) if kind == "aws_instance" => report.fields(Some(value)),
@@ -144,12 +174,24 @@ fn terraform(report: &mut Report, fields: &mut Object, machine: &mut Machine, at
     machine.image = literal(report, value.take("ami"));
     machine.kind = literal(report, value.take("instance_type"));
     machine.key = literal(report, value.take("key_name"));
-    machine.zone = zone(report, value.take("availability_zone")).filter(|(zone, _)| !zone.contains("${"));
-    network(report, &mut value, &["subnet_id", "vpc_security_group_ids", "security_groups"]);
+    machine.zone =
+        zone(report, value.take("availability_zone")).filter(|(zone, _)| !zone.contains("${"));
+    network(
+        report,
+        &mut value,
+        &["subnet_id", "vpc_security_group_ids", "security_groups"],
+    );
     for (name, node) in report.fields(value.take("tags")).into_rest() {
-        machine.labels.extend(literal(report, Some(node)).map(|text| (name, text)));
+        machine
+            .labels
+            .extend(literal(report, Some(node)).map(|text| (name, text)));
     }
-    report.note_field(&mut value, "connection", Outcome::NotNeeded, "Kit needs no connection to set up a machine");
+    report.note_field(
+        &mut value,
+        "connection",
+        Outcome::NotNeeded,
+        "Kit needs no connection to set up a machine",
+    );
     value.take("private_ip");
     report.note_rest(value, NO_EQUIVALENT);
 }
@@ -159,7 +201,11 @@ fn literal(report: &mut Report, node: Option<Node>) -> Option<String> {
     let node = node?;
     let text = report.string(&node, "a string")?;
     if text.contains("${") {
-        report.note(Outcome::Changed, &node.at, "Terraform computes this value; set it here");
+        report.note(
+            Outcome::Changed,
+            &node.at,
+            "Terraform computes this value; set it here",
+        );
         return None;
     }
     Some(text)

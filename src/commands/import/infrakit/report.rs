@@ -11,7 +11,8 @@ use crate::codes;
 pub(super) const NO_EQUIVALENT: &str = "Kit has no equivalent";
 
 /// Suggested fix for a template.
-pub(super) const RENDER: &str = "render it with InfraKit first: `infrakit template --final URL > groups.json`";
+pub(super) const RENDER: &str =
+    "render it with InfraKit first: `infrakit template --final URL > groups.json`";
 
 /// Type of a note.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -48,7 +49,9 @@ pub(crate) struct Note {
 }
 
 /// Groups notes by their reason, in the order of their first note.
-pub(crate) fn by_reason<'n>(notes: impl Iterator<Item = &'n Note>) -> Vec<(&'n str, Vec<&'n Note>)> {
+pub(crate) fn by_reason<'n>(
+    notes: impl Iterator<Item = &'n Note>,
+) -> Vec<(&'n str, Vec<&'n Note>)> {
     let mut reasons: Vec<(&str, Vec<&Note>)> = Vec::new();
     for note in notes {
         match reasons.iter_mut().find(|(why, _)| *why == note.why) {
@@ -71,7 +74,12 @@ pub(super) struct Report {
 
 impl Report {
     pub(super) const fn new() -> Self {
-        Self { errors: Vec::new(), notes: Vec::new(), place: Section::Cluster, ids: BTreeMap::new() }
+        Self {
+            errors: Vec::new(),
+            notes: Vec::new(),
+            place: Section::Cluster,
+            ids: BTreeMap::new(),
+        }
     }
 
     pub(super) fn error(&mut self, code: Code, at: &Position, message: String) {
@@ -86,7 +94,11 @@ impl Report {
 
     pub(super) fn unexpected(&mut self, node: &Node, expected: &str) {
         if !self.is_template(node) {
-            let path = if node.at.path.is_empty() { "the document" } else { &node.at.path };
+            let path = if node.at.path.is_empty() {
+                "the document"
+            } else {
+                &node.at.path
+            };
             let message = format!("{path}: expected {expected}, found {}", node.kind());
             self.error(codes::NOT_GROUPS, &node.at, message);
         }
@@ -97,7 +109,9 @@ impl Report {
         let found = matches!(&node.value, Value::String(text) if text.contains("{{"));
         if found {
             let message = format!("{}: template is not rendered", node.at.path);
-            self.push(Diagnostic::error(codes::NOT_RENDERED, node.at.span, message).with_help(RENDER));
+            self.push(
+                Diagnostic::error(codes::NOT_RENDERED, node.at.span, message).with_help(RENDER),
+            );
         }
         found
     }
@@ -106,7 +120,11 @@ impl Report {
     pub(super) fn check_unique(&mut self, kind: &str, id: &str, at: &Position) {
         let key = format!("{kind} {id}");
         if let Some(first) = self.ids.get(&key) {
-            let error = Diagnostic::error(codes::DUPLICATE_ID, at.span, format!("duplicate {kind} \"{id}\""));
+            let error = Diagnostic::error(
+                codes::DUPLICATE_ID,
+                at.span,
+                format!("duplicate {kind} \"{id}\""),
+            );
             self.push(error.with_label(*first, "first use"));
         } else {
             self.ids.insert(key, at.span);
@@ -115,7 +133,14 @@ impl Report {
 
     pub(super) fn note(&mut self, outcome: Outcome, at: &Position, why: impl Into<String>) {
         let (path, start) = (at.path.clone(), at.span.start);
-        self.notes.push(Note { outcome, path, line: 0, why: why.into(), start, place: self.place });
+        self.notes.push(Note {
+            outcome,
+            path,
+            line: 0,
+            why: why.into(),
+            start,
+            place: self.place,
+        });
     }
 
     pub(super) fn object(&mut self, node: Node, expected: &str) -> Option<Object> {
@@ -128,7 +153,8 @@ impl Report {
 
     /// Returns the fields of an optional object.
     pub(super) fn fields(&mut self, node: Option<Node>) -> Object {
-        node.and_then(|node| self.object(node, "an object")).unwrap_or_default()
+        node.and_then(|node| self.object(node, "an object"))
+            .unwrap_or_default()
     }
 
     pub(super) fn list(&mut self, node: Node, expected: &str) -> Vec<Node> {
@@ -164,12 +190,23 @@ impl Report {
 
     /// Returns the entries of an object whose values are strings.
     pub(super) fn strings(&mut self, node: Node) -> Vec<(String, String)> {
-        let Some(fields) = self.object(node, "an object with strings") else { return Vec::new() };
-        fields.into_rest().filter_map(|(name, node)| Some((name, self.string(&node, "a string")?))).collect()
+        let Some(fields) = self.object(node, "an object with strings") else {
+            return Vec::new();
+        };
+        fields
+            .into_rest()
+            .filter_map(|(name, node)| Some((name, self.string(&node, "a string")?)))
+            .collect()
     }
 
     /// Adds a note for the field, if it is set.
-    pub(super) fn note_field(&mut self, fields: &mut Object, name: &str, outcome: Outcome, why: &str) {
+    pub(super) fn note_field(
+        &mut self,
+        fields: &mut Object,
+        name: &str,
+        outcome: Outcome,
+        why: &str,
+    ) {
         if let Some(node) = fields.take(name) {
             self.note(outcome, &node.at, why);
         }

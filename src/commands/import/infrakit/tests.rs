@@ -16,8 +16,14 @@ fn import(text: &str) -> Result<Converted, Vec<Diagnostic>> {
 
 fn samples() -> Vec<PathBuf> {
     let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/infrakit");
-    let mut found: Vec<PathBuf> = fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path()).collect();
-    found.retain(|path| path.extension().is_some_and(|extension| extension == "json"));
+    let mut found: Vec<PathBuf> = fs::read_dir(directory)
+        .unwrap()
+        .map(|entry| entry.unwrap().path())
+        .collect();
+    found.retain(|path| {
+        path.extension()
+            .is_some_and(|extension| extension == "json")
+    });
     found.sort();
     assert!(found.len() >= 4, "{found:?}");
     found
@@ -28,7 +34,10 @@ fn problems(text: &str) -> String {
     let mut sources = kit_compiler::Sources::new();
     let root = sources.add("imported.kit", text);
     let found = kit_compiler::check(&mut sources, root).diagnostics;
-    found.iter().map(|found| format!("{}: {}\n", found.code, found.message)).collect()
+    found
+        .iter()
+        .map(|found| format!("{}: {}\n", found.code, found.message))
+        .collect()
 }
 
 #[test]
@@ -36,21 +45,32 @@ fn samples_are_converted_as_expected() {
     for path in samples() {
         let document = fs::read_to_string(&path).unwrap();
         let name = path.file_name().unwrap().to_str().unwrap();
-        let converted =
-            convert(SourceId(0), &document, name, None).unwrap_or_else(|errors| panic!("{name}: {errors:?}"));
+        let converted = convert(SourceId(0), &document, name, None)
+            .unwrap_or_else(|errors| panic!("{name}: {errors:?}"));
         assert_eq!(problems(&converted.text), "", "{name}\n{}", converted.text);
         golden::check(&path.with_extension("kit"), &converted.text).unwrap();
         for note in &converted.notes {
-            let last = note.path.rsplit(['.', '[', ']']).find(|step| !step.is_empty()).unwrap_or_default();
+            let last = note
+                .path
+                .rsplit(['.', '[', ']'])
+                .find(|step| !step.is_empty())
+                .unwrap_or_default();
             let line = document.lines().nth(note.line - 1).unwrap();
-            assert!(last.parse::<usize>().is_ok() || line.contains(last), "{name}:{}: {line}", note.line);
+            assert!(
+                last.parse::<usize>().is_ok() || line.contains(last),
+                "{name}:{}: {line}",
+                note.line
+            );
         }
     }
 }
 
 /// Returns the JSON example of a code page below the line `heading`.
 fn example<'p>(page: &'p str, heading: &str) -> &'p str {
-    let rest = page.split_once(&format!("\n{heading}:\n")).expect("an example").1;
+    let rest = page
+        .split_once(&format!("\n{heading}:\n"))
+        .expect("an example")
+        .1;
     let body = rest.split_once("```json\n").expect("a block").1;
     body.split_once("```").expect("an end").0
 }
@@ -58,12 +78,15 @@ fn example<'p>(page: &'p str, heading: &str) -> &'p str {
 #[test]
 fn examples_of_code_pages_are_right() {
     let mut count = 0;
-    for info in codes::CODES.iter().filter(|info| info.code.as_str().starts_with("KIT003")) {
+    for info in codes::CODES
+        .iter()
+        .filter(|info| info.code.as_str().starts_with("KIT003"))
+    {
         let errors = import(example(info.page, "Wrong")).expect_err("an error");
         let codes: Vec<&str> = errors.iter().map(|error| error.code.as_str()).collect();
         assert_eq!(codes, [info.code.as_str()], "{errors:?}");
-        let converted =
-            import(example(info.page, "Right")).unwrap_or_else(|errors| panic!("{}: {errors:?}", info.code));
+        let converted = import(example(info.page, "Right"))
+            .unwrap_or_else(|errors| panic!("{}: {errors:?}", info.code));
         assert_eq!(problems(&converted.text), "", "{}", converted.text);
         count += 1;
     }
@@ -76,7 +99,11 @@ fn pointers(value: &Value, pointer: &str, found: &mut Vec<String>) {
     match value {
         Value::Object(fields) => {
             for (key, value) in fields {
-                pointers(value, &format!("{pointer}/{}", key.replace('~', "~0").replace('/', "~1")), found);
+                pointers(
+                    value,
+                    &format!("{pointer}/{}", key.replace('~', "~0").replace('/', "~1")),
+                    found,
+                );
             }
         }
         Value::Array(items) => {
@@ -115,16 +142,28 @@ fn any_document_gives_errors_or_valid_syntax() {
                 Ok(found) => {
                     converted += 1;
                     // Only text without syntax errors can be formatted.
-                    assert_eq!(kit_lang::format(&found.text).as_deref(), Ok(found.text.as_str()), "{pointer}\n{text}");
+                    assert_eq!(
+                        kit_lang::format(&found.text).as_deref(),
+                        Ok(found.text.as_str()),
+                        "{pointer}\n{text}"
+                    );
                 }
                 Err(errors) => {
                     refused += 1;
-                    assert!(!errors.is_empty() && errors.iter().all(|error| error.span.end as usize <= text.len()));
+                    assert!(
+                        !errors.is_empty()
+                            && errors
+                                .iter()
+                                .all(|error| error.span.end as usize <= text.len())
+                    );
                 }
             }
         }
     }
-    assert!(converted > 50 && refused > 50, "{converted} converted, {refused} refused");
+    assert!(
+        converted > 50 && refused > 50,
+        "{converted} converted, {refused} refused"
+    );
 }
 
 #[test]
@@ -147,7 +186,10 @@ fn all_errors_are_reported() {
       { "Properties": {} }
     ]"#;
     let errors = import(document).expect_err("errors");
-    let shown: Vec<String> = errors.iter().map(|error| format!("{} {}", error.code, error.message)).collect();
+    let shown: Vec<String> = errors
+        .iter()
+        .map(|error| format!("{} {}", error.code, error.message))
+        .collect();
     assert_eq!(
         shown,
         [

@@ -12,7 +12,8 @@ use tokio::time::timeout;
 use super::superblock::{self, Backup};
 use super::tools::TIME_LIMIT;
 
-/// Number of bytes that are read at the beginning and at the end of a disk, where partition tables and file systems have their signatures.
+/// Number of bytes that are read at the beginning and at the end of a disk, where partition tables
+/// and file systems have their signatures.
 const EDGE_BYTES: u64 = 16 << 20;
 
 /// Number and size of the samples in between.
@@ -34,18 +35,27 @@ pub(super) async fn observe(device: &Path) -> Result<Content, String> {
     let device_name = device.display().to_string();
     let probed = probe(&device_name).await?;
     let value = |name: &str| {
-        let line = probed.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix('='));
+        let line = probed
+            .lines()
+            .find_map(|line| line.strip_prefix(name)?.strip_prefix('='));
         line.unwrap_or_default().to_owned()
     };
     let kinds = [value("TYPE"), value("PTTYPE"), value("USAGE")];
     let signed = kinds.into_iter().find(|kind| !kind.is_empty());
-    let signed = signed.map(|kind| FoundDisk::Signed { kind, label: value("LABEL"), uuid: value("UUID") });
+    let signed = signed.map(|kind| FoundDisk::Signed {
+        kind,
+        label: value("LABEL"),
+        uuid: value("UUID"),
+    });
     let probe_result = signed.or_else(|| (!probed.trim().is_empty()).then_some(FoundDisk::Written));
     // A defective disk may block its reader in the kernel, so it is read in another thread.
     let path = device.to_owned();
     let read = tokio::task::spawn_blocking(move || read(&path, probe_result));
-    let read = timeout(TIME_LIMIT, read).await.map_err(|_| "it cannot be read: the disk does not answer".to_owned())?;
-    read.map_err(|error| error.to_string())?.map_err(|error| format!("it cannot be read: {error}"))
+    let read = timeout(TIME_LIMIT, read)
+        .await
+        .map_err(|_| "it cannot be read: the disk does not answer".to_owned())?;
+    read.map_err(|error| error.to_string())?
+        .map_err(|error| format!("it cannot be read: {error}"))
 }
 
 /// Reads the disk. `probe_result` is the result of `blkid`.
@@ -56,12 +66,22 @@ fn read(device: &PathBuf, probe_result: Option<FoundDisk>) -> io::Result<Content
         Some(found) => (found, None),
         None if is_blank(&mut file, bytes)? => (FoundDisk::Blank, None),
         None => match superblock::copy_in(&file, bytes)? {
-            Some(copy) => (FoundDisk::DamagedSuperblock { uuid: copy.uuid.clone() }, Some(copy)),
+            Some(copy) => (
+                FoundDisk::DamagedSuperblock {
+                    uuid: copy.uuid.clone(),
+                },
+                Some(copy),
+            ),
             None => (FoundDisk::Written, None),
         },
     };
     let file_system_bytes = superblock::bytes_of(&file)?;
-    Ok(Content { found, bytes, file_system_bytes, copy })
+    Ok(Content {
+        found,
+        bytes,
+        file_system_bytes,
+        copy,
+    })
 }
 
 /// Returns the output of `blkid` as lines of names and values. Empty without a signature.
@@ -69,8 +89,13 @@ async fn probe(device: &str) -> Result<String, String> {
     const NOTHING_FOUND: i32 = 2;
     const CONTRADICTION: i32 = 8;
     let mut command = Command::new("blkid");
-    command.args(["-p", "-o", "export", device]).stdin(Stdio::null()).kill_on_drop(true);
-    let output = timeout(TIME_LIMIT, command.output()).await.map_err(|_| "`blkid` timed out".to_owned())?;
+    command
+        .args(["-p", "-o", "export", device])
+        .stdin(Stdio::null())
+        .kill_on_drop(true);
+    let output = timeout(TIME_LIMIT, command.output())
+        .await
+        .map_err(|_| "`blkid` timed out".to_owned())?;
     let output = output.map_err(|error| format!("cannot run `blkid`: {error}"))?;
     match output.status.code() {
         Some(0) => Ok(String::from_utf8_lossy(&output.stdout).into_owned()),
@@ -90,7 +115,11 @@ fn is_blank(file: &mut File, length: u64) -> io::Result<bool> {
     let mut samples = vec![(0, edge), (length - edge, edge)];
     samples.extend((1..SAMPLES).map(|number| (length / SAMPLES * number, SAMPLE_BYTES)));
     // Superblock copies of a file system whose beginning was overwritten.
-    samples.extend(superblock::backups(length).into_iter().map(|copy| (copy.offset(), SAMPLE_BYTES)));
+    samples.extend(
+        superblock::backups(length)
+            .into_iter()
+            .map(|copy| (copy.offset(), SAMPLE_BYTES)),
+    );
     let mut piece = vec![0; 1 << 16];
     for (from, bytes) in samples {
         file.seek(SeekFrom::Start(from))?;
@@ -115,19 +144,31 @@ mod tests {
 
     use super::*;
 
-    /// `blkid` of util-linux 2.41 (Debian 13) finds no file system if the checksum of the superblock is wrong; that of 2.38 finds ext4.
-    /// `e2fsck` repairs it without loss.
+    /// `blkid` of util-linux 2.41 (Debian 13) finds no file system if the checksum of the
+    /// superblock is wrong; that of 2.38 finds ext4. `e2fsck` repairs it without loss.
     #[test]
     fn damaged_superblock_is_no_blank_disk() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("disk");
-        let file = OpenOptions::new().read(true).write(true).create_new(true).open(&path).unwrap();
+        let file = OpenOptions::new()
+            .read(true)
+            .write(true)
+            .create_new(true)
+            .open(&path)
+            .unwrap();
         file.set_len(64 << 20).unwrap();
-        let made = std::process::Command::new("mkfs.ext4").args(["-q", "-F"]).arg(&path).status().unwrap();
+        let made = std::process::Command::new("mkfs.ext4")
+            .args(["-q", "-F"])
+            .arg(&path)
+            .status()
+            .unwrap();
         assert!(made.success());
         // The superblock is at 1024, and 1024 bytes long.
         file.write_all_at(&[0; 512], 1536).unwrap();
         let found = read(&path, None).unwrap().found;
-        assert!(matches!(found, FoundDisk::DamagedSuperblock { .. }), "{found:?}");
+        assert!(
+            matches!(found, FoundDisk::DamagedSuperblock { .. }),
+            "{found:?}"
+        );
     }
 }

@@ -1,5 +1,6 @@
-//! Finds the disk of a member among those of its machine: by its serial number, by the UUID of the file system that Kit
-//! created on it, or by its device name if the machine shows no serial numbers.
+//! Finds the disk of a member among those of its machine: by its serial number, by the UUID of the
+//! file system that Kit created on it, or by its device name if the machine shows no serial
+//! numbers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -11,8 +12,11 @@ use tokio::task::JoinSet;
 
 use super::superblock;
 
-/// Prefixes of device names that are never volumes of a provider, such as loop devices, RAM disks and CD drives.
-const OTHER_DEVICES: [&str; 9] = ["loop", "ram", "zram", "dm-", "md", "nbd", "sr", "fd", "mtdblock"];
+/// Prefixes of device names that are never volumes of a provider, such as loop devices, RAM disks
+/// and CD drives.
+const OTHER_DEVICES: [&str; 9] = [
+    "loop", "ram", "zram", "dm-", "md", "nbd", "sr", "fd", "mtdblock",
+];
 
 /// Directories in which a machine lists its disks.
 #[derive(Debug, Clone)]
@@ -28,13 +32,24 @@ pub(super) struct DevicePaths {
 impl DevicePaths {
     /// Returns the directories of Linux.
     pub(super) fn of_linux() -> Self {
-        Self { by_id: "/dev/disk/by-id".into(), block: "/sys/class/block".into(), dev: "/dev".into() }
+        Self {
+            by_id: "/dev/disk/by-id".into(),
+            block: "/sys/class/block".into(),
+            dev: "/dev".into(),
+        }
     }
 
     /// Returns the directories that change when a disk is attached.
     pub(super) fn paths(&self) -> Vec<&Path> {
         // The directory of the links may not exist yet. Then its parent changes first.
-        [Some(self.dev.as_path()), self.by_id.parent(), Some(self.by_id.as_path())].into_iter().flatten().collect()
+        [
+            Some(self.dev.as_path()),
+            self.by_id.parent(),
+            Some(self.by_id.as_path()),
+        ]
+        .into_iter()
+        .flatten()
+        .collect()
     }
 }
 
@@ -67,7 +82,12 @@ impl AttachedDisk {
     }
 
     fn is(&self, serial: &str) -> bool {
-        let ends = |id: &String| id == serial || id.strip_suffix(serial).is_some_and(|before| before.ends_with('_'));
+        let ends = |id: &String| {
+            id == serial
+                || id
+                    .strip_suffix(serial)
+                    .is_some_and(|before| before.ends_with('_'))
+        };
         self.serial.as_deref() == Some(serial) || self.ids.iter().any(ends)
     }
 }
@@ -76,14 +96,21 @@ impl AttachedDisk {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum SearchResult {
     /// The disk, and others with the same file system UUID.
-    One { disk: AttachedDisk, copies: Vec<AttachedDisk> },
+    One {
+        disk: AttachedDisk,
+        copies: Vec<AttachedDisk>,
+    },
     /// The disk is not attached. Contains all attached disks.
     None(Vec<AttachedDisk>),
     /// Several disks match, by this property.
-    Many { by: &'static str, disks: Vec<AttachedDisk> },
+    Many {
+        by: &'static str,
+        disks: Vec<AttachedDisk>,
+    },
 }
 
-/// Disks that did not answer. They are not read again, because each attempt leaves a blocked process.
+/// Disks that did not answer. They are not read again, because each attempt leaves a blocked
+/// process.
 #[derive(Debug, Default)]
 pub(super) struct UnresponsiveDisks {
     silent: BTreeMap<u64, AttachedDisk>,
@@ -95,10 +122,14 @@ impl UnresponsiveDisks {
         self.silent.values()
     }
 
-    /// Returns the device numbers of the disks whose file system has this UUID. Reads all disks at the same time.
+    /// Returns the device numbers of the disks whose file system has this UUID. Reads all disks at
+    /// the same time.
     async fn matching(&mut self, disks: Vec<AttachedDisk>, uuid: &str) -> BTreeSet<u64> {
         let mut unresponsive = JoinSet::new();
-        for disk in disks.into_iter().filter(|disk| !self.silent.contains_key(&disk.number)) {
+        for disk in disks
+            .into_iter()
+            .filter(|disk| !self.silent.contains_key(&disk.number))
+        {
             unresponsive.spawn(async move {
                 let found = superblock::uuid_of(&disk.device, superblock::READ_TIMEOUT).await;
                 (disk, found)
@@ -106,7 +137,9 @@ impl UnresponsiveDisks {
         }
         let mut matching = BTreeSet::new();
         while let Some(answered) = unresponsive.join_next().await {
-            let Ok((disk, found)) = answered else { continue };
+            let Ok((disk, found)) = answered else {
+                continue;
+            };
             match found {
                 Ok(found) if found.as_deref() == Some(uuid) => drop(matching.insert(disk.number)),
                 Ok(_) => {}
@@ -125,20 +158,32 @@ pub(super) async fn find(
     unresponsive: &mut UnresponsiveDisks,
 ) -> SearchResult {
     let disks = disks(device_paths, wanted);
-    let all =
-        |which: &dyn Fn(&AttachedDisk) -> bool| disks.iter().filter(|disk| which(disk)).cloned().collect::<Vec<_>>();
+    let all = |which: &dyn Fn(&AttachedDisk) -> bool| {
+        disks
+            .iter()
+            .filter(|disk| which(disk))
+            .cloned()
+            .collect::<Vec<_>>()
+    };
     let by_serial = all(&|disk| disk.is(&wanted.serial));
     // A disk that matches by serial number does not need the UUID. The others may be copies of it.
-    let matching = unresponsive.matching(all(&|disk| !disk.is(&wanted.serial)), uuid).await;
+    let matching = unresponsive
+        .matching(all(&|disk| !disk.is(&wanted.serial)), uuid)
+        .await;
     let matches_uuid = |disk: &AttachedDisk| matching.contains(&disk.number);
     let (by, mut found) = match by_serial.is_empty() {
         false => ("its serial", by_serial),
         // A disk with another serial number is another disk, even if its UUID matches.
-        true => ("its label", all(&|disk| disk.is_anonymous() && matches_uuid(disk))),
+        true => (
+            "its label",
+            all(&|disk| disk.is_anonymous() && matches_uuid(disk)),
+        ),
     };
     if found.is_empty() {
         let names = names_of(wanted);
-        found = all(&|disk| disk.is_anonymous() && names.iter().any(|name| disk.device.ends_with(name)));
+        found = all(&|disk| {
+            disk.is_anonymous() && names.iter().any(|name| disk.device.ends_with(name))
+        });
     }
     match (found.pop(), found.is_empty()) {
         (None, _) => SearchResult::None(disks),
@@ -153,8 +198,8 @@ pub(super) async fn find(
     }
 }
 
-/// Returns all disks, but no partitions, sorted by device path. Includes devices with a name under which `wanted` may
-/// be attached.
+/// Returns all disks, but no partitions, sorted by device path. Includes devices with a name under
+/// which `wanted` may be attached.
 fn disks(device_paths: &DevicePaths, wanted: &BootDisk) -> Vec<AttachedDisk> {
     let mut by_number: BTreeMap<u64, AttachedDisk> = BTreeMap::new();
     let mut names = names_in(&device_paths.block);
@@ -164,22 +209,39 @@ fn disks(device_paths: &DevicePaths, wanted: &BootDisk) -> Vec<AttachedDisk> {
     });
     names.extend(names_of(wanted));
     let mut add = |device: PathBuf, serial: Option<String>, id: Option<String>| {
-        let Some(number) = number_of(&device) else { return };
-        let seen = by_number.entry(number).or_insert(AttachedDisk { device, number, serial: None, ids: Vec::new() });
+        let Some(number) = number_of(&device) else {
+            return;
+        };
+        let seen = by_number.entry(number).or_insert(AttachedDisk {
+            device,
+            number,
+            serial: None,
+            ids: Vec::new(),
+        });
         seen.serial = seen.serial.take().or(serial);
         seen.ids.extend(id);
     };
     for name in names {
-        let serials =
-            ["serial", "device/serial"].map(|file| fs::read_to_string(device_paths.block.join(&name).join(file)));
-        let mut serials = serials.into_iter().flatten().map(|serial| serial.trim().to_owned());
-        add(device_paths.dev.join(&name), serials.find(|serial| !serial.is_empty()), None);
+        let serials = ["serial", "device/serial"]
+            .map(|file| fs::read_to_string(device_paths.block.join(&name).join(file)));
+        let mut serials = serials
+            .into_iter()
+            .flatten()
+            .map(|serial| serial.trim().to_owned());
+        add(
+            device_paths.dev.join(&name),
+            serials.find(|serial| !serial.is_empty()),
+            None,
+        );
     }
     for id in names_in(&device_paths.by_id) {
         // Partitions have the name of their disk with a numeric suffix.
-        let of_partition =
-            id.rsplit_once("-part").is_some_and(|(_, number)| number.bytes().all(|it| it.is_ascii_digit()));
-        let device = fs::canonicalize(device_paths.by_id.join(&id)).ok().filter(|_| !of_partition);
+        let of_partition = id
+            .rsplit_once("-part")
+            .is_some_and(|(_, number)| number.bytes().all(|it| it.is_ascii_digit()));
+        let device = fs::canonicalize(device_paths.by_id.join(&id))
+            .ok()
+            .filter(|_| !of_partition);
         if let Some(device) = device {
             add(device, None, Some(id));
         }
@@ -189,12 +251,19 @@ fn disks(device_paths: &DevicePaths, wanted: &BootDisk) -> Vec<AttachedDisk> {
     disks
 }
 
-/// Returns the names under which `wanted` may be attached if it has no serial number: its own, and that of Xen.
+/// Returns the names under which `wanted` may be attached if it has no serial number: its own, and
+/// that of Xen.
 fn names_of(wanted: &BootDisk) -> Vec<String> {
-    let Some(device) = &wanted.device else { return Vec::new() };
+    let Some(device) = &wanted.device else {
+        return Vec::new();
+    };
     let name = device.strip_prefix("/dev/").unwrap_or(device);
     let of_xen = name.strip_prefix("sd").map(|letter| format!("xvd{letter}"));
-    [Some(name.to_owned()), of_xen].into_iter().flatten().filter(|name| !name.contains('/')).collect()
+    [Some(name.to_owned()), of_xen]
+        .into_iter()
+        .flatten()
+        .filter(|name| !name.contains('/'))
+        .collect()
 }
 
 /// Returns the device number of the block device at `path`.
@@ -205,7 +274,9 @@ fn number_of(path: &Path) -> Option<u64> {
 
 fn names_in(directory: &Path) -> Vec<String> {
     let entries = fs::read_dir(directory).into_iter().flatten().flatten();
-    let mut names: Vec<String> = entries.map(|entry| entry.file_name().display().to_string()).collect();
+    let mut names: Vec<String> = entries
+        .map(|entry| entry.file_name().display().to_string())
+        .collect();
     names.sort();
     names
 }

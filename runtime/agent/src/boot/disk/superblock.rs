@@ -18,7 +18,8 @@ const FIRST: u64 = 1024;
 const MAGIC: (usize, [u8; 2]) = (0x38, [0x53, 0xef]);
 const UUID: std::ops::Range<usize> = 0x68..0x78;
 
-/// Offsets of the block count (lower half), the block size, the feature flags and the block count (upper half).
+/// Offsets of the block count (lower half), the block size, the feature flags and the block count
+/// (upper half).
 const BLOCKS_AT: (usize, usize, usize, usize) = (0x04, 0x18, 0x60, 0x150);
 const HAS_UPPER_HALF: u32 = 0x80;
 
@@ -43,28 +44,44 @@ impl Backup {
     }
 }
 
-/// Timeout for reading the first bytes of a disk. A healthy disk needs milliseconds. A defective one can block its
-/// reader in the kernel forever.
+/// Timeout for reading the first bytes of a disk. A healthy disk needs milliseconds. A defective
+/// one can block its reader in the kernel forever.
 pub(super) const READ_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The disk did not answer in time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct NoAnswer;
 
-/// Returns the UUID of the file system on a device, from its first superblock. None without a file system, or if it
-/// cannot be read. A child process reads it: a thread that is blocked in the kernel would prevent this process from
-/// exiting.
-pub(super) async fn uuid_of(device: &Path, time_limit: Duration) -> Result<Option<String>, NoAnswer> {
+/// Returns the UUID of the file system on a device, from its first superblock. None without a file
+/// system, or if it cannot be read. A child process reads it: a thread that is blocked in the
+/// kernel would prevent this process from exiting.
+pub(super) async fn uuid_of(
+    device: &Path,
+    time_limit: Duration,
+) -> Result<Option<String>, NoAnswer> {
     let mut command = Command::new("head");
-    command.arg("-c").arg((FIRST as usize + BYTES).to_string()).arg(device);
-    command.stdin(Stdio::null()).stderr(Stdio::null()).kill_on_drop(true);
-    let read = timeout(time_limit, command.output()).await.map_err(|_| NoAnswer)?;
+    command
+        .arg("-c")
+        .arg((FIRST as usize + BYTES).to_string())
+        .arg(device);
+    command
+        .stdin(Stdio::null())
+        .stderr(Stdio::null())
+        .kill_on_drop(true);
+    let read = timeout(time_limit, command.output())
+        .await
+        .map_err(|_| NoAnswer)?;
     let bytes = read.map(|output| output.stdout).unwrap_or_default();
-    let superblock = bytes.get(FIRST as usize..).and_then(|bytes| bytes.get(..BYTES));
-    Ok(superblock.filter(|bytes| is_superblock(bytes)).and_then(uuid_in))
+    let superblock = bytes
+        .get(FIRST as usize..)
+        .and_then(|bytes| bytes.get(..BYTES));
+    Ok(superblock
+        .filter(|bytes| is_superblock(bytes))
+        .and_then(uuid_in))
 }
 
-/// Returns the size of the file system on a device, from its first superblock. None without a file system.
+/// Returns the size of the file system on a device, from its first superblock. None without a file
+/// system.
 pub(super) fn bytes_of(file: &File) -> io::Result<Option<u64>> {
     Ok(superblock_at(file, FIRST)?.and_then(|superblock| bytes_in(&superblock)))
 }
@@ -81,8 +98,9 @@ pub(super) fn copy_in(file: &File, length: u64) -> io::Result<Option<Backup>> {
     Ok(None)
 }
 
-/// Returns the possible positions of backup copies on a device of this length: the start of block group 1, and of the
-/// groups that are powers of 3, 5 and 7. A group has as many blocks as a block has bits.
+/// Returns the possible positions of backup copies on a device of this length: the start of block
+/// group 1, and of the groups that are powers of 3, 5 and 7. A group has as many blocks as a block
+/// has bits.
 pub(super) fn backups(length: u64) -> Vec<Backup> {
     let mut backups = Vec::new();
     for block_bytes in BLOCKS {
@@ -93,8 +111,13 @@ pub(super) fn backups(length: u64) -> Vec<Backup> {
         let mut groups = vec![1];
         for base in [3_u64, 5, 7] {
             groups.extend(
-                std::iter::successors(Some(base), |group| group.checked_mul(base))
-                    .take_while(|group| group.checked_mul(in_group).is_some_and(|block| block < blocks)),
+                std::iter::successors(Some(base), |group| group.checked_mul(base)).take_while(
+                    |group| {
+                        group
+                            .checked_mul(in_group)
+                            .is_some_and(|block| block < blocks)
+                    },
+                ),
             );
         }
         groups.sort_unstable();
@@ -134,9 +157,17 @@ fn uuid_in(superblock: &[u8]) -> Option<String> {
 }
 
 fn bytes_in(superblock: &[u8]) -> Option<u64> {
-    let number = |at: usize| Some(u32::from_le_bytes(superblock.get(at..at + 4)?.try_into().ok()?));
+    let number = |at: usize| {
+        Some(u32::from_le_bytes(
+            superblock.get(at..at + 4)?.try_into().ok()?,
+        ))
+    };
     let (count, size, features, upper) = BLOCKS_AT;
-    let upper = if number(features)? & HAS_UPPER_HALF == 0 { 0 } else { number(upper)? };
+    let upper = if number(features)? & HAS_UPPER_HALF == 0 {
+        0
+    } else {
+        number(upper)?
+    };
     let blocks = u64::from(upper) << 32 | u64::from(number(count)?);
     // The size is stored as a power of two, in KiB.
     blocks.checked_mul(1024_u64.checked_shl(number(size)?)?)
@@ -151,9 +182,15 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         // Opening a FIFO blocks until another process writes to it.
         let silent = directory.path().join("silent");
-        let made = std::process::Command::new("mkfifo").arg(&silent).status().unwrap();
+        let made = std::process::Command::new("mkfifo")
+            .arg(&silent)
+            .status()
+            .unwrap();
         assert!(made.success());
-        assert_eq!(uuid_of(&silent, Duration::from_millis(50)).await, Err(NoAnswer));
+        assert_eq!(
+            uuid_of(&silent, Duration::from_millis(50)).await,
+            Err(NoAnswer)
+        );
         let mut bytes = vec![0; 4096];
         let (at, magic) = MAGIC;
         bytes[BYTES + at..BYTES + at + 2].copy_from_slice(&magic);
@@ -168,17 +205,25 @@ mod tests {
         assert_eq!(uuid_of(&other, time_limit).await, Ok(None));
         std::fs::write(&other, vec![0; 4096]).unwrap();
         assert_eq!(uuid_of(&other, time_limit).await, Ok(None));
-        assert_eq!(uuid_of(&directory.path().join("none"), time_limit).await, Ok(None));
+        assert_eq!(
+            uuid_of(&directory.path().join("none"), time_limit).await,
+            Ok(None)
+        );
     }
 
     #[test]
     fn backup_positions_match_mke2fs() {
         let of = |length, size| {
-            let backups = backups(length).into_iter().filter(|copy| copy.block_bytes == size);
+            let backups = backups(length)
+                .into_iter()
+                .filter(|copy| copy.block_bytes == size);
             backups.map(|copy| copy.block).collect::<Vec<_>>()
         };
         // From the output of `mke2fs -n`.
-        assert_eq!(of(4 << 30, 4096), [32768, 98_304, 163_840, 229_376, 294_912, 819_200, 884_736]);
+        assert_eq!(
+            of(4 << 30, 4096),
+            [32768, 98_304, 163_840, 229_376, 294_912, 819_200, 884_736]
+        );
         assert_eq!(of(64 << 20, 1024), [8193, 24577, 40961, 57345]);
         assert!(backups(0).is_empty() && backups(1 << 20).is_empty());
     }

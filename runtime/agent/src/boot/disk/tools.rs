@@ -18,7 +18,8 @@ pub(super) enum Check {
     Damaged(String),
 }
 
-/// Locked while a file system is created. A disk with an incomplete one is neither blank nor usable, and would be refused from then on.
+/// Locked while a file system is created. A disk with an incomplete one is neither blank nor
+/// usable, and would be refused from then on.
 static MAKING: Mutex<()> = Mutex::const_new(());
 
 /// Waits until no file system is being created.
@@ -29,7 +30,11 @@ pub(in crate::boot) async fn wait_for_mkfs() {
 pub(super) async fn make(device: &str, label: &str, uuid: &str) -> Result<(), String> {
     let _making = MAKING.lock().await;
     let (code, printed) = run("mkfs.ext4", &["-q", "-L", label, "-U", uuid, device]).await?;
-    if code == Some(0) { Ok(()) } else { Err(failed("mkfs.ext4", code, &printed)) }
+    if code == Some(0) {
+        Ok(())
+    } else {
+        Err(failed("mkfs.ext4", code, &printed))
+    }
 }
 
 /// Checks the file system on a device, and repairs what can be repaired automatically.
@@ -45,31 +50,56 @@ pub(super) async fn check(device: &str) -> Result<Check, String> {
 
 pub(super) async fn mount(device: &str, place: &str) -> Result<(), String> {
     let (code, printed) = run("mount", &["-t", "ext4", device, place]).await?;
-    if code == Some(0) { Ok(()) } else { Err(failed("mount", code, &printed)) }
+    if code == Some(0) {
+        Ok(())
+    } else {
+        Err(failed("mount", code, &printed))
+    }
 }
 
 /// Grows a mounted file system to the size of its device. Returns true if it was smaller.
 pub(super) async fn grow(device: &str) -> Result<bool, String> {
     let (code, printed) = run("resize2fs", &[device]).await?;
-    if code == Some(0) { Ok(!printed.contains("Nothing to do")) } else { Err(failed("resize2fs", code, &printed)) }
+    if code == Some(0) {
+        Ok(!printed.contains("Nothing to do"))
+    } else {
+        Err(failed("resize2fs", code, &printed))
+    }
 }
 
 async fn run(program: &str, arguments: &[&str]) -> Result<(Option<i32>, String), String> {
     let mut command = Command::new(program);
-    command.args(arguments).stdin(Stdio::null()).kill_on_drop(true);
+    command
+        .args(arguments)
+        .stdin(Stdio::null())
+        .kill_on_drop(true);
     // Its own process group: Ctrl+C at a terminal must not interrupt it.
     command.process_group(0);
-    let output = timeout(TIME_LIMIT, command.output()).await.map_err(|_| format!("`{program}` timed out"))?;
+    let output = timeout(TIME_LIMIT, command.output())
+        .await
+        .map_err(|_| format!("`{program}` timed out"))?;
     let output = output.map_err(|error| format!("cannot run `{program}`: {error}"))?;
-    let printed = format!("{}{}", String::from_utf8_lossy(&output.stderr), String::from_utf8_lossy(&output.stdout));
+    let printed = format!(
+        "{}{}",
+        String::from_utf8_lossy(&output.stderr),
+        String::from_utf8_lossy(&output.stdout)
+    );
     Ok((output.status.code(), printed))
 }
 
 fn first_line(printed: &str) -> String {
-    printed.lines().find(|line| !line.trim().is_empty()).unwrap_or("no output").trim().to_owned()
+    printed
+        .lines()
+        .find(|line| !line.trim().is_empty())
+        .unwrap_or("no output")
+        .trim()
+        .to_owned()
 }
 
 fn failed(program: &str, code: Option<i32>, printed: &str) -> String {
-    let code = code.map_or_else(|| "a signal".to_owned(), |code| format!("exit status {code}"));
+    let code = code.map_or_else(
+        || "a signal".to_owned(),
+        |code| format!("exit status {code}"),
+    );
     format!("`{program}` failed ({code}): {}", first_line(printed))
 }

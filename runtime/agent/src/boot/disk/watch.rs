@@ -7,7 +7,8 @@ use rustix::fs::inotify::{self, CreateFlags, WatchFlags};
 use tokio::net::unix::pipe;
 use tokio::time::{sleep, timeout};
 
-/// Maximum interval between searches. Some changes cause no inotify event, and inotify may be unavailable.
+/// Maximum interval between searches. Some changes cause no inotify event, and inotify may be
+/// unavailable.
 pub(super) const SEARCH_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Watched directories, of which some may not exist yet.
@@ -23,13 +24,19 @@ impl Watch {
         let events = inotify::init(CreateFlags::NONBLOCK | CreateFlags::CLOEXEC).ok();
         // An inotify descriptor can be read like a pipe. The checked conversion would refuse it.
         let events = events.and_then(|events| pipe::Receiver::from_owned_fd_unchecked(events).ok());
-        Self { paths: paths.iter().map(|path| (*path).to_owned()).collect(), events, at_least_every }
+        Self {
+            paths: paths.iter().map(|path| (*path).to_owned()).collect(),
+            events,
+            at_least_every,
+        }
     }
 
-    /// Watches the directories that exist. Must be called before each search, so that no change is missed.
+    /// Watches the directories that exist. Must be called before each search, so that no change is
+    /// missed.
     pub(super) fn begin(&self) {
         let Some(events) = &self.events else { return };
-        let flags = WatchFlags::CREATE | WatchFlags::MOVED_TO | WatchFlags::ATTRIB | WatchFlags::ONLYDIR;
+        let flags =
+            WatchFlags::CREATE | WatchFlags::MOVED_TO | WatchFlags::ATTRIB | WatchFlags::ONLYDIR;
         for path in &self.paths {
             // A missing directory is created in a watched one.
             let _ = inotify::add_watch(events, path, flags);

@@ -1,9 +1,12 @@
-//! Adoption of existing machines. Only machines outside the Swarm can be adopted: a node is identified by labels that `kitc boot` sets on
-//! its Docker Engine, so a machine without `kitc boot` would count as down.
+//! Adoption of existing machines. Only machines outside the Swarm can be adopted: a node is
+//! identified by labels that `kitc boot` sets on its Docker Engine, so a machine without
+//! `kitc boot` would count as down.
 
 use aws_sdk_ec2::types::{Instance as Ec2Instance, InstanceLifecycleType, InstanceStateName};
 use kit_graph::{Instance, Properties, Value};
-use kit_model::{Address, ClusterUid, ContentHash, Generation, OwnershipTags, ProviderError, Role, Token};
+use kit_model::{
+    Address, ClusterUid, ContentHash, Generation, OwnershipTags, ProviderError, Role, Token,
+};
 
 use super::{AdoptionInput, none, only, otherwise};
 use crate::errors::{Failure, failed};
@@ -29,9 +32,23 @@ impl<'s> AdoptionInput<'s> {
         let (role, content) = (group.role, self.spec.content_of(address)?);
         if let Some(member) = self.spec.members.get(address) {
             let (machine, volume) = (member.machine.as_ref(), member.volume.as_deref());
-            return Some(AdoptionTarget { address, role, machine, content, ip: member.ip, volume });
+            return Some(AdoptionTarget {
+                address,
+                role,
+                machine,
+                content,
+                ip: member.ip,
+                volume,
+            });
         }
-        Some(AdoptionTarget { address, role, machine: &group.machine, content, ip: None, volume: None })
+        Some(AdoptionTarget {
+            address,
+            role,
+            machine: &group.machine,
+            content,
+            ip: None,
+            volume: None,
+        })
     }
 
     /// Checks that a machine matches its member or slot. Returns its description and its volume.
@@ -41,25 +58,40 @@ impl<'s> AdoptionInput<'s> {
         id: &str,
     ) -> Result<(String, Option<String>), ProviderError> {
         let address = place.address;
-        let reservation =
-            only!(self.connection.reader.describe_instances().instance_ids(id), reservations, id, "instance");
-        let instance = reservation.instances().first().ok_or_else(|| none(id, "instance"))?;
+        let reservation = only!(
+            self.connection.reader.describe_instances().instance_ids(id),
+            reservations,
+            id,
+            "instance"
+        );
+        let instance = reservation
+            .instances()
+            .first()
+            .ok_or_else(|| none(id, "instance"))?;
         let disks = other_disks(instance);
         if place.role != Role::Plain {
             let way = match (disks.first(), place.volume) {
                 (Some((disk, _)), Some(_)) => {
-                    format!("To keep its data, detach volume {disk} from {id} and adopt that, with {address}={disk}")
+                    format!(
+                        "To keep its data, detach volume {disk} from {id} and adopt that, with {address}={disk}"
+                    )
                 }
-                _ => format!("Leave {address} out, and make sure that {id} does not use its IP address"),
+                _ => format!(
+                    "Leave {address} out, and make sure that {id} does not use its IP address"
+                ),
             };
-            let why = format!("cannot adopt {id}: Kit creates the machines of Swarm nodes itself. {way}");
+            let why =
+                format!("cannot adopt {id}: Kit creates the machines of Swarm nodes itself. {way}");
             return Err(failed("NotAdopted", why));
         }
         self.is_no_others(place, id, instance).await?;
         let is = instance.state().and_then(|state| state.name());
         if is != Some(&InstanceStateName::Running) {
             let is = is.map_or("in an unknown state", InstanceStateName::as_str);
-            return Err(failed("NotRunning", format!("{id} is {is}; only a running machine can be adopted")));
+            return Err(failed(
+                "NotRunning",
+                format!("{id} is {is}; only a running machine can be adopted"),
+            ));
         }
         self.is_as_described(place, id, instance)?;
         let kind = instance.instance_type().map_or("", |kind| kind.as_str());
@@ -67,10 +99,17 @@ impl<'s> AdoptionInput<'s> {
         let what = format!("{kind} at {ip}");
         match (place.volume, &disks[..]) {
             (None, []) => Ok((what, None)),
-            (None, [(disk, _), ..]) => Err(otherwise(id, &format!("volume {disk}"), address, "no volume")),
+            (None, [(disk, _), ..]) => Err(otherwise(
+                id,
+                &format!("volume {disk}"),
+                address,
+                "no volume",
+            )),
             (Some(_), []) => Err(failed(
                 "NotAsDescribed",
-                format!("{id} has only its root disk, but {address} has a volume in the file: attach the volume first"),
+                format!(
+                    "{id} has only its root disk, but {address} has a volume in the file: attach the volume first"
+                ),
             )),
             (Some(_), [(disk, true)]) => Err(failed(
                 "NotAsDescribed",
@@ -85,7 +124,11 @@ impl<'s> AdoptionInput<'s> {
             }
             (Some(_), several) => {
                 let several: Vec<&str> = several.iter().map(|(disk, _)| disk.as_str()).collect();
-                let why = format!("{id} has {} volumes ({}), but a member has one", several.len(), several.join(", "));
+                let why = format!(
+                    "{id} has {} volumes ({}), but a member has one",
+                    several.len(),
+                    several.join(", ")
+                );
                 Err(failed("NotAsDescribed", why))
             }
         }
@@ -102,20 +145,39 @@ impl<'s> AdoptionInput<'s> {
         let Some(uid) = self.uid else { return Ok(()) };
         let own_tags = tags::ownership(&tags::by_name(instance.tags()), uid);
         if own_tags.is_some_and(|ownership| ownership.generation != Generation(0)) {
-            let why = format!("{id} already belongs to the cluster as {}: do not adopt it", place.address);
+            let why = format!(
+                "{id} already belongs to the cluster as {}: do not adopt it",
+                place.address
+            );
             return Err(failed("AdoptedAlready", why));
         }
-        let ours = [(tags::UID, uid.as_str()), (tags::ADDRESS, place.address.as_str())];
+        let ours = [
+            (tags::UID, uid.as_str()),
+            (tags::ADDRESS, place.address.as_str()),
+        ];
         let ours = ours.map(|(name, value)| filter(&format!("tag:{name}"), [value.to_owned()]));
-        let response = self.connection.reader.describe_instances().set_filters(Some(ours.to_vec())).send().await;
+        let response = self
+            .connection
+            .reader
+            .describe_instances()
+            .set_filters(Some(ours.to_vec()))
+            .send()
+            .await;
         let answer = response.map_err(|error| Failure::of(&error).into_provider())?;
-        let mut answer = answer.reservations().iter().flat_map(|reservation| reservation.instances());
-        let lives = |one: &&Ec2Instance| !state(one.state().and_then(|state| state.name())).is_terminal();
+        let mut answer = answer
+            .reservations()
+            .iter()
+            .flat_map(|reservation| reservation.instances());
+        let lives =
+            |one: &&Ec2Instance| !state(one.state().and_then(|state| state.name())).is_terminal();
         match answer.find(|one| lives(one) && one.instance_id() != Some(id)) {
             None => Ok(()),
             Some(other) => {
                 let other = other.instance_id().unwrap_or_default();
-                Err(failed("AlreadyExists", format!("{} already has machine {other}", place.address)))
+                Err(failed(
+                    "AlreadyExists",
+                    format!("{} already has machine {other}", place.address),
+                ))
             }
         }
     }
@@ -129,17 +191,30 @@ impl<'s> AdoptionInput<'s> {
     ) -> Result<(), ProviderError> {
         let (address, described) = (place.address, &place.machine.properties);
         if let Some(Value::Ref(interface)) = described.get("interface") {
-            let why = format!("{address} uses the network interface {interface}, so Kit has to create its machine");
+            let why = format!(
+                "{address} uses the network interface {interface}, so Kit has to create its machine"
+            );
             return Err(failed("NotAdopted", why));
         }
         let ip = place.ip.map(|ip| ip.to_string());
         let is_spot = instance.instance_lifecycle() == Some(&InstanceLifecycleType::Spot);
-        let wants_spot = described.get("spot").and_then(Value::as_bool).unwrap_or_default();
-        let bought = |spot: bool| if spot { "a spot instance" } else { "an on-demand instance" };
+        let wants_spot = described
+            .get("spot")
+            .and_then(Value::as_bool)
+            .unwrap_or_default();
+        let bought = |spot: bool| {
+            if spot {
+                "a spot instance"
+            } else {
+                "an on-demand instance"
+            }
+        };
         let subnet = match declared(self.spec, described, place.ip) {
             None => None,
             Some(Declared::Existing(id)) => Some(id.to_owned()),
-            Some(Declared::Created(subnet)) => self.referenced_id(Some(&Value::Ref(subnet.address.to_string())))?,
+            Some(Declared::Created(subnet)) => {
+                self.referenced_id(Some(&Value::Ref(subnet.address.to_string())))?
+            }
         };
         let kind = instance.instance_type().map(|kind| kind.as_str());
         let is_other = matches!(described.get("or_types"), Some(Value::List(others))
@@ -155,15 +230,27 @@ impl<'s> AdoptionInput<'s> {
         for (what, has, wants) in differs {
             if let Some(wants) = wants.filter(|wants| has != Some(*wants)) {
                 let with_name = |value: &str| format!("{what} {value}").trim_start().to_owned();
-                return Err(otherwise(id, &with_name(has.unwrap_or("none")), address, &with_name(wants)));
+                return Err(otherwise(
+                    id,
+                    &with_name(has.unwrap_or("none")),
+                    address,
+                    &with_name(wants),
+                ));
             }
         }
-        let Some(group) = self.referenced_id(of_network(described, "security_group"))? else { return Ok(()) };
-        if instance.security_groups().iter().any(|of| of.group_id() == Some(group.as_str())) {
+        let Some(group) = self.referenced_id(of_network(described, "security_group"))? else {
+            return Ok(());
+        };
+        if instance
+            .security_groups()
+            .iter()
+            .any(|of| of.group_id() == Some(group.as_str()))
+        {
             return Ok(());
         }
-        let why =
-            format!("{id} is not in security group {group}, which {address} has in the file: add it to the group");
+        let why = format!(
+            "{id} is not in security group {group}, which {address} has in the file: add it to the group"
+        );
         Err(failed("NotAsDescribed", why))
     }
 
@@ -174,8 +261,11 @@ impl<'s> AdoptionInput<'s> {
             Some(Value::Ref(of)) => {
                 let resource = Address::from(of.strip_suffix(".id").unwrap_or(of));
                 let id = self.id_of(&resource).map(str::to_owned);
-                let missing =
-                    || format!("{resource} does not exist yet: adopt it, too, or create it with `kitc apply`");
+                let missing = || {
+                    format!(
+                        "{resource} does not exist yet: adopt it, too, or create it with `kitc apply`"
+                    )
+                };
                 id.map(Some).ok_or_else(|| failed("NotYet", missing()))
             }
             _ => Ok(None),
@@ -190,20 +280,30 @@ impl<'s> AdoptionInput<'s> {
     ) -> Vec<aws_sdk_ec2::types::Tag> {
         let (address, generation) = (place.address.clone(), Generation(0));
         let token = Token::of_generation(uid, &address, generation);
-        let ownership = OwnershipTags { uid: uid.clone(), address, generation, content: place.content.clone(), token };
+        let ownership = OwnershipTags {
+            uid: uid.clone(),
+            address,
+            generation,
+            content: place.content.clone(),
+            token,
+        };
         let mut ownership = tags::of_ownership(self.cluster, &ownership, place.content);
         tags::add_labels(&mut ownership, place.machine.properties.get("labels"));
         ownership
     }
 }
 
-/// Returns the volumes of a machine without its root disk, and whether each is deleted with the machine.
+/// Returns the volumes of a machine without its root disk, and whether each is deleted with the
+/// machine.
 fn other_disks(instance: &Ec2Instance) -> Vec<(String, bool)> {
     let disks = instance.block_device_mappings().iter();
     let disks = disks.filter(|disk| disk.device_name() != instance.root_device_name());
     let volume = |disk: &aws_sdk_ec2::types::InstanceBlockDeviceMapping| {
         let volume = disk.ebs()?;
-        Some((volume.volume_id()?.to_owned(), volume.delete_on_termination().unwrap_or_default()))
+        Some((
+            volume.volume_id()?.to_owned(),
+            volume.delete_on_termination().unwrap_or_default(),
+        ))
     };
     disks.filter_map(volume).collect()
 }

@@ -18,24 +18,35 @@ impl Program {
     /// # Errors
     /// If the URL or the SHA-256 is invalid, with the message for the user.
     pub fn new(url: &str, sha256: &str) -> Result<Self, String> {
-        let is_address =
-            ["https://", "http://"].iter().any(|scheme| url.len() > scheme.len() && url.starts_with(scheme));
+        let is_address = ["https://", "http://"]
+            .iter()
+            .any(|scheme| url.len() > scheme.len() && url.starts_with(scheme));
         if !is_address || !url.bytes().all(|byte| byte.is_ascii_graphic()) {
-            return Err(format!("`kitc.url`: expected an http or https URL without spaces, found \"{url}\""));
+            return Err(format!(
+                "`kitc.url`: expected an http or https URL without spaces, found \"{url}\""
+            ));
         }
         if sha256.len() != SHA256_DIGITS || !sha256.bytes().all(|byte| byte.is_ascii_hexdigit()) {
-            return Err(format!("`kitc.sha256`: expected {SHA256_DIGITS} hexadecimal digits, found \"{sha256}\""));
+            return Err(format!(
+                "`kitc.sha256`: expected {SHA256_DIGITS} hexadecimal digits, found \"{sha256}\""
+            ));
         }
-        Ok(Self { url: url.to_owned(), sha256: sha256.to_ascii_lowercase() })
+        Ok(Self {
+            url: url.to_owned(),
+            sha256: sha256.to_ascii_lowercase(),
+        })
     }
 
-    /// Returns the program in the field `kitc` of a machine, or else `release`. None if the image must contain one. The field is part of
-    /// the machine's configuration hash, so changing it replaces the machines.
+    /// Returns the program in the field `kitc` of a machine, or else `release`. None if the image
+    /// must contain one. The field is part of the machine's configuration hash, so changing it
+    /// replaces the machines.
     ///
     /// # Errors
     /// See [`Program::new`].
     pub fn of(machine: &Instance, release: Option<&Self>) -> Result<Option<Self>, String> {
-        let Some(Value::Map(fields)) = machine.properties.get("kitc") else { return Ok(release.cloned()) };
+        let Some(Value::Map(fields)) = machine.properties.get("kitc") else {
+            return Ok(release.cloned());
+        };
         let field = |name: &str| fields.get(name).and_then(Value::as_str).unwrap_or_default();
         Self::new(field("url"), field("sha256")).map(Some)
     }
@@ -58,32 +69,74 @@ mod tests {
     use super::*;
 
     fn machine(url: &str, sha256: &str) -> Instance {
-        let fields =
-            [("url".to_owned(), Value::from(url)), ("sha256".to_owned(), Value::from(sha256))].into_iter().collect();
+        let fields = [
+            ("url".to_owned(), Value::from(url)),
+            ("sha256".to_owned(), Value::from(sha256)),
+        ]
+        .into_iter()
+        .collect();
         Instance {
             kind: "aws.Machine".to_owned(),
-            properties: [("kitc".to_owned(), Value::Map(fields))].into_iter().collect(),
+            properties: [("kitc".to_owned(), Value::Map(fields))]
+                .into_iter()
+                .collect(),
         }
     }
 
     #[test]
     fn program_needs_a_url_and_a_sha256() {
         let digest = "A0".repeat(32);
-        let program = Program::of(&machine("https://example.com/kitc?key=1'2", &digest), None).unwrap().unwrap();
-        assert_eq!((program.url(), program.sha256()), ("https://example.com/kitc?key=1'2", "a0".repeat(32).as_str()));
-        let none = Instance { kind: "aws.Machine".to_owned(), properties: [].into_iter().collect() };
+        let program = Program::of(&machine("https://example.com/kitc?key=1'2", &digest), None)
+            .unwrap()
+            .unwrap();
+        assert_eq!(
+            (program.url(), program.sha256()),
+            ("https://example.com/kitc?key=1'2", "a0".repeat(32).as_str())
+        );
+        let none = Instance {
+            kind: "aws.Machine".to_owned(),
+            properties: [].into_iter().collect(),
+        };
         assert_eq!(Program::of(&none, None).unwrap(), None);
-        assert_eq!(Program::of(&none, Some(&program)).unwrap(), Some(program.clone()));
-        let pinned = Program::of(&machine("https://example.com/other", &digest), Some(&program)).unwrap().unwrap();
+        assert_eq!(
+            Program::of(&none, Some(&program)).unwrap(),
+            Some(program.clone())
+        );
+        let pinned = Program::of(
+            &machine("https://example.com/other", &digest),
+            Some(&program),
+        )
+        .unwrap()
+        .unwrap();
         assert_eq!(pinned.url(), "https://example.com/other");
         for (url, sha256, words) in [
-            ("https://example.com/a b", digest.as_str(), "expected an http or https URL"),
-            ("https://example.com/\n", &digest, "expected an http or https URL"),
+            (
+                "https://example.com/a b",
+                digest.as_str(),
+                "expected an http or https URL",
+            ),
+            (
+                "https://example.com/\n",
+                &digest,
+                "expected an http or https URL",
+            ),
             ("https://", &digest, "expected an http or https URL"),
             ("file:///kitc", &digest, "expected an http or https URL"),
-            ("https://example.com/kitc", "0", "expected 64 hexadecimal digits"),
-            ("https://example.com/kitc", &"g".repeat(64), "expected 64 hexadecimal digits"),
-            ("https://example.com/kitc", &"é".repeat(32), "expected 64 hexadecimal digits"),
+            (
+                "https://example.com/kitc",
+                "0",
+                "expected 64 hexadecimal digits",
+            ),
+            (
+                "https://example.com/kitc",
+                &"g".repeat(64),
+                "expected 64 hexadecimal digits",
+            ),
+            (
+                "https://example.com/kitc",
+                &"é".repeat(32),
+                "expected 64 hexadecimal digits",
+            ),
         ] {
             let why = Program::of(&machine(url, sha256), None).unwrap_err();
             assert!(why.contains(words), "{why}");

@@ -14,7 +14,8 @@ use std::sync::Arc;
 
 use kit_aws::{CODES, ErrorMeaning};
 use kit_model::{
-    Action, ErrorClass, Inventory, Machine, MachineId, MachineState, Outcome, Provider as _, Volume, VolumeState,
+    Action, ErrorClass, Inventory, Machine, MachineId, MachineState, Outcome, Provider as _,
+    Volume, VolumeState,
 };
 use tokio::sync::{Mutex, MutexGuard};
 use world::{World, by_hand, create, lab, provider_of, until, world as cluster};
@@ -31,39 +32,61 @@ async fn turn() -> Option<(World, MutexGuard<'static, ()>)> {
 
 fn fault(action: &str, code: &str, status: u16, after: bool) {
     let when = if after { "after" } else { "before" };
-    let fault = format!(r#"{{"action":"{action}","code":"{code}","status":{status},"when":"{when}"}}"#);
+    let fault =
+        format!(r#"{{"action":"{action}","code":"{code}","status":{status},"when":"{when}"}}"#);
     lab("fault", Some(&fault));
 }
 
 /// Returns the logged calls that change something.
 fn changes() -> Vec<serde_json::Value> {
-    let calls: Vec<serde_json::Value> = serde_json::from_str(&lab("calls", None)).expect("the log of calls");
+    let calls: Vec<serde_json::Value> =
+        serde_json::from_str(&lab("calls", None)).expect("the log of calls");
     let reads = |call: &serde_json::Value| {
-        call["action"].as_str().is_some_and(|action| action.starts_with("Describe") || action.starts_with("Get"))
+        call["action"]
+            .as_str()
+            .is_some_and(|action| action.starts_with("Describe") || action.starts_with("Get"))
     };
     calls.into_iter().filter(|call| !reads(call)).collect()
 }
 
 fn in_state(inventory: &Inventory, address: &str, state: MachineState) -> Option<Machine> {
-    inventory.machines_of(&address.into()).find(|machine| machine.state == state).cloned()
+    inventory
+        .machines_of(&address.into())
+        .find(|machine| machine.state == state)
+        .cloned()
 }
 
 async fn running(world: &World, address: &str, ip: u8) -> MachineId {
     let request = world.request(address, 1, Some(world.ip(ip)));
-    assert_eq!(world.call(Action::CreateMachine(Arc::new(request))).await, Outcome::Done);
-    until(world, "running", |seen| in_state(seen, address, MachineState::Running)).await.id
+    assert_eq!(
+        world.call(Action::CreateMachine(Arc::new(request))).await,
+        Outcome::Done
+    );
+    until(world, "running", |seen| {
+        in_state(seen, address, MachineState::Running)
+    })
+    .await
+    .id
 }
 
 async fn volume(world: &World, address: &str) -> Volume {
-    assert_eq!(world.call(world.create_volume(address)).await, Outcome::Done);
+    assert_eq!(
+        world.call(world.create_volume(address)).await,
+        Outcome::Done
+    );
     until(world, "the volume", |seen| {
-        seen.volume_of(&address.into()).filter(|volume| volume.state == VolumeState::Available).cloned()
+        seen.volume_of(&address.into())
+            .filter(|volume| volume.state == VolumeState::Available)
+            .cloned()
     })
     .await
 }
 
 async fn attached(world: &World, volume: &Volume, machine: &MachineId) {
-    let attach = Action::AttachVolume { volume: volume.id.clone(), machine: machine.clone() };
+    let attach = Action::AttachVolume {
+        volume: volume.id.clone(),
+        machine: machine.clone(),
+    };
     assert_eq!(world.call(attach).await, Outcome::Done);
     until(world, "attached", |seen| {
         let held = seen.volume_of(&volume.ownership.address)?.holder()?;
@@ -82,7 +105,9 @@ fn class(outcome: &Outcome) -> (ErrorClass, &str) {
 /// Injects each error code of the table and checks the outcome.
 #[tokio::test]
 async fn error_codes_have_documented_outcomes() {
-    let Some((world, _turn)) = turn().await else { return };
+    let Some((world, _turn)) = turn().await else {
+        return;
+    };
     for (code, meaning, _) in CODES {
         let status = match meaning {
             ErrorMeaning::Unknown => 500,
@@ -90,10 +115,17 @@ async fn error_codes_have_documented_outcomes() {
             _ => 400,
         };
         fault("StartInstances", code, status, false);
-        let outcome = world.call(Action::StartMachine { machine: "i-0123456789abcdef0".into() }).await;
+        let outcome = world
+            .call(Action::StartMachine {
+                machine: "i-0123456789abcdef0".into(),
+            })
+            .await;
         match meaning {
             ErrorMeaning::AlreadySo => assert_eq!(outcome, Outcome::Done, "{code}"),
-            ErrorMeaning::Unknown => assert!(matches!(outcome, Outcome::Unknown(_)), "{code}: {outcome:?}"),
+            ErrorMeaning::Unknown => assert!(
+                matches!(outcome, Outcome::Unknown(_)),
+                "{code}: {outcome:?}"
+            ),
             ErrorMeaning::Refused(expected) => assert_eq!(class(&outcome), (*expected, *code)),
         }
     }
@@ -105,7 +137,9 @@ async fn error_codes_have_documented_outcomes() {
 #[tokio::test]
 async fn repeated_calls_create_nothing_twice() {
     let turn = TURN.lock().await;
-    let Some(world) = world::empty_world() else { return };
+    let Some(world) = world::empty_world() else {
+        return;
+    };
     let lost = [
         ("net.vpc", "CreateVpc"),
         ("net.lan", "CreateSubnet"),
@@ -122,27 +156,67 @@ async fn repeated_calls_create_nothing_twice() {
         for (_, call) in lost.iter().filter(|(of, _)| *of == address.as_str()) {
             fault(call, "InternalError", 500, true);
             let outcome = world.call(action.clone()).await;
-            assert!(matches!(outcome, Outcome::Unknown(_)), "{call}: {outcome:?}");
+            assert!(
+                matches!(outcome, Outcome::Unknown(_)),
+                "{call}: {outcome:?}"
+            );
         }
         assert_eq!(world.call(action).await, Outcome::Done, "{address}");
     }
-    for call in ["CreateRole", "PutRolePolicy", "CreateInstanceProfile", "AddRoleToInstanceProfile"] {
+    for call in [
+        "CreateRole",
+        "PutRolePolicy",
+        "CreateInstanceProfile",
+        "AddRoleToInstanceProfile",
+    ] {
         fault(&format!("iam:{call}"), "ServiceFailure", 500, true);
     }
-    let cluster_claim = world.provider.claim_cluster(&world.cluster, world.uid.clone()).await.expect("claimed");
+    let cluster_claim = world
+        .provider
+        .claim_cluster(&world.cluster, world.uid.clone())
+        .await
+        .expect("claimed");
     assert_eq!(cluster_claim.uid, world.uid);
-    world.provider.ensure_manager_role(&world::spec(&world)).await.expect("ready");
+    world
+        .provider
+        .ensure_manager_role(&world::spec(&world))
+        .await
+        .expect("ready");
     let create_volume = world.create_volume("managers.m1");
-    let create_machine = Action::CreateMachine(Arc::new(world.request("managers.m1", 1, Some(world.ip(1)))));
-    for (action, call) in [(create_volume, "CreateVolume"), (create_machine, "RunInstances")] {
+    let create_machine =
+        Action::CreateMachine(Arc::new(world.request("managers.m1", 1, Some(world.ip(1)))));
+    for (action, call) in [
+        (create_volume, "CreateVolume"),
+        (create_machine, "RunInstances"),
+    ] {
         fault(call, "InternalError", 500, true);
-        assert!(matches!(world.call(action.clone()).await, Outcome::Unknown(_)), "{call}");
+        assert!(
+            matches!(world.call(action.clone()).await, Outcome::Unknown(_)),
+            "{call}"
+        );
         // Another process, without the state of the first.
-        assert_eq!(world.call_through(&provider_of(&world.cluster), action).await, Outcome::Done, "{call}");
+        assert_eq!(
+            world
+                .call_through(&provider_of(&world.cluster), action)
+                .await,
+            Outcome::Done,
+            "{call}"
+        );
     }
     let seen = world.list().await;
-    assert_eq!((seen.machines.len(), seen.volumes.len(), seen.resources.len()), (1, 1, 5), "{seen:#?}");
-    assert!(seen.resources.iter().all(|resource| resource.ready), "{seen:#?}");
+    assert_eq!(
+        (
+            seen.machines.len(),
+            seen.volumes.len(),
+            seen.resources.len()
+        ),
+        (1, 1, 5),
+        "{seen:#?}"
+    );
+    assert!(
+        seen.resources.iter().all(|resource| resource.ready),
+        "{seen:#?}"
+    );
     drop(turn);
 }
 
@@ -157,28 +231,49 @@ async fn creating_calls_have_tags_and_token() {
     volume(&world, "managers.m1").await;
     let mut request = world.request("managers.m1", 1, Some(world.ip(1)));
     request.boot.has_volume = true;
-    assert_eq!(world.call(Action::CreateMachine(Arc::new(request))).await, Outcome::Done);
+    assert_eq!(
+        world.call(Action::CreateMachine(Arc::new(request))).await,
+        Outcome::Done
+    );
     for call in changes() {
         let action = call["action"].as_str().unwrap_or_default();
         let params = call["params"].as_object().expect("parameters");
         let says = |value: &str| params.values().any(|one| one.as_str() == Some(value));
-        if action.starts_with("Create") && !["CreateRoute", "CreateTags"].contains(&action) || action == "RunInstances"
+        if action.starts_with("Create") && !["CreateRoute", "CreateTags"].contains(&action)
+            || action == "RunInstances"
         {
-            assert!(says("kit:cluster") && says(&world.cluster), "{action} has no tags: {params:?}");
+            assert!(
+                says("kit:cluster") && says(&world.cluster),
+                "{action} has no tags: {params:?}"
+            );
             assert!(says("kit:address"), "{action}: {params:?}");
         }
         if ["RunInstances", "CreateVolume", "CreateRouteTable"].contains(&action) {
             assert!(params.contains_key("ClientToken"), "{action} has no token");
         }
         if action == "RunInstances" {
-            let says = |key: &str, value: &str| params.get(key).and_then(|parameter| parameter.as_str()) == Some(value);
+            let says = |key: &str, value: &str| {
+                params.get(key).and_then(|parameter| parameter.as_str()) == Some(value)
+            };
             assert!(says("MetadataOptions.HttpTokens", "required"), "{params:?}");
-            assert!(says("MetadataOptions.HttpPutResponseHopLimit", "1"), "{params:?}");
+            assert!(
+                says("MetadataOptions.HttpPutResponseHopLimit", "1"),
+                "{params:?}"
+            );
             let ip = world.ip(1).to_string();
-            assert!(says("NetworkInterface.1.PrivateIpAddress", &ip), "{params:?}");
+            assert!(
+                says("NetworkInterface.1.PrivateIpAddress", &ip),
+                "{params:?}"
+            );
         }
         if action == "CreateVolume" {
-            assert_eq!(params.get("Encrypted").and_then(|parameter| parameter.as_str()), Some("true"), "{params:?}");
+            assert_eq!(
+                params
+                    .get("Encrypted")
+                    .and_then(|parameter| parameter.as_str()),
+                Some("true"),
+                "{params:?}"
+            );
         }
     }
     drop(turn);
@@ -186,13 +281,16 @@ async fn creating_calls_have_tags_and_token() {
 
 #[tokio::test]
 async fn listing_takes_four_calls() {
-    let Some((world, _turn)) = turn().await else { return };
+    let Some((world, _turn)) = turn().await else {
+        return;
+    };
     for number in 1..=3 {
         running(&world, &format!("a.m{number}"), number).await;
     }
     lab("calls-clear", None);
     world.list().await;
-    let calls: Vec<serde_json::Value> = serde_json::from_str(&lab("calls", None)).expect("the log of calls");
+    let calls: Vec<serde_json::Value> =
+        serde_json::from_str(&lab("calls", None)).expect("the log of calls");
     assert_eq!(calls.len(), 4, "{calls:#?}");
     assert!(changes().is_empty());
 }
@@ -200,9 +298,15 @@ async fn listing_takes_four_calls() {
 /// The last call for a resource tags it as ready, so a repetition changes nothing.
 #[tokio::test]
 async fn ready_resources_are_not_changed() {
-    let Some((world, _turn)) = turn().await else { return };
+    let Some((world, _turn)) = turn().await else {
+        return;
+    };
     for (address, made) in world.network() {
-        assert_eq!(world.call(create(&world.uid, &address, made)).await, Outcome::Done, "{address}");
+        assert_eq!(
+            world.call(create(&world.uid, &address, made)).await,
+            Outcome::Done,
+            "{address}"
+        );
     }
     assert!(changes().is_empty(), "{:#?}", changes());
 }
@@ -210,11 +314,22 @@ async fn ready_resources_are_not_changed() {
 /// A failed request must not look like an empty result.
 #[tokio::test]
 async fn listing_is_complete_or_an_error() {
-    let Some((world, _turn)) = turn().await else { return };
-    for action in ["DescribeInstances", "DescribeVolumes", "DescribeTags", "DescribeNetworkInterfaces"] {
+    let Some((world, _turn)) = turn().await else {
+        return;
+    };
+    for action in [
+        "DescribeInstances",
+        "DescribeVolumes",
+        "DescribeTags",
+        "DescribeNetworkInterfaces",
+    ] {
         // The SDK does not retry this error.
         fault(action, "UnauthorizedOperation", 403, false);
-        let error = world.provider.list(&world.uid, &[world.ip(1)]).await.expect_err(action);
+        let error = world
+            .provider
+            .list(&world.uid, &[world.ip(1)])
+            .await
+            .expect_err(action);
         assert_eq!(error.code, "UnauthorizedOperation", "{action}");
     }
 }
@@ -222,21 +337,42 @@ async fn listing_is_complete_or_an_error() {
 /// A manual change of the ownership tags makes the listing incomplete.
 #[tokio::test]
 async fn machine_with_damaged_tags_is_unclear() {
-    let Some((world, _turn)) = turn().await else { return };
+    let Some((world, _turn)) = turn().await else {
+        return;
+    };
     let machine = running(&world, "a.m1", 1).await;
-    by_hand(&format!("ec2.delete_tags(Resources=['{machine}'], Tags=[dict(Key='kit:address')])"));
+    by_hand(&format!(
+        "ec2.delete_tags(Resources=['{machine}'], Tags=[dict(Key='kit:address')])"
+    ));
     let seen = world.list().await;
-    assert!(!seen.complete && seen.unclear == [machine.to_string()], "{seen:#?}");
+    assert!(
+        !seen.complete && seen.unclear == [machine.to_string()],
+        "{seen:#?}"
+    );
 }
 
 #[tokio::test]
 async fn network_is_removed_in_reverse_order() {
-    let Some((world, _turn)) = turn().await else { return };
-    let mut addresses: Vec<_> = world.network().into_iter().map(|(address, _)| address).collect();
+    let Some((world, _turn)) = turn().await else {
+        return;
+    };
+    let mut addresses: Vec<_> = world
+        .network()
+        .into_iter()
+        .map(|(address, _)| address)
+        .collect();
     addresses.reverse();
     for address in &addresses {
-        world.provider.remove_resource(&world.uid, address).await.expect("removed");
-        world.provider.remove_resource(&world.uid, address).await.expect("already removed");
+        world
+            .provider
+            .remove_resource(&world.uid, address)
+            .await
+            .expect("removed");
+        world
+            .provider
+            .remove_resource(&world.uid, address)
+            .await
+            .expect("already removed");
     }
     assert!(world.list().await.resources.is_empty());
 }
@@ -245,10 +381,15 @@ async fn network_is_removed_in_reverse_order() {
 #[tokio::test]
 async fn only_cluster_network_has_unmanaged_machines() {
     let _turn = TURN.lock().await;
-    let Some(world) = world::empty_world() else { return };
+    let Some(world) = world::empty_world() else {
+        return;
+    };
     let [_, lan, _] = world::network_by_hand(&world);
     let launch = |subnet: &str, number: u8| {
-        let (ip, image) = (world.ip(number), std::env::var("KIT_LAB_AMI").expect("an image"));
+        let (ip, image) = (
+            world.ip(number),
+            std::env::var("KIT_LAB_AMI").expect("an image"),
+        );
         let launched = format!(
             "print(ec2.run_instances(ImageId='{image}', InstanceType='t3.small', MinCount=1, MaxCount=1, SubnetId='{subnet}', \
              PrivateIpAddress='{ip}')['Instances'][0]['InstanceId'])"
@@ -257,13 +398,28 @@ async fn only_cluster_network_has_unmanaged_machines() {
     };
     launch(&lan, 1);
     for (address, made) in world.network() {
-        assert_eq!(world.call(create(&world.uid, &address, made)).await, Outcome::Done, "{address}");
+        assert_eq!(
+            world.call(create(&world.uid, &address, made)).await,
+            Outcome::Done,
+            "{address}"
+        );
     }
     let seen = world.list().await;
     assert!(seen.unmanaged.is_empty(), "{seen:#?}");
-    let own = seen.resources.iter().find(|there| there.address.as_str() == "net.lan").expect("a subnet");
+    let own = seen
+        .resources
+        .iter()
+        .find(|there| there.address.as_str() == "net.lan")
+        .expect("a subnet");
     let other = launch(own.id.as_str(), 2);
     let seen = world.list().await;
-    let unmanaged: Vec<_> = seen.unmanaged.iter().map(|other| (other.ip, other.what.as_str())).collect();
-    assert_eq!(unmanaged, [(world.ip(2), format!("instance {other}").as_str())]);
+    let unmanaged: Vec<_> = seen
+        .unmanaged
+        .iter()
+        .map(|other| (other.ip, other.what.as_str()))
+        .collect();
+    assert_eq!(
+        unmanaged,
+        [(world.ip(2), format!("instance {other}").as_str())]
+    );
 }

@@ -1,6 +1,10 @@
 //! Test environment: an EC2 endpoint with a separate network for each test.
 
-#![allow(dead_code, unreachable_pub, reason = "each test file uses its own part of it")]
+#![allow(
+    dead_code,
+    unreachable_pub,
+    reason = "each test file uses its own part of it"
+)]
 
 use std::collections::BTreeMap;
 use std::io::{Read as _, Write as _};
@@ -12,8 +16,9 @@ use std::time::Duration;
 use kit_aws::AwsProvider;
 use kit_graph::{Instance, Properties, Value};
 use kit_model::{
-    Action, Address, Amount, Authority, BootDocument, Call, CallId, ClusterUid, ContentHash, Epoch, Generation,
-    GroupSpec, Inventory, MachineRequest, MemberSpec, Outcome, Provider as _, ResourceSpec, Role, Spec, Token,
+    Action, Address, Amount, Authority, BootDocument, Call, CallId, ClusterUid, ContentHash, Epoch,
+    Generation, GroupSpec, Inventory, MachineRequest, MemberSpec, Outcome, Provider as _,
+    ResourceSpec, Role, Spec, Token,
 };
 
 /// Variable with the endpoint. Never use AWS itself: the tests create and terminate machines.
@@ -42,7 +47,10 @@ pub struct World {
 pub fn endpoint() -> Option<String> {
     let endpoint = std::env::var(ENDPOINT).ok();
     if endpoint.is_none() {
-        assert!(std::env::var_os(REQUIRED).is_none(), "{ENDPOINT} is not set");
+        assert!(
+            std::env::var_os(REQUIRED).is_none(),
+            "{ENDPOINT} is not set"
+        );
         // Not with `eprintln!`, because the test runner captures its output.
         let why = "SKIPPED: no EC2 endpoint; to start one, run eval \"$(tests/lab/hypervisor start --no-machines)\"";
         let _ = writeln!(std::io::stderr(), "{why}");
@@ -51,8 +59,14 @@ pub fn endpoint() -> Option<String> {
 }
 
 pub fn instance(kind: &str, fields: &[(&str, Value)]) -> Arc<Instance> {
-    let properties: Properties = fields.iter().map(|(name, value)| ((*name).to_owned(), value.clone())).collect();
-    Arc::new(Instance { kind: kind.to_owned(), properties })
+    let properties: Properties = fields
+        .iter()
+        .map(|(name, value)| ((*name).to_owned(), value.clone()))
+        .collect();
+    Arc::new(Instance {
+        kind: kind.to_owned(),
+        properties,
+    })
 }
 
 pub fn reference(address: &str) -> Value {
@@ -69,14 +83,22 @@ pub fn provider_of(cluster: &str) -> AwsProvider {
 
 /// Creates a provider for another region.
 pub fn provider_in(region: &str, cluster: &str) -> AwsProvider {
-    AwsProvider::of(cluster, &instance("aws.Provider", &[("region", region.into())])).expect("a region")
+    AwsProvider::of(
+        cluster,
+        &instance("aws.Provider", &[("region", region.into())]),
+    )
+    .expect("a region")
 }
 
 /// Creates a cluster with a network. None without an endpoint.
 pub async fn world() -> Option<World> {
     let world = empty_world()?;
     for (address, made) in world.network() {
-        assert_eq!(world.call(create(&world.uid, &address, made)).await, Outcome::Done, "{address}");
+        assert_eq!(
+            world.call(create(&world.uid, &address, made)).await,
+            Outcome::Done,
+            "{address}"
+        );
     }
     Some(world)
 }
@@ -97,13 +119,25 @@ pub fn empty_world() -> Option<World> {
 
 pub fn create(uid: &ClusterUid, address: &Address, instance: Arc<Instance>) -> Action {
     let token = Token::of_generation(uid, address, Generation(0));
-    Action::CreateResource { address: address.clone(), instance, content: "content".into(), changes: false, token }
+    Action::CreateResource {
+        address: address.clone(),
+        instance,
+        content: "content".into(),
+        changes: false,
+        token,
+    }
 }
 
 /// Returns the request that changes a resource.
 pub fn change(address: &str, instance: Arc<Instance>) -> Action {
     let content = ContentHash::of(&[format!("{instance:?}").as_bytes()]);
-    Action::CreateResource { address: address.into(), instance, content, changes: true, token: "change".into() }
+    Action::CreateResource {
+        address: address.into(),
+        instance,
+        content,
+        changes: true,
+        token: "change".into(),
+    }
 }
 
 /// Repeats the listing until `see` returns a value.
@@ -123,10 +157,15 @@ pub fn by_hand(script: &str) -> Vec<String> {
     let script = format!("import boto3\nec2 = boto3.client('ec2')\n{script}");
     // A test may limit the key that Kit uses.
     let mut python = std::process::Command::new(tool);
-    python.env("AWS_ACCESS_KEY_ID", "root").args(["python", "-c", &script]);
+    python
+        .env("AWS_ACCESS_KEY_ID", "root")
+        .args(["python", "-c", &script]);
     let done = python.output().expect("the lab's own client");
     assert!(done.status.success(), "{done:?}");
-    String::from_utf8_lossy(&done.stdout).split_whitespace().map(str::to_owned).collect()
+    String::from_utf8_lossy(&done.stdout)
+        .split_whitespace()
+        .map(str::to_owned)
+        .collect()
 }
 
 /// The AMI of the machines.
@@ -158,19 +197,24 @@ print(ec2.create_volume(Size={gib}, AvailabilityZone=zone)['VolumeId'])"
 
 /// Allocates an Elastic IP. Returns its allocation ID and the address.
 pub fn elastic_ip_by_hand() -> [String; 2] {
-    let made = by_hand("ip = ec2.allocate_address(Domain='vpc')\nprint(ip['AllocationId'], ip['PublicIp'])");
+    let made = by_hand(
+        "ip = ec2.allocate_address(Domain='vpc')\nprint(ip['AllocationId'], ip['PublicIp'])",
+    );
     made.try_into().expect("an ID and an address")
 }
 
-/// Returns a specification with the test's network and two members with a volume each: the manager `a.m1` and the plain
-/// machine `b.m1`.
+/// Returns a specification with the test's network and two members with a volume each: the manager
+/// `a.m1` and the plain machine `b.m1`.
 pub fn spec(world: &World) -> Spec {
-    let resources = world.network().into_iter().map(|(address, instance)| ResourceSpec {
-        address,
-        instance,
-        content: "content".into(),
-        depends_on: Vec::new(),
-    });
+    let resources = world
+        .network()
+        .into_iter()
+        .map(|(address, instance)| ResourceSpec {
+            address,
+            instance,
+            content: "content".into(),
+            depends_on: Vec::new(),
+        });
     let member = |group: &str, number: u8| MemberSpec {
         address: Address::new(format!("{group}.m1")),
         group: group.to_owned(),
@@ -210,13 +254,21 @@ pub fn spec(world: &World) -> Spec {
         leader: None,
         overlay_pool: None,
         resources: resources.collect(),
-        groups: members.iter().zip([Role::Manager, Role::Plain]).map(group).collect(),
-        members: members.iter().map(|member| (member.address.clone(), member.clone())).collect(),
+        groups: members
+            .iter()
+            .zip([Role::Manager, Role::Plain])
+            .map(group)
+            .collect(),
+        members: members
+            .iter()
+            .map(|member| (member.address.clone(), member.clone()))
+            .collect(),
         fingerprints: [].into(),
     }
 }
 
-/// Sends a request to the endpoint's test interface, for example to inject a fault or to read the log of calls.
+/// Sends a request to the endpoint's test interface, for example to inject a fault or to read the
+/// log of calls.
 pub fn lab(verb: &str, body: Option<&str>) -> String {
     let endpoint = endpoint().expect("an endpoint");
     let host = endpoint.trim_start_matches("http://").trim_end_matches('/');
@@ -231,25 +283,51 @@ pub fn lab(verb: &str, body: Option<&str>) -> String {
     let mut answer = String::new();
     stream.read_to_string(&mut answer).expect("answered");
     assert!(answer.starts_with("HTTP/1.1 200"), "{answer}");
-    answer.split_once("\r\n\r\n").map(|(_, body)| body.to_owned()).unwrap_or_default()
+    answer
+        .split_once("\r\n\r\n")
+        .map(|(_, body)| body.to_owned())
+        .unwrap_or_default()
 }
 
 impl World {
     /// Returns the resources of the network, in the order of their creation.
     pub fn network(&self) -> Vec<(Address, Arc<Instance>)> {
         let vpc = || ("vpc", reference("net.vpc"));
-        let port = |port: i64| Value::Map([("port".to_owned(), Value::Int(port))].into_iter().collect());
+        let port = |port: i64| {
+            Value::Map(
+                [("port".to_owned(), Value::Int(port))]
+                    .into_iter()
+                    .collect(),
+            )
+        };
         let allow = Value::Map(
-            [("port".to_owned(), Value::Int(22)), ("from".to_owned(), "203.0.113.0/24".into())].into_iter().collect(),
-        );
-        let route = [("to".to_owned(), "0.0.0.0/0".into()), ("through".to_owned(), reference("net.gateway"))]
+            [
+                ("port".to_owned(), Value::Int(22)),
+                ("from".to_owned(), "203.0.113.0/24".into()),
+            ]
             .into_iter()
-            .collect();
+            .collect(),
+        );
+        let route = [
+            ("to".to_owned(), "0.0.0.0/0".into()),
+            ("through".to_owned(), reference("net.gateway")),
+        ]
+        .into_iter()
+        .collect();
         let [cidr, subnet] = self.cidrs().map(|cidr| Value::from(cidr.as_str()));
         vec![
             ("net.vpc".into(), instance("aws.Vpc", &[("cidr", cidr)])),
-            ("net.lan".into(), instance("aws.Subnet", &[vpc(), ("cidr", subnet), ("zone", "us-east-1a".into())])),
-            ("net.gateway".into(), instance("aws.InternetGateway", &[vpc()])),
+            (
+                "net.lan".into(),
+                instance(
+                    "aws.Subnet",
+                    &[vpc(), ("cidr", subnet), ("zone", "us-east-1a".into())],
+                ),
+            ),
+            (
+                "net.gateway".into(),
+                instance("aws.InternetGateway", &[vpc()]),
+            ),
             (
                 "net.routes".into(),
                 instance(
@@ -278,30 +356,55 @@ impl World {
     /// Returns a network interface with an Elastic IP.
     pub fn interface(&self, number: u8, elastic_ip: &str) -> Arc<Instance> {
         let ip = self.ip(number).to_string();
-        let fields = [("network", self.place()), ("ip", ip.as_str().into()), ("elastic_ip", elastic_ip.into())];
+        let fields = [
+            ("network", self.place()),
+            ("ip", ip.as_str().into()),
+            ("elastic_ip", elastic_ip.into()),
+        ];
         instance("aws.Interface", &fields)
     }
 
     /// Creates a subnet for load balancers in the zone with this letter. Machines are in `a`.
     pub async fn add_public_subnet(&self, zone: &str) {
-        let (cidr, name) =
-            (format!("10.{}.{}.0/24", 100 + self.network, zone.as_bytes()[0]), format!("us-east-1{zone}"));
+        let (cidr, name) = (
+            format!("10.{}.{}.0/24", 100 + self.network, zone.as_bytes()[0]),
+            format!("us-east-1{zone}"),
+        );
         let fields = [
             ("vpc", reference("net.vpc")),
             ("cidr", cidr.as_str().into()),
             ("zone", name.as_str().into()),
             ("machines", Value::Bool(false)),
         ];
-        assert_eq!(self.call(create(&self.uid, &zone.into(), instance("aws.Subnet", &fields))).await, Outcome::Done);
+        assert_eq!(
+            self.call(create(
+                &self.uid,
+                &zone.into(),
+                instance("aws.Subnet", &fields)
+            ))
+            .await,
+            Outcome::Done
+        );
     }
 
     /// Returns a load balancer in the public subnets with these letters. `listeners` is JSON.
     pub fn load_balancer(&self, zones: &str, listeners: &str) -> Arc<Instance> {
         let fields = [
             ("network", self.place()),
-            ("subnets", Value::List(zones.chars().map(|zone| reference(&format!("{zone}.id"))).collect())),
+            (
+                "subnets",
+                Value::List(
+                    zones
+                        .chars()
+                        .map(|zone| reference(&format!("{zone}.id")))
+                        .collect(),
+                ),
+            ),
             ("from", Value::List(vec!["0.0.0.0/0".into()])),
-            ("listeners", serde_json::from_str(listeners).expect("listeners")),
+            (
+                "listeners",
+                serde_json::from_str(listeners).expect("listeners"),
+            ),
         ];
         instance("aws.LoadBalancer", &fields)
     }
@@ -309,15 +412,26 @@ impl World {
     /// Creates the load balancer `web` with the ports 80 and 81, and returns its ID.
     pub async fn add_load_balancer(&self) -> kit_model::ResourceId {
         self.add_public_subnet("a").await;
-        let web = self.load_balancer("a", r#"[{"port": 80, "target_port": 8080}, {"port": 81, "target_port": 8081}]"#);
-        assert_eq!(self.call(create(&self.uid, &"web".into(), web)).await, Outcome::Done);
+        let web = self.load_balancer(
+            "a",
+            r#"[{"port": 80, "target_port": 8080}, {"port": 81, "target_port": 8081}]"#,
+        );
+        assert_eq!(
+            self.call(create(&self.uid, &"web".into(), web)).await,
+            Outcome::Done
+        );
         self.list().await.load_balancers[&"web".into()].id.clone()
     }
 
     /// Returns the `network` field of machines and interfaces.
     fn place(&self) -> Value {
         let outputs = [("id", "net.vpc.id"), ("security_group", "net.firewall.id")];
-        Value::Map(outputs.map(|(name, of)| (name.to_owned(), reference(of))).into_iter().collect())
+        Value::Map(
+            outputs
+                .map(|(name, of)| (name.to_owned(), reference(of)))
+                .into_iter()
+                .collect(),
+        )
     }
 
     /// Returns the CIDRs of the VPC and its subnet.
@@ -332,12 +446,20 @@ impl World {
 
     pub fn machine(&self) -> Arc<Instance> {
         let image = image();
-        let fields = [("image", image.as_str().into()), ("type", "t3.small".into()), ("network", self.place())];
+        let fields = [
+            ("image", image.as_str().into()),
+            ("type", "t3.small".into()),
+            ("network", self.place()),
+        ];
         instance("aws.Machine", &fields)
     }
 
     pub fn volume(&self) -> Arc<Properties> {
-        Arc::new([("size".to_owned(), Value::from("1GiB"))].into_iter().collect())
+        Arc::new(
+            [("size".to_owned(), Value::from("1GiB"))]
+                .into_iter()
+                .collect(),
+        )
     }
 
     pub fn create_volume(&self, address: &str) -> Action {
@@ -362,17 +484,32 @@ impl World {
 
     /// Sends a call under the lease of `epoch`. Its operations have the epoch as their generation.
     pub async fn call_in(&self, epoch: Epoch, provider: &AwsProvider, action: Action) -> Outcome {
-        self.call_by(Authority::Lease(epoch), provider, action).await
+        self.call_by(Authority::Lease(epoch), provider, action)
+            .await
     }
 
-    async fn call_by(&self, authority: Authority, provider: &AwsProvider, action: Action) -> Outcome {
-        let call = Call { id: CallId(1), address: CALLER.into(), authority, not_after_boot_ms: u64::MAX, action };
+    async fn call_by(
+        &self,
+        authority: Authority,
+        provider: &AwsProvider,
+        action: Action,
+    ) -> Outcome {
+        let call = Call {
+            id: CallId(1),
+            address: CALLER.into(),
+            authority,
+            not_after_boot_ms: u64::MAX,
+            action,
+        };
         provider.send(&self.uid, &call, &|| Ok(())).await
     }
 
     pub async fn list(&self) -> Inventory {
         let ips: Vec<IpAddr> = (1..=9).map(|number| self.ip(number)).collect();
-        self.provider.list(&self.uid, &ips).await.expect("a listing")
+        self.provider
+            .list(&self.uid, &ips)
+            .await
+            .expect("a listing")
     }
 
     pub fn request(&self, address: &str, generation: u64, ip: Option<IpAddr>) -> MachineRequest {

@@ -1,6 +1,11 @@
-//! Test environment: a real Docker Engine with a separate cluster for each test, which is removed afterwards.
+//! Test environment: a real Docker Engine with a separate cluster for each test, which is removed
+//! afterwards.
 
-#![allow(dead_code, unreachable_pub, reason = "each test file uses its own part of it")]
+#![allow(
+    dead_code,
+    unreachable_pub,
+    reason = "each test file uses its own part of it"
+)]
 
 use std::io::Write as _;
 use std::net::IpAddr;
@@ -12,8 +17,8 @@ use std::sync::atomic::{AtomicU8, Ordering};
 use kit_docker::DockerProvider;
 use kit_graph::{Instance, Properties, Value};
 use kit_model::{
-    Action, Address, Authority, BootDocument, Call, CallId, ClusterUid, ContentHash, Generation, Inventory,
-    MachineRequest, Outcome, Provider as _, Token,
+    Action, Address, Authority, BootDocument, Call, CallId, ClusterUid, ContentHash, Generation,
+    Inventory, MachineRequest, Outcome, Provider as _, Token,
 };
 
 /// Default image of machines: that of the lab.
@@ -33,14 +38,23 @@ pub struct World {
     network: u8,
 }
 
-/// Returns the first Docker Engine with the image: the one in DOCKER_HOST, otherwise that of the lab or of the system.
+/// Returns the first Docker Engine with the image: the one in DOCKER_HOST, otherwise that of the
+/// lab or of the system.
 fn host() -> Option<String> {
-    let lab = std::env::var_os("KIT_LAB_DIR").map_or_else(|| "/var/tmp/kit-lab".into(), PathBuf::from);
+    let lab =
+        std::env::var_os("KIT_LAB_DIR").map_or_else(|| "/var/tmp/kit-lab".into(), PathBuf::from);
     let named = std::env::var("DOCKER_HOST").ok();
-    let lab = std::fs::read_to_string(lab.join("engine/host")).ok().map(|host| host.trim().to_owned());
+    let lab = std::fs::read_to_string(lab.join("engine/host"))
+        .ok()
+        .map(|host| host.trim().to_owned());
     let system = "unix:///var/run/docker.sock".to_owned();
-    let candidates = named.map_or_else(|| lab.into_iter().chain([system]).collect(), |named| vec![named]);
-    candidates.into_iter().find(|host| docker(host, &["image", "inspect", &image()]).is_some())
+    let candidates = named.map_or_else(
+        || lab.into_iter().chain([system]).collect(),
+        |named| vec![named],
+    );
+    candidates
+        .into_iter()
+        .find(|host| docker(host, &["image", "inspect", &image()]).is_some())
 }
 
 pub fn image() -> String {
@@ -49,26 +63,46 @@ pub fn image() -> String {
 
 /// Runs the Docker command line and returns its output. None if it fails.
 pub fn docker(host: &str, arguments: &[&str]) -> Option<String> {
-    let output = Command::new("docker").arg("-H").arg(host).args(arguments).output().ok()?;
-    output.status.success().then(|| String::from_utf8_lossy(&output.stdout).trim().to_owned())
+    let output = Command::new("docker")
+        .arg("-H")
+        .arg(host)
+        .args(arguments)
+        .output()
+        .ok()?;
+    output
+        .status
+        .success()
+        .then(|| String::from_utf8_lossy(&output.stdout).trim().to_owned())
 }
 
 pub fn instance(kind: &str, fields: &[(&str, Value)]) -> Arc<Instance> {
-    let properties: Properties = fields.iter().map(|(name, value)| ((*name).to_owned(), value.clone())).collect();
-    Arc::new(Instance { kind: kind.to_owned(), properties })
+    let properties: Properties = fields
+        .iter()
+        .map(|(name, value)| ((*name).to_owned(), value.clone()))
+        .collect();
+    Arc::new(Instance {
+        kind: kind.to_owned(),
+        properties,
+    })
 }
 
 pub fn provider_at(host: &str) -> DockerProvider {
-    DockerProvider::on_host(&instance("docker.Provider", &[("host", host.into())]), || {
-        unreachable!("the host is given")
-    })
+    DockerProvider::on_host(
+        &instance("docker.Provider", &[("host", host.into())]),
+        || unreachable!("the host is given"),
+    )
     .expect("a socket")
 }
 
-/// Creates a cluster with a network. If there is no Docker Engine with the image, reports that and returns none.
+/// Creates a cluster with a network. If there is no Docker Engine with the image, reports that and
+/// returns none.
 pub async fn engine() -> Option<World> {
     let Some(host) = host() else {
-        assert!(std::env::var_os(REQUIRED).is_none(), "no Docker Engine with the image {} answers", image());
+        assert!(
+            std::env::var_os(REQUIRED).is_none(),
+            "no Docker Engine with the image {} answers",
+            image()
+        );
         // Not with `eprintln!`, because the test runner captures its output.
         let _ = writeln!(
             std::io::stderr(),
@@ -87,13 +121,24 @@ pub async fn engine() -> Option<World> {
         network: number,
     };
     let (address, network) = world.declared("net", 0);
-    assert_eq!(world.call(create_network(&world.uid, &address, network)).await, Outcome::Done);
+    assert_eq!(
+        world
+            .call(create_network(&world.uid, &address, network))
+            .await,
+        Outcome::Done
+    );
     Some(world)
 }
 
 pub fn create_network(uid: &ClusterUid, address: &Address, instance: Arc<Instance>) -> Action {
     let token = Token::of_generation(uid, address, Generation(0));
-    Action::CreateResource { address: address.clone(), instance, content: "content".into(), changes: false, token }
+    Action::CreateResource {
+        address: address.clone(),
+        instance,
+        content: "content".into(),
+        changes: false,
+        token,
+    }
 }
 
 impl World {
@@ -101,7 +146,10 @@ impl World {
     pub fn declared(&self, address: &str, part: u8) -> (Address, Arc<Instance>) {
         let cidr = format!("10.{}.{}.0/24", 213 + part, self.network);
         let subnet = format!("10.{}.{}.0/25", 213 + part, self.network);
-        let fields = [("cidr", cidr.as_str().into()), ("subnet", subnet.as_str().into())];
+        let fields = [
+            ("cidr", cidr.as_str().into()),
+            ("subnet", subnet.as_str().into()),
+        ];
         (address.into(), instance("docker.Network", &fields))
     }
 
@@ -111,7 +159,10 @@ impl World {
 
     pub fn machine(&self) -> Arc<Instance> {
         let network = Value::Ref("net".to_owned());
-        instance("docker.Machine", &[("image", image().as_str().into()), ("network", network)])
+        instance(
+            "docker.Machine",
+            &[("image", image().as_str().into()), ("network", network)],
+        )
     }
 
     pub async fn call(&self, action: Action) -> Outcome {
@@ -127,10 +178,18 @@ impl World {
 
     pub async fn list(&self) -> Inventory {
         let ips: Vec<IpAddr> = (1..=9).map(|number| self.ip(number)).collect();
-        self.provider.list(&self.uid, &ips).await.expect("a listing")
+        self.provider
+            .list(&self.uid, &ips)
+            .await
+            .expect("a listing")
     }
 
-    pub fn request(&self, address: &str, generation: u64, machine: Arc<Instance>) -> MachineRequest {
+    pub fn request(
+        &self,
+        address: &str,
+        generation: u64,
+        machine: Arc<Instance>,
+    ) -> MachineRequest {
         let address = Address::from(address);
         let generation = Generation(generation);
         let boot = BootDocument {
@@ -166,7 +225,14 @@ impl World {
 
     /// Updates the hash of a changed request.
     pub fn sealed(&self, mut request: MachineRequest) -> MachineRequest {
-        let MachineRequest { address, generation, content, ip, boot, .. } = &request;
+        let MachineRequest {
+            address,
+            generation,
+            content,
+            ip,
+            boot,
+            ..
+        } = &request;
         request.hash = MachineRequest::hash_of(address, *generation, content, *ip, boot);
         request
     }
@@ -178,7 +244,9 @@ impl World {
 
     fn remove_all(&self, list: &[&str], remove: &[&str], label: &str) {
         let filter = format!("label={label}");
-        let ids = self.docker(&[list, &["--filter", &filter]].concat()).unwrap_or_default();
+        let ids = self
+            .docker(&[list, &["--filter", &filter]].concat())
+            .unwrap_or_default();
         let ids: Vec<&str> = ids.split_whitespace().collect();
         if !ids.is_empty() {
             let _ = self.docker(&[remove, &ids].concat());
@@ -190,10 +258,18 @@ impl Drop for World {
     fn drop(&mut self) {
         let mine = format!("kit.uid={}", self.uid);
         self.remove_all(&["ps", "-aq"], &["rm", "-fv"], &mine);
-        self.remove_all(&["ps", "-aq"], &["rm", "-fv"], &format!("kit.test={}", self.uid));
+        self.remove_all(
+            &["ps", "-aq"],
+            &["rm", "-fv"],
+            &format!("kit.test={}", self.uid),
+        );
         self.remove_all(&["network", "ls", "-q"], &["network", "rm"], &mine);
         self.remove_all(&["volume", "ls", "-q"], &["volume", "rm"], &mine);
         // A failed test leaves its cluster claim.
-        self.remove_all(&["volume", "ls", "-q"], &["volume", "rm"], &format!("kit.cluster={}", self.cluster));
+        self.remove_all(
+            &["volume", "ls", "-q"],
+            &["volume", "rm"],
+            &format!("kit.cluster={}", self.cluster),
+        );
     }
 }

@@ -1,5 +1,6 @@
-//! Boot of a simulated machine, with the rules of `kitc boot`: it checks its disk, formats it only if it is new and blank, and
-//! then returns as the node on the disk, initializes the Swarm (first manager only), or joins with a ticket.
+//! Boot of a simulated machine, with the rules of `kitc boot`: it checks its disk, formats it only
+//! if it is new and blank, and then returns as the node on the disk, initializes the Swarm (first
+//! manager only), or joins with a ticket.
 
 use kit_model::{BootReport, NewNodeReason, NodeRole};
 
@@ -10,7 +11,9 @@ impl SimCloud {
     /// Boots a running machine as soon as its volume is attached.
     pub(super) fn begin_boot(&mut self, key: Key) {
         let now = self.now_ms;
-        let Some(machine) = self.machines.get_mut(&key) else { return };
+        let Some(machine) = self.machines.get_mut(&key) else {
+            return;
+        };
         machine.boots += 1;
         machine.booted = false;
         machine.broken = None;
@@ -25,7 +28,9 @@ impl SimCloud {
     /// Continues the boot of a machine that waits for a volume, after the volume was attached.
     pub(super) fn volume_arrived(&mut self, key: Key) {
         let waits = self.machines.get(&key).filter(|machine| {
-            machine.state == kit_model::MachineState::Running && !machine.booted && machine.boot.has_volume
+            machine.state == kit_model::MachineState::Running
+                && !machine.booted
+                && machine.boot.has_volume
         });
         if let Some(boots) = waits.map(|machine| machine.boots) {
             let boot = self.jitter(self.settings.boot_ms);
@@ -34,8 +39,13 @@ impl SimCloud {
     }
 
     pub(super) fn machine_booted(&mut self, key: Key, boots: u32) {
-        let Some(machine) = self.machines.get_mut(&key) else { return };
-        if machine.state != kit_model::MachineState::Running || machine.boots != boots || machine.booted {
+        let Some(machine) = self.machines.get_mut(&key) else {
+            return;
+        };
+        if machine.state != kit_model::MachineState::Running
+            || machine.boots != boots
+            || machine.booted
+        {
             return;
         }
         // The volume was detached again, so the machine continues to wait.
@@ -43,9 +53,15 @@ impl SimCloud {
             return;
         }
         let (finding, disk) = self.classify(key);
-        let Some(machine) = self.machines.get_mut(&key) else { return };
+        let Some(machine) = self.machines.get_mut(&key) else {
+            return;
+        };
         machine.booted = true;
-        machine.engine = if matches!(finding, BootReport::Refused(_)) { Engine::Dead } else { Engine::Up };
+        machine.engine = if matches!(finding, BootReport::Refused(_)) {
+            Engine::Dead
+        } else {
+            Engine::Up
+        };
         machine.finding = Some(finding.clone());
         if finding != BootReport::CanRejoin {
             self.forget_node(key);
@@ -54,9 +70,13 @@ impl SimCloud {
         match (finding, disk) {
             (BootReport::CanRejoin, Some(disk)) => self.resume_node(key, &disk),
             (BootReport::NewNode(_), _) if joins => {
-                // The real first manager knows a Swarm only from its disk, so it initializes a new one. `init_swarm` records
-                // if that was wrong.
-                if self.machines.get(&key).is_some_and(|machine| machine.boot.seed) {
+                // The real first manager knows a Swarm only from its disk, so it initializes a new
+                // one. `init_swarm` records if that was wrong.
+                if self
+                    .machines
+                    .get(&key)
+                    .is_some_and(|machine| machine.boot.seed)
+                {
                     self.init_swarm(key);
                 } else {
                     self.wait_to_join(key);
@@ -70,38 +90,61 @@ impl SimCloud {
     /// Checks the disk, and formats it if it is blank, new and belongs to this machine.
     fn classify(&mut self, key: Key) -> (BootReport, Option<DiskSwarm>) {
         let new_node = |reason| (BootReport::NewNode(reason), None);
-        let Some(machine) = self.machines.get(&key) else { return new_node(NewNodeReason::NoState) };
+        let Some(machine) = self.machines.get(&key) else {
+            return new_node(NewNodeReason::NoState);
+        };
         let boot = machine.boot.clone();
         let disk = if boot.has_volume {
-            let attached_volume = self.attached_volume(key).and_then(|volume| self.volumes.get_mut(&volume));
+            let attached_volume = self
+                .attached_volume(key)
+                .and_then(|volume| self.volumes.get_mut(&volume));
             let Some(volume) = attached_volume else {
-                return (BootReport::Refused("the volume is not attached".to_owned()), None);
+                return (
+                    BootReport::Refused("the volume is not attached".to_owned()),
+                    None,
+                );
             };
             if volume.ownership.uid != boot.uid || volume.ownership.address != boot.address {
-                let why =
-                    format!("volume {} belongs to {}, not to {}", volume.id, volume.ownership.address, boot.address);
+                let why = format!(
+                    "volume {} belongs to {}, not to {}",
+                    volume.id, volume.ownership.address, boot.address
+                );
                 return (BootReport::Refused(why), None);
             }
             if volume.retired {
                 return (
-                    BootReport::Refused(format!("volume {} is retired and cannot be used again", volume.id)),
+                    BootReport::Refused(format!(
+                        "volume {} is retired and cannot be used again",
+                        volume.id
+                    )),
                     None,
                 );
             }
             if !volume.disk.formatted {
-                // A blank volume that contained a node's state before means data loss, so it is not formatted. Otherwise there is
-                // nothing to lose: a machine cannot distinguish a wiped disk from a new one.
+                // A blank volume that contained a node's state before means data loss, so it is not
+                // formatted. Otherwise there is nothing to lose: a machine cannot distinguish a
+                // wiped disk from a new one.
                 if volume.formed {
-                    let why = format!("volume {} is blank, but contained the state of a node before", volume.id);
+                    let why = format!(
+                        "volume {} is blank, but contained the state of a node before",
+                        volume.id
+                    );
                     return (BootReport::Refused(why), None);
                 }
                 volume.disk.formatted = true;
             }
             if boot.new_node && volume.disk.discarded_by != Some(boot.generation) {
                 let erased = volume.disk.swarm.take().map(|disk| disk.node);
-                if let Some(entry) = self.swarm.as_ref().zip(erased).and_then(|(swarm, node)| swarm.entries.get(&node))
+                if let Some(entry) = self
+                    .swarm
+                    .as_ref()
+                    .zip(erased)
+                    .and_then(|(swarm, node)| swarm.entries.get(&node))
                 {
-                    self.history.violated("I23", format!("{} erases {}, a node of the Swarm", boot.address, entry.id));
+                    self.history.violated(
+                        "I23",
+                        format!("{} erases {}, a node of the Swarm", boot.address, entry.id),
+                    );
                 }
                 volume.disk.discarded_by = Some(boot.generation);
             }
@@ -109,8 +152,12 @@ impl SimCloud {
         } else {
             machine.root.clone()
         };
-        let Some(disk) = disk else { return new_node(NewNodeReason::NoState) };
-        let Some(swarm) = &self.swarm else { return new_node(NewNodeReason::NoState) };
+        let Some(disk) = disk else {
+            return new_node(NewNodeReason::NoState);
+        };
+        let Some(swarm) = &self.swarm else {
+            return new_node(NewNodeReason::NoState);
+        };
         if disk.expired {
             return new_node(NewNodeReason::CertificateExpired);
         }
@@ -123,10 +170,13 @@ impl SimCloud {
         (BootReport::CanRejoin, Some(disk))
     }
 
-    /// Returns true if a new node on this machine may join. With a volume that was used before, this requires that the machine
-    /// was created as a new node. A machine without manager addresses is not part of the Swarm.
+    /// Returns true if a new node on this machine may join. With a volume that was used before,
+    /// this requires that the machine was created as a new node. A machine without manager
+    /// addresses is not part of the Swarm.
     pub(super) fn may_join(&self, key: Key) -> bool {
-        let Some(machine) = self.machines.get(&key) else { return false };
+        let Some(machine) = self.machines.get(&key) else {
+            return false;
+        };
         if machine.boot.manager_ips.is_empty() || machine.boot.data.is_some() {
             return false;
         }
@@ -134,17 +184,25 @@ impl SimCloud {
             || self
                 .attached_volume(key)
                 .and_then(|volume| self.volumes.get(&volume))
-                .is_some_and(|volume| (!volume.formed || machine.boot.new_node) && volume.disk.formatted)
+                .is_some_and(|volume| {
+                    (!volume.formed || machine.boot.new_node) && volume.disk.formatted
+                })
     }
 
     /// Writes or erases the Swarm state on the machine's volume or root disk.
     pub(crate) fn write_disk(&mut self, key: Key, state: Option<DiskSwarm>) {
-        let Some(machine) = self.machines.get(&key) else { return };
+        let Some(machine) = self.machines.get(&key) else {
+            return;
+        };
         if machine.boot.has_volume {
             let address = machine.boot.address.clone();
-            if let Some(volume) = self.attached_volume(key).and_then(|volume| self.volumes.get_mut(&volume)) {
+            if let Some(volume) = self
+                .attached_volume(key)
+                .and_then(|volume| self.volumes.get_mut(&volume))
+            {
                 if volume.ownership.address != address {
-                    self.history.violated("I18", format!("{address} keeps its state on {}", volume.id));
+                    self.history
+                        .violated("I18", format!("{address} keeps its state on {}", volume.id));
                 }
                 volume.disk.swarm = state;
             }

@@ -111,11 +111,18 @@ impl SimCloud {
         match fault {
             CloudFault::Kill(address) => {
                 // Of a slot with a successor, either machine may be hit.
-                let oldest = self.live_machines_at(address).next().filter(|_| self.now_ms.is_multiple_of(2));
+                let oldest = self
+                    .live_machines_at(address)
+                    .next()
+                    .filter(|_| self.now_ms.is_multiple_of(2));
                 let key = oldest
                     .and_then(|it| crate::records::machine_key(&it.id))
                     .map_or_else(|| self.machine_at(address), Ok)?;
-                if self.machines.get(&key).is_some_and(|machine| machine.state != MachineState::ShuttingDown) {
+                if self
+                    .machines
+                    .get(&key)
+                    .is_some_and(|machine| machine.state != MachineState::ShuttingDown)
+                {
                     self.terminate_machine(key);
                 }
             }
@@ -197,7 +204,10 @@ impl SimCloud {
                 if self.ips.contains_key(ip) {
                     return Err(cannot(format!("{ip} is already in use")));
                 }
-                self.ips.insert(*ip, IpHolder::UnmanagedResource("an unmanaged network interface".to_owned()));
+                self.ips.insert(
+                    *ip,
+                    IpHolder::UnmanagedResource("an unmanaged network interface".to_owned()),
+                );
             }
             CloudFault::RemoveUnmanaged(ip) => {
                 if matches!(self.ips.get(ip), Some(IpHolder::UnmanagedResource(_))) {
@@ -255,24 +265,37 @@ impl SimCloud {
             generation: machine.ownership.generation,
         });
         // A node reports its labels over its connection to the managers.
-        let is_worker =
-            |machine: &&SimMachine| machine.engine_runs() && machine.broken.is_none() && !machine.boot.manager;
-        let worker = self.machines.values().filter(is_worker).find_map(|machine| machine.node);
-        let entry = self.swarm.as_mut().zip(worker).and_then(|(swarm, worker)| swarm.entries.get_mut(&worker));
+        let is_worker = |machine: &&SimMachine| {
+            machine.engine_runs() && machine.broken.is_none() && !machine.boot.manager
+        };
+        let worker = self
+            .machines
+            .values()
+            .filter(is_worker)
+            .find_map(|machine| machine.node);
+        let entry = self
+            .swarm
+            .as_mut()
+            .zip(worker)
+            .and_then(|(swarm, worker)| swarm.entries.get_mut(&worker));
         let entry = entry.ok_or_else(|| cannot("the Swarm has no running worker".to_owned()))?;
         entry.false_claim = claim;
         Ok(())
     }
 
     fn machine_at(&self, address: &Address) -> Result<Key, CloudFaultError> {
-        self.machine_of(address).ok_or_else(|| cannot(format!("{address} has no running or stopped machine")))
+        self.machine_of(address)
+            .ok_or_else(|| cannot(format!("{address} has no running or stopped machine")))
     }
 
     fn in_state(&self, address: &Address, state: MachineState) -> Result<Key, CloudFaultError> {
         let key = self.machine_at(address)?;
         match self.machines.get(&key) {
             Some(machine) if machine.state == state => Ok(key),
-            Some(machine) => Err(cannot(format!("the machine of {address} is in state {:?}", machine.state))),
+            Some(machine) => Err(cannot(format!(
+                "the machine of {address} is in state {:?}",
+                machine.state
+            ))),
             None => Err(cannot(format!("{address} has no machine"))),
         }
     }
@@ -319,24 +342,44 @@ impl SimCloud {
     }
 
     fn volume_of_member(&self, address: &Address) -> Option<Key> {
-        let volumes = self.volumes.iter().filter(|(_, volume)| volume.ownership.address == *address && !volume.retired);
-        volumes.max_by_key(|(_, volume)| volume.made_ms).map(|(key, _)| *key)
+        let volumes = self
+            .volumes
+            .iter()
+            .filter(|(_, volume)| volume.ownership.address == *address && !volume.retired);
+        volumes
+            .max_by_key(|(_, volume)| volume.made_ms)
+            .map(|(key, _)| *key)
     }
 
-    fn with_disk(&mut self, address: &Address, change: impl FnOnce(&mut DiskSwarm)) -> Result<(), CloudFaultError> {
+    fn with_disk(
+        &mut self,
+        address: &Address,
+        change: impl FnOnce(&mut DiskSwarm),
+    ) -> Result<(), CloudFaultError> {
         let volume = self.volume_of_member(address);
         let machine = self.machine_of(address);
         let disk = match volume {
-            Some(volume) => self.volumes.get_mut(&volume).and_then(|volume| volume.disk.swarm.as_mut()),
-            None => machine.and_then(|key| self.machines.get_mut(&key)).and_then(|machine| machine.root.as_mut()),
+            Some(volume) => self
+                .volumes
+                .get_mut(&volume)
+                .and_then(|volume| volume.disk.swarm.as_mut()),
+            None => machine
+                .and_then(|key| self.machines.get_mut(&key))
+                .and_then(|machine| machine.root.as_mut()),
         };
-        let disk = disk.ok_or_else(|| cannot(format!("the disk of {address} does not contain Swarm state")))?;
+        let disk = disk.ok_or_else(|| {
+            cannot(format!(
+                "the disk of {address} does not contain Swarm state"
+            ))
+        })?;
         change(disk);
         Ok(())
     }
 
     fn lose_volume(&mut self, address: &Address) -> Result<(), CloudFaultError> {
-        let volume = self.volume_of_member(address).ok_or_else(|| cannot(format!("{address} has no volume")))?;
+        let volume = self
+            .volume_of_member(address)
+            .ok_or_else(|| cannot(format!("{address} has no volume")))?;
         let holder = match self.volumes.get(&volume).map(|volume| volume.state) {
             Some(SimVolumeState::Attached(machine)) => Some(machine),
             _ => None,
@@ -356,16 +399,25 @@ impl SimCloud {
         swarm.ca += 1;
         let ca = swarm.ca;
         // Connected nodes get new certificates immediately.
-        let present: Vec<Key> =
-            swarm.entries.values().filter(|entry| entry.link.up).filter_map(|entry| entry.machine).collect();
+        let present: Vec<Key> = swarm
+            .entries
+            .values()
+            .filter(|entry| entry.link.up)
+            .filter_map(|entry| entry.machine)
+            .collect();
         for key in present {
-            let has_volume = self.machines.get(&key).is_some_and(|machine| machine.boot.has_volume);
+            let has_volume = self
+                .machines
+                .get(&key)
+                .is_some_and(|machine| machine.boot.has_volume);
             let disk = if has_volume {
                 self.attached_volume(key)
                     .and_then(|volume| self.volumes.get_mut(&volume))
                     .and_then(|volume| volume.disk.swarm.as_mut())
             } else {
-                self.machines.get_mut(&key).and_then(|machine| machine.root.as_mut())
+                self.machines
+                    .get_mut(&key)
+                    .and_then(|machine| machine.root.as_mut())
             };
             if let Some(disk) = disk {
                 disk.ca = ca;

@@ -1,17 +1,20 @@
-//! Listings: all resources with a cluster's tags, possibly delayed, and unmanaged resources at its IP addresses.
+//! Listings: all resources with a cluster's tags, possibly delayed, and unmanaged resources at its
+//! IP addresses.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use kit_model::{
-    Address, Attachment, ClusterClaim, ClusterUid, Details, Inventory, LiveResource, Machine, MachineState, Now,
-    OwnershipTags, ProviderError, Snapshot, UnmanagedResource, Volume, VolumeId, VolumeState,
+    Address, Attachment, ClusterClaim, ClusterUid, Details, Inventory, LiveResource, Machine,
+    MachineState, Now, OwnershipTags, ProviderError, Snapshot, UnmanagedResource, Volume, VolumeId,
+    VolumeState,
 };
 
 use super::SimCloud;
 use crate::random::mix;
 use crate::records::{
-    IpHolder, Key, Sender, SimMachine, SimVolume, SimVolumeState, machine_id, snapshot_id, volume_key,
+    IpHolder, Key, Sender, SimMachine, SimVolume, SimVolumeState, machine_id, snapshot_id,
+    volume_key,
 };
 
 /// Share of resources missing in an incomplete listing, in percent.
@@ -36,7 +39,8 @@ impl SimCloud {
         }
         self.touch();
         let cluster_claim = ClusterClaim { uid };
-        self.claims.insert(cluster.to_owned(), cluster_claim.clone());
+        self.claims
+            .insert(cluster.to_owned(), cluster_claim.clone());
         cluster_claim
     }
 
@@ -44,7 +48,12 @@ impl SimCloud {
     ///
     /// # Errors
     /// When another UID has claimed the name.
-    pub fn release_cluster(&mut self, cluster: &str, uid: &ClusterUid, now_ms: u64) -> Result<(), ProviderError> {
+    pub fn release_cluster(
+        &mut self,
+        cluster: &str,
+        uid: &ClusterUid,
+        now_ms: u64,
+    ) -> Result<(), ProviderError> {
         self.advance(now_ms);
         match self.claims.get(cluster) {
             None => Ok(()),
@@ -53,13 +62,15 @@ impl SimCloud {
                 self.touch();
                 Ok(())
             }
-            Some(cluster_claim) => {
-                Err(failed("AnchorConflict", format!("cluster name {cluster} is claimed by {}", cluster_claim.uid)))
-            }
+            Some(cluster_claim) => Err(failed(
+                "AnchorConflict",
+                format!("cluster name {cluster} is claimed by {}", cluster_claim.uid),
+            )),
         }
     }
 
-    /// Lists all resources with `uid`'s tags, and unmanaged ones at `ips`. `at` is the start time of the request.
+    /// Lists all resources with `uid`'s tags, and unmanaged ones at `ips`. `at` is the start time
+    /// of the request.
     ///
     /// # Errors
     /// When the sender cannot reach the cloud, or the listing fails.
@@ -89,7 +100,9 @@ impl SimCloud {
         let listed_machines = self
             .machines
             .iter()
-            .filter(|(key, machine)| machine.ownership.uid == *uid && is_listed(**key) && !lag(**key, machine.made_ms))
+            .filter(|(key, machine)| {
+                machine.ownership.uid == *uid && is_listed(**key) && !lag(**key, machine.made_ms)
+            })
             .map(|(key, machine)| listed_machine(machine, now, lag(*key, machine.since_ms)));
         let mut machines = Vec::with_capacity(self.machines.len());
         machines.extend(listed_machines);
@@ -98,7 +111,9 @@ impl SimCloud {
                 let ours = volume.ownership.uid == *uid && volume.retired == retired;
                 ours && is_listed(**key) && !lag(**key, volume.made_ms)
             });
-            found.map(|(key, volume)| self.listed_volume(volume, lag(*key, volume.since_ms))).collect()
+            found
+                .map(|(key, volume)| self.listed_volume(volume, lag(*key, volume.since_ms)))
+                .collect()
         };
         let resources = self
             .resources
@@ -111,8 +126,12 @@ impl SimCloud {
                 ready: now >= resource.ready_ms,
             })
             .collect();
-        let unmanaged =
-            ips.iter().filter_map(|ip| Some(UnmanagedResource { ip: *ip, what: self.unmanaged_at(*ip, uid)? }));
+        let unmanaged = ips.iter().filter_map(|ip| {
+            Some(UnmanagedResource {
+                ip: *ip,
+                what: self.unmanaged_at(*ip, uid)?,
+            })
+        });
         Ok(Inventory {
             machines,
             volumes: volumes(false),
@@ -135,7 +154,12 @@ impl SimCloud {
 
     fn listed_volume(&self, volume: &SimVolume, lags: bool) -> Volume {
         let state = volume.before.filter(|_| lags).unwrap_or(volume.state);
-        let held_by = |machine, attached| VolumeState::Held(Attachment { machine: self.machine_id(machine), attached });
+        let held_by = |machine, attached| {
+            VolumeState::Held(Attachment {
+                machine: self.machine_id(machine),
+                attached,
+            })
+        };
         Volume {
             id: volume.id.clone(),
             ownership: volume.ownership.clone(),
@@ -143,17 +167,24 @@ impl SimCloud {
                 SimVolumeState::Creating => VolumeState::Creating,
                 SimVolumeState::Available => VolumeState::Available,
                 SimVolumeState::Attached(machine) => held_by(machine, true),
-                SimVolumeState::Attaching(machine) | SimVolumeState::Detaching(machine) => held_by(machine, false),
+                SimVolumeState::Attaching(machine) | SimVolumeState::Detaching(machine) => {
+                    held_by(machine, false)
+                }
             },
             formed: volume.formed,
         }
     }
 
-    /// Returns the snapshots of a member's volumes, the newest first. `at` is the start time of the request.
+    /// Returns the snapshots of a member's volumes, the newest first. `at` is the start time of the
+    /// request.
     #[must_use]
     pub fn snapshots(&self, uid: &ClusterUid, address: &Address, at: Now) -> Vec<Snapshot> {
-        let of_member = |ownership: &OwnershipTags| ownership.uid == *uid && ownership.address == *address;
-        let found = self.snapshots.iter().filter(|(_, snapshot)| of_member(&snapshot.ownership));
+        let of_member =
+            |ownership: &OwnershipTags| ownership.uid == *uid && ownership.address == *address;
+        let found = self
+            .snapshots
+            .iter()
+            .filter(|(_, snapshot)| of_member(&snapshot.ownership));
         let mut found: Vec<Snapshot> = found
             .map(|(key, snapshot)| Snapshot {
                 id: snapshot_id(*key),
@@ -162,13 +193,21 @@ impl SimCloud {
                 complete: true,
             })
             .collect();
-        found.sort_by(|one, other| other.at_wall_ms.cmp(&one.at_wall_ms).then_with(|| one.id.cmp(&other.id)));
+        found.sort_by(|one, other| {
+            other
+                .at_wall_ms
+                .cmp(&one.at_wall_ms)
+                .then_with(|| one.id.cmp(&other.id))
+        });
         found
     }
 
     /// Time of the last snapshot of each volume, or else of its creation.
     fn last_snapshots(&self, uid: &ClusterUid, at: Now) -> BTreeMap<VolumeId, u64> {
-        let volumes = self.volumes.values().filter(|volume| volume.ownership.uid == *uid);
+        let volumes = self
+            .volumes
+            .values()
+            .filter(|volume| volume.ownership.uid == *uid);
         let mut last = BTreeMap::new();
         last.extend(volumes.map(|volume| (volume.id.clone(), self.wall_ms(volume.made_ms, at))));
         for snapshot in self.snapshots.values() {
@@ -181,21 +220,46 @@ impl SimCloud {
 
     /// Converts a time of the cloud to one of the wall clock at `at`, which is now.
     fn wall_ms(&self, time_ms: u64, at: Now) -> u64 {
-        at.wall_ms.saturating_sub(self.now_ms.saturating_sub(time_ms))
+        at.wall_ms
+            .saturating_sub(self.now_ms.saturating_sub(time_ms))
     }
 
-    /// Returns [`Inventory::details`], which [`Self::list`] leaves out because no decision depends on them.
+    /// Returns [`Inventory::details`], which [`Self::list`] leaves out because no decision depends
+    /// on them.
     #[must_use]
     pub fn details(&self, uid: &ClusterUid, at: Now) -> BTreeMap<String, Details> {
         let created = |made_ms: u64| Some(self.wall_ms(made_ms, at));
-        let machines = self.machines.values().filter(|machine| machine.ownership.uid == *uid).map(|machine| {
-            let (type_name, created_wall_ms) = (machine.type_name.clone(), created(machine.made_ms));
-            (machine.id.to_string(), Details { type_name, created_wall_ms, ..Details::default() })
-        });
-        let volumes = self.volumes.values().filter(|volume| volume.ownership.uid == *uid).map(|volume| {
-            let (size, created_wall_ms) = (volume.size.clone(), created(volume.made_ms));
-            (volume.id.to_string(), Details { size, created_wall_ms, ..Details::default() })
-        });
+        let machines = self
+            .machines
+            .values()
+            .filter(|machine| machine.ownership.uid == *uid)
+            .map(|machine| {
+                let (type_name, created_wall_ms) =
+                    (machine.type_name.clone(), created(machine.made_ms));
+                (
+                    machine.id.to_string(),
+                    Details {
+                        type_name,
+                        created_wall_ms,
+                        ..Details::default()
+                    },
+                )
+            });
+        let volumes = self
+            .volumes
+            .values()
+            .filter(|volume| volume.ownership.uid == *uid)
+            .map(|volume| {
+                let (size, created_wall_ms) = (volume.size.clone(), created(volume.made_ms));
+                (
+                    volume.id.to_string(),
+                    Details {
+                        size,
+                        created_wall_ms,
+                        ..Details::default()
+                    },
+                )
+            });
         machines.chain(volumes).collect()
     }
 
@@ -211,7 +275,11 @@ impl SimCloud {
             return 0;
         }
         // Each change has its own delay, which is the same for all clients.
-        let extra = if self.now_ms < self.faults.lag_until_ms { lag } else { 0 };
+        let extra = if self.now_ms < self.faults.lag_until_ms {
+            lag
+        } else {
+            0
+        };
         since_ms + extra.max(mix(key ^ since_ms) % (lag + 1))
     }
 
@@ -246,8 +314,13 @@ impl SimCloud {
 
     /// Checks that the sender's machine runs and reaches the cloud.
     pub(crate) fn check_reachable(&self, sender: &Sender) -> Result<(), ProviderError> {
-        let Sender::Member(member) = sender else { return Ok(()) };
-        let why = match self.machine_of(member).and_then(|key| self.machines.get(&key)) {
+        let Sender::Member(member) = sender else {
+            return Ok(());
+        };
+        let why = match self
+            .machine_of(member)
+            .and_then(|key| self.machines.get(&key))
+        {
             Some(machine) if machine.runs() && !machine.cloud_cut => return Ok(()),
             Some(machine) if machine.runs() => format!("{member} cannot reach the cloud"),
             _ => format!("the machine of {member} is not running"),
@@ -266,11 +339,22 @@ impl SimCloud {
         now_ms: u64,
     ) -> Result<(), ProviderError> {
         self.advance(now_ms);
-        if self.resources.get(address).is_none_or(|resource| resource.uid != *uid) {
+        if self
+            .resources
+            .get(address)
+            .is_none_or(|resource| resource.uid != *uid)
+        {
             return Ok(());
         }
-        if self.machines.values().any(|machine| machine.ownership.uid == *uid && !machine.state.is_terminal()) {
-            return Err(failed("DependencyViolation", format!("{address} is still used by machines")));
+        if self
+            .machines
+            .values()
+            .any(|machine| machine.ownership.uid == *uid && !machine.state.is_terminal())
+        {
+            return Err(failed(
+                "DependencyViolation",
+                format!("{address} is still used by machines"),
+            ));
         }
         self.resources.remove(address);
         self.touch();
@@ -281,17 +365,37 @@ impl SimCloud {
     ///
     /// # Errors
     /// When it is attached to a machine, or does not exist in this cluster.
-    pub fn remove_volume(&mut self, uid: &ClusterUid, volume: &VolumeId, now_ms: u64) -> Result<(), ProviderError> {
+    pub fn remove_volume(
+        &mut self,
+        uid: &ClusterUid,
+        volume: &VolumeId,
+        now_ms: u64,
+    ) -> Result<(), ProviderError> {
         self.advance(now_ms);
-        let found =
-            volume_key(volume).filter(|key| self.volumes.get(key).is_some_and(|stored| stored.ownership.uid == *uid));
+        let found = volume_key(volume).filter(|key| {
+            self.volumes
+                .get(key)
+                .is_some_and(|stored| stored.ownership.uid == *uid)
+        });
         let Some(key) = found else {
-            return Err(failed("InvalidVolume.NotFound", format!("volume {volume} does not exist in this cluster")));
+            return Err(failed(
+                "InvalidVolume.NotFound",
+                format!("volume {volume} does not exist in this cluster"),
+            ));
         };
-        if let Some(holder) = self.volumes.get(&key).and_then(|stored| stored.state.holder())
-            && self.machines.get(&holder).is_some_and(|machine| !machine.state.is_terminal())
+        if let Some(holder) = self
+            .volumes
+            .get(&key)
+            .and_then(|stored| stored.state.holder())
+            && self
+                .machines
+                .get(&holder)
+                .is_some_and(|machine| !machine.state.is_terminal())
         {
-            return Err(failed("VolumeInUse", format!("volume {volume} is attached to {}", machine_id(holder))));
+            return Err(failed(
+                "VolumeInUse",
+                format!("volume {volume} is attached to {}", machine_id(holder)),
+            ));
         }
         self.volumes.remove(&key);
         self.touch();
@@ -306,5 +410,10 @@ fn listed_machine(machine: &SimMachine, now: u64, lags: bool) -> Machine {
         // `before` is an earlier true state, so a listing never shows a state that did not occur.
         machine.before.filter(|_| lags).unwrap_or(machine.state)
     };
-    Machine { id: machine.id.clone(), ownership: machine.ownership.clone(), state, ip: machine.ip }
+    Machine {
+        id: machine.id.clone(),
+        ownership: machine.ownership.clone(),
+        state,
+        ip: machine.ip,
+    }
 }

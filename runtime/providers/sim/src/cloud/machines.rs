@@ -6,16 +6,19 @@ use kit_graph::Value;
 use kit_model::{Address, ClusterUid, MachineRequest, MachineState, OwnershipTags};
 
 use super::{SimCloud, Timer};
-use crate::records::{Disk, Engine, IpHolder, Key, SimMachine, SimVolume, SimVolumeState, machine_id, volume_id};
+use crate::records::{
+    Disk, Engine, IpHolder, Key, SimMachine, SimVolume, SimVolumeState, machine_id, volume_id,
+};
 
 impl SimCloud {
     /// Returns the newest machine of `member` that is not terminated.
     pub(crate) fn machine_of(&self, member: &Address) -> Option<Key> {
         let keys = self.by_address.get(member)?;
-        keys.iter()
-            .rev()
-            .copied()
-            .find(|key| self.machines.get(key).is_some_and(|machine| !machine.state.is_terminal()))
+        keys.iter().rev().copied().find(|key| {
+            self.machines
+                .get(key)
+                .is_some_and(|machine| !machine.state.is_terminal())
+        })
     }
 
     pub(super) fn add_machine(
@@ -40,7 +43,12 @@ impl SimCloud {
             since_ms: self.now_ms,
             before: None,
             unknown_until_ms: 0,
-            type_name: request.machine.properties.get("type").and_then(Value::as_str).map(str::to_owned),
+            type_name: request
+                .machine
+                .properties
+                .get("type")
+                .and_then(Value::as_str)
+                .map(str::to_owned),
             made_ms: self.now_ms,
             boot: Arc::new(request.boot.clone()),
             boots: 0,
@@ -58,7 +66,10 @@ impl SimCloud {
             removed: None,
         };
         self.machines.insert(key, machine);
-        self.by_address.entry(request.address.clone()).or_default().push(key);
+        self.by_address
+            .entry(request.address.clone())
+            .or_default()
+            .push(key);
         self.live_machines += 1;
         if let Some(ip) = ip {
             self.ips.insert(ip, IpHolder::Machine(key));
@@ -79,7 +90,11 @@ impl SimCloud {
     }
 
     pub(super) fn machine_runs_now(&mut self, key: Key) {
-        if self.machines.get(&key).is_some_and(|machine| machine.state == MachineState::Pending) {
+        if self
+            .machines
+            .get(&key)
+            .is_some_and(|machine| machine.state == MachineState::Pending)
+        {
             self.set_state(key, MachineState::Running);
             self.begin_boot(key);
         }
@@ -129,13 +144,20 @@ impl SimCloud {
     }
 
     pub(super) fn machine_stopped(&mut self, key: Key) {
-        if self.machines.get(&key).is_some_and(|machine| machine.state == MachineState::Stopping) {
+        if self
+            .machines
+            .get(&key)
+            .is_some_and(|machine| machine.state == MachineState::Stopping)
+        {
             self.set_state(key, MachineState::Stopped);
         }
     }
 
     pub(super) fn machine_terminated(&mut self, key: Key) {
-        let Some(machine) = self.machines.get(&key).filter(|machine| machine.state == MachineState::ShuttingDown)
+        let Some(machine) = self
+            .machines
+            .get(&key)
+            .filter(|machine| machine.state == MachineState::ShuttingDown)
         else {
             return;
         };
@@ -156,7 +178,9 @@ impl SimCloud {
     }
 
     pub(super) fn machine_forgotten(&mut self, key: Key) {
-        let Some(machine) = self.machines.remove(&key) else { return };
+        let Some(machine) = self.machines.remove(&key) else {
+            return;
+        };
         if let Some(keys) = self.by_address.get_mut(&machine.ownership.address) {
             keys.retain(|other| *other != key);
             if keys.is_empty() {
@@ -169,7 +193,12 @@ impl SimCloud {
         self.touch();
     }
 
-    pub(super) fn add_volume(&mut self, ownership: OwnershipTags, size: Option<&str>, disk: Disk) -> Key {
+    pub(super) fn add_volume(
+        &mut self,
+        ownership: OwnershipTags,
+        size: Option<&str>,
+        disk: Disk,
+    ) -> Key {
         let key = self.next_key();
         let volume = SimVolume {
             id: volume_id(key),
@@ -219,7 +248,9 @@ impl SimCloud {
 
     pub(super) fn volume_settles(&mut self, key: Key, turn: u32) {
         // A later change has its own timer.
-        let Some(volume) = self.volumes.get(&key).filter(|volume| volume.turn == turn) else { return };
+        let Some(volume) = self.volumes.get(&key).filter(|volume| volume.turn == turn) else {
+            return;
+        };
         match volume.state {
             SimVolumeState::Creating | SimVolumeState::Detaching(_) => {
                 self.set_volume_state(key, SimVolumeState::Available);
@@ -233,13 +264,18 @@ impl SimCloud {
     }
 
     fn volumes_on(&self, machine: Key) -> Vec<Key> {
-        let attached = self.volumes.iter().filter(|(_, volume)| volume.state.holder() == Some(machine));
+        let attached = self
+            .volumes
+            .iter()
+            .filter(|(_, volume)| volume.state.holder() == Some(machine));
         attached.map(|(key, _)| *key).collect()
     }
 
     /// Returns the volume that is attached to `machine`.
     pub(crate) fn attached_volume(&self, machine: Key) -> Option<Key> {
         let mut volumes = self.volumes.iter();
-        volumes.find(|(_, volume)| volume.state == SimVolumeState::Attached(machine)).map(|(key, _)| *key)
+        volumes
+            .find(|(_, volume)| volume.state == SimVolumeState::Attached(machine))
+            .map(|(key, _)| *key)
     }
 }

@@ -20,7 +20,9 @@ pub use services::ServiceDisk;
 pub use truth::{SimNode, Violation};
 
 use crate::random::Random;
-use crate::records::{IpHolder, Key, SimMachine, SimResource, SimSnapshot, SimVolume, TokenEnd, TokenUse, key};
+use crate::records::{
+    IpHolder, Key, SimMachine, SimResource, SimSnapshot, SimVolume, TokenEnd, TokenUse, key,
+};
 use crate::settings::SimSettings;
 use crate::swarm::Swarm;
 use faults::CloudFaults;
@@ -28,7 +30,8 @@ use truth::History;
 
 /// Simulated cloud with one cluster and its Swarm.
 ///
-/// It has no clock: every request has its time. The same seed and the same requests give the same state.
+/// It has no clock: every request has its time. The same seed and the same requests give the same
+/// state.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct SimCloud {
     pub(crate) settings: SimSettings,
@@ -148,14 +151,15 @@ impl SimCloud {
         self.changes += 1;
     }
 
-    /// Returns the time of the next timer. Nodes that go down have none: their state is computed from the time.
+    /// Returns the time of the next timer. Nodes that go down have none: their state is computed
+    /// from the time.
     #[must_use]
     pub fn next_event_ms(&self) -> Option<u64> {
         self.timers.first().map(|(at, _)| *at)
     }
 
-    /// Returns the first time at which a listing or an answer of the Swarm may differ from the present one, unless a request or a fault
-    /// changes something before.
+    /// Returns the first time at which a listing or an answer of the Swarm may differ from the
+    /// present one, unless a request or a fault changes something before.
     #[must_use]
     pub fn next_change_ms(&self) -> u64 {
         let mut next_ms = self.next_event_ms().unwrap_or(u64::MAX);
@@ -201,14 +205,20 @@ impl SimCloud {
     }
 
     pub(crate) fn schedule(&mut self, in_ms: u64, timer: Timer) {
-        self.timers.insert((self.now_ms.saturating_add(in_ms), timer));
+        self.timers
+            .insert((self.now_ms.saturating_add(in_ms), timer));
         self.touch();
     }
 
     /// Returns `base_ms` with the jitter of the settings.
     pub(crate) fn jitter(&mut self, base_ms: u64) -> u64 {
         let most = base_ms * u64::from(self.settings.jitter_percent) / 100;
-        base_ms + if most == 0 { 0 } else { self.random.below(most + 1) }
+        base_ms
+            + if most == 0 {
+                0
+            } else {
+                self.random.below(most + 1)
+            }
     }
 
     /// Uses another seed from now on.

@@ -6,14 +6,14 @@ use std::net::IpAddr;
 use ipnet::IpNet;
 use kit_graph::Value;
 use kit_model::{
-    Action, Address, Call, CallError, ClusterUid, ContentHash, ErrorClass, MachineId, MachineRequest, MachineState,
-    Outcome, OwnershipTags, SnapshotId, Token, VolumeId,
+    Action, Address, Call, CallError, ClusterUid, ContentHash, ErrorClass, MachineId,
+    MachineRequest, MachineState, Outcome, OwnershipTags, SnapshotId, Token, VolumeId,
 };
 
 use super::{SimCloud, Timer};
 use crate::records::{
-    Disk, IpHolder, Key, Sender, SimResource, SimSnapshot, SimVolume, SimVolumeState, TokenUse, machine_id,
-    machine_key, resource_id, snapshot_key, volume_id, volume_key,
+    Disk, IpHolder, Key, Sender, SimResource, SimSnapshot, SimVolume, SimVolumeState, TokenUse,
+    machine_id, machine_key, resource_id, snapshot_key, volume_id, volume_key,
 };
 use crate::swarm::{RaftState, TIMED_OUT, Write, refusal};
 
@@ -22,13 +22,20 @@ const RESERVED_AT_START: u64 = 2;
 
 impl SimCloud {
     /// Executes a mutating request in the cloud or the Swarm. The sender may have stopped since.
-    pub fn execute(&mut self, from: &Sender, uid: &ClusterUid, call: &Call, now_ms: u64) -> Outcome {
+    pub fn execute(
+        &mut self,
+        from: &Sender,
+        uid: &ClusterUid,
+        call: &Call,
+        now_ms: u64,
+    ) -> Outcome {
         self.advance(now_ms);
         self.touch();
         if call.action.is_for_swarm() {
             return self.swarm_call(from, &call.action);
         }
-        self.cloud_call(uid, &call.action).map_or_else(Outcome::Refused, |()| Outcome::Done)
+        self.cloud_call(uid, &call.action)
+            .map_or_else(Outcome::Refused, |()| Outcome::Done)
     }
 
     fn swarm_call(&mut self, from: &Sender, action: &Action) -> Outcome {
@@ -37,10 +44,14 @@ impl SimCloud {
             Sender::Member(member) => Some(member.clone()),
             Sender::Operator => self.leader(),
         };
-        match (via.as_ref().map_or(RaftState::NoLeader, |via| self.raft_state(via)), via) {
-            (RaftState::Leader | RaftState::Follower, _) => {
-                self.apply_to_swarm(action).map_or_else(Outcome::Refused, |()| Outcome::Done)
-            }
+        match (
+            via.as_ref()
+                .map_or(RaftState::NoLeader, |via| self.raft_state(via)),
+            via,
+        ) {
+            (RaftState::Leader | RaftState::Follower, _) => self
+                .apply_to_swarm(action)
+                .map_or_else(Outcome::Refused, |()| Outcome::Done),
             (RaftState::StaleLeader, Some(via)) => {
                 self.store_uncommitted(&via, Write::Call(action.clone()));
                 Outcome::Unknown(TIMED_OUT.to_owned())
@@ -51,14 +62,28 @@ impl SimCloud {
 
     fn cloud_call(&mut self, uid: &ClusterUid, action: &Action) -> Result<(), CallError> {
         if self.now_ms < self.faults.throttled_until_ms {
-            return Err(refusal(ErrorClass::Throttled, "RequestLimitExceeded", "too many requests".to_owned()));
+            return Err(refusal(
+                ErrorClass::Throttled,
+                "RequestLimitExceeded",
+                "too many requests".to_owned(),
+            ));
         }
         match action {
-            Action::CreateResource { address, instance, content, token, .. } => {
+            Action::CreateResource {
+                address,
+                instance,
+                content,
+                token,
+                ..
+            } => {
                 if self.is_repeated(token, content)? {
                     return Ok(());
                 }
-                if let Some(existing) = self.resources.get(address).filter(|existing| existing.uid == *uid) {
+                if let Some(existing) = self
+                    .resources
+                    .get(address)
+                    .filter(|existing| existing.uid == *uid)
+                {
                     if existing.content == *content {
                         return Ok(());
                     }
@@ -84,15 +109,28 @@ impl SimCloud {
                 self.note_token(token, content.clone(), id);
                 Ok(())
             }
-            Action::CreateVolume { address, generation, properties, snapshot, token, .. } => {
+            Action::CreateVolume {
+                address,
+                generation,
+                properties,
+                snapshot,
+                token,
+                ..
+            } => {
                 let fields = serde_json::to_vec(&**properties).unwrap_or_default();
                 let from = snapshot.as_ref().map_or("", SnapshotId::as_str).as_bytes();
-                let request =
-                    ContentHash::of(&[address.as_str().as_bytes(), &generation.0.to_be_bytes(), &fields, from]);
+                let request = ContentHash::of(&[
+                    address.as_str().as_bytes(),
+                    &generation.0.to_be_bytes(),
+                    &fields,
+                    from,
+                ]);
                 if self.is_repeated(token, &request)? {
                     return Ok(());
                 }
-                let disk = snapshot.as_ref().map_or(Ok(Disk::default()), |snapshot| self.disk_of(uid, snapshot))?;
+                let disk = snapshot
+                    .as_ref()
+                    .map_or(Ok(Disk::default()), |snapshot| self.disk_of(uid, snapshot))?;
                 let ownership = OwnershipTags {
                     uid: uid.clone(),
                     address: address.clone(),
@@ -100,7 +138,11 @@ impl SimCloud {
                     content: ContentHash::of(&[&fields]),
                     token: token.clone(),
                 };
-                let key = self.add_volume(ownership, properties.get("size").and_then(Value::as_str), disk);
+                let key = self.add_volume(
+                    ownership,
+                    properties.get("size").and_then(Value::as_str),
+                    disk,
+                );
                 self.note_token(token, request, volume_id(key).to_string());
                 Ok(())
             }
@@ -114,7 +156,9 @@ impl SimCloud {
                         Ok(())
                     }
                     MachineState::Pending | MachineState::Running => Ok(()),
-                    MachineState::Terminated | MachineState::ShuttingDown => Err(wrong_state(machine, state, true)),
+                    MachineState::Terminated | MachineState::ShuttingDown => {
+                        Err(wrong_state(machine, state, true))
+                    }
                     _ => Err(wrong_state(machine, state, false)),
                 }
             }
@@ -141,16 +185,31 @@ impl SimCloud {
             Action::AttachVolume { volume, machine } => self.attach_volume(uid, volume, machine),
             Action::ForceDetach { volume, machine } => self.force_detach(uid, volume, machine),
             Action::TakeSnapshot { volume, keep, .. } => self.take_snapshot(uid, volume, *keep),
-            // Its snapshots are the only field that can change, and the leader reads it from the revision.
+            // Its snapshots are the only field that can change, and the leader reads it from the
+            // revision.
             Action::ChangeVolume { volume, .. } => self.volume_for(uid, volume).map(drop),
-            Action::MarkFormed { volume } => self.mark_volume(uid, volume, |volume| volume.formed = true),
-            Action::RetireVolume { volume } => self.mark_volume(uid, volume, |volume| volume.retired = true),
-            Action::ReturnVolume { volume } => self.mark_volume(uid, volume, |volume| volume.retired = false),
-            _ => Err(refusal(ErrorClass::Fatal, "InvalidAction", "unsupported request".to_owned())),
+            Action::MarkFormed { volume } => {
+                self.mark_volume(uid, volume, |volume| volume.formed = true)
+            }
+            Action::RetireVolume { volume } => {
+                self.mark_volume(uid, volume, |volume| volume.retired = true)
+            }
+            Action::ReturnVolume { volume } => {
+                self.mark_volume(uid, volume, |volume| volume.retired = false)
+            }
+            _ => Err(refusal(
+                ErrorClass::Fatal,
+                "InvalidAction",
+                "unsupported request".to_owned(),
+            )),
         }
     }
 
-    fn create_machine(&mut self, uid: &ClusterUid, request: &MachineRequest) -> Result<(), CallError> {
+    fn create_machine(
+        &mut self,
+        uid: &ClusterUid,
+        request: &MachineRequest,
+    ) -> Result<(), CallError> {
         if self.is_repeated(&request.token, &request.hash)? {
             // Repeats the first answer, even if the machine no longer exists.
             return Ok(());
@@ -163,12 +222,20 @@ impl SimCloud {
         for address in networks {
             // A reference can be a resource or one of its fields.
             let found = self.resources.get(&address).or_else(|| {
-                self.resources.get(&Address::from(address.as_str().rsplit_once('.').map_or("", |(thing, _)| thing)))
+                self.resources.get(&Address::from(
+                    address
+                        .as_str()
+                        .rsplit_once('.')
+                        .map_or("", |(thing, _)| thing),
+                ))
             });
             match found.filter(|resource| resource.uid == *uid) {
                 Some(resource) if self.now_ms >= resource.ready_ms => {
                     let fields = &resource.instance.properties;
-                    let text = fields.get("subnet").or_else(|| fields.get("cidr")).and_then(Value::as_str);
+                    let text = fields
+                        .get("subnet")
+                        .or_else(|| fields.get("cidr"))
+                        .and_then(Value::as_str);
                     let text = text.filter(|_| fields.get("machines") != Some(&Value::Bool(false)));
                     if let Some(net) = text.and_then(|text| text.parse::<IpNet>().ok()) {
                         subnet = Some((resource.address.clone(), net));
@@ -176,9 +243,19 @@ impl SimCloud {
                     }
                 }
                 Some(_) => {
-                    return Err(refusal(ErrorClass::NotYet, "IncorrectState", format!("{address} is not ready")));
+                    return Err(refusal(
+                        ErrorClass::NotYet,
+                        "IncorrectState",
+                        format!("{address} is not ready"),
+                    ));
                 }
-                None => return Err(refusal(ErrorClass::NotYet, "NotFound", format!("{address} does not exist"))),
+                None => {
+                    return Err(refusal(
+                        ErrorClass::NotYet,
+                        "NotFound",
+                        format!("{address} does not exist"),
+                    ));
+                }
             }
         }
         let ip = match request.ip {
@@ -207,21 +284,31 @@ impl SimCloud {
             None => {
                 self.check_capacity()?;
                 match &subnet {
-                    Some((address, net)) => Some(self.free_ip(address, *net, &request.reserved_ips)?),
+                    Some((address, net)) => {
+                        Some(self.free_ip(address, *net, &request.reserved_ips)?)
+                    }
                     None => None,
                 }
             }
         };
         let home = network.map_or(0, |network| self.island_of(network));
         let key = self.add_machine(uid, request, ip, home);
-        self.note_token(&request.token, request.hash.clone(), machine_id(key).to_string());
+        self.note_token(
+            &request.token,
+            request.hash.clone(),
+            machine_id(key).to_string(),
+        );
         Ok(())
     }
 
     fn check_capacity(&self) -> Result<(), CallError> {
         if self.faults.no_capacity || self.live_machines >= self.settings.capacity {
             let why = "insufficient capacity for this machine type".to_owned();
-            return Err(refusal(ErrorClass::Capacity, "InsufficientInstanceCapacity", why));
+            return Err(refusal(
+                ErrorClass::Capacity,
+                "InsufficientInstanceCapacity",
+                why,
+            ));
         }
         Ok(())
     }
@@ -235,8 +322,13 @@ impl SimCloud {
             for value in network.instance.properties.values() {
                 value.each_ref(&mut |reference| parts.push(Address::from(reference)));
             }
-            let around = parts.iter().filter_map(|address| self.resources.get(address));
-            match around.into_iter().find(|around| around.instance.properties.contains_key("cidr")) {
+            let around = parts
+                .iter()
+                .filter_map(|address| self.resources.get(address));
+            match around
+                .into_iter()
+                .find(|around| around.instance.properties.contains_key("cidr"))
+            {
                 Some(around) => network = around,
                 None => return network,
             }
@@ -250,13 +342,24 @@ impl SimCloud {
     }
 
     /// Returns an IP address of the subnet that is free and not reserved for a member.
-    fn free_ip(&mut self, network: &Address, net: IpNet, pinned: &BTreeSet<IpAddr>) -> Result<IpAddr, CallError> {
+    fn free_ip(
+        &mut self,
+        network: &Address,
+        net: IpNet,
+        pinned: &BTreeSet<IpAddr>,
+    ) -> Result<IpAddr, CallError> {
         let bits = net.max_prefix_len() - net.prefix_len();
         // Limits the search in IPv6 subnets.
         let size = 1_u64 << u32::from(bits.min(32));
-        let mut place = self.ip_cursor.get(network).copied().unwrap_or(RESERVED_AT_START);
+        let mut place = self
+            .ip_cursor
+            .get(network)
+            .copied()
+            .unwrap_or(RESERVED_AT_START);
         if self.settings.random_addresses {
-            let free = |ip: &IpAddr| net.contains(ip) && !self.ips.contains_key(ip) && !pinned.contains(ip);
+            let free = |ip: &IpAddr| {
+                net.contains(ip) && !self.ips.contains_key(ip) && !pinned.contains(ip)
+            };
             if let Some(ip) = self.pinned_ips.iter().copied().find(free) {
                 return Ok(ip);
             }
@@ -271,9 +374,9 @@ impl SimCloud {
                     .ok()
                     .and_then(|offset| u32::from(first).checked_add(offset))
                     .map(|number| IpAddr::V4(number.into())),
-                IpAddr::V6(first) => {
-                    u128::from(first).checked_add(u128::from(place)).map(|number| IpAddr::V6(number.into()))
-                }
+                IpAddr::V6(first) => u128::from(first)
+                    .checked_add(u128::from(place))
+                    .map(|number| IpAddr::V6(number.into())),
             };
             place += 1;
             if let Some(ip) = ip.filter(|ip| !self.ips.contains_key(ip) && !pinned.contains(ip)) {
@@ -282,14 +385,25 @@ impl SimCloud {
             }
         }
         let why = format!("subnet {net} of {network} has no free IP address");
-        Err(refusal(ErrorClass::Capacity, "InsufficientFreeAddressesInSubnet", why))
+        Err(refusal(
+            ErrorClass::Capacity,
+            "InsufficientFreeAddressesInSubnet",
+            why,
+        ))
     }
 
-    fn attach_volume(&mut self, uid: &ClusterUid, volume: &VolumeId, machine: &MachineId) -> Result<(), CallError> {
+    fn attach_volume(
+        &mut self,
+        uid: &ClusterUid,
+        volume: &VolumeId,
+        machine: &MachineId,
+    ) -> Result<(), CallError> {
         let volume_key = self.volume_for(uid, volume)?;
         let (machine_key, state) = self.machine_for(uid, machine)?;
         match self.volumes.get(&volume_key).map(|volume| volume.state) {
-            Some(SimVolumeState::Attaching(holder) | SimVolumeState::Attached(holder)) if holder == machine_key => {
+            Some(SimVolumeState::Attaching(holder) | SimVolumeState::Attached(holder))
+                if holder == machine_key =>
+            {
                 return Ok(());
             }
             Some(SimVolumeState::Available) => {}
@@ -301,7 +415,11 @@ impl SimCloud {
                 ));
             }
             Some(state) => {
-                let holder = state.holder().map(machine_id).map(|id| id.to_string()).unwrap_or_default();
+                let holder = state
+                    .holder()
+                    .map(machine_id)
+                    .map(|id| id.to_string())
+                    .unwrap_or_default();
                 return Err(refusal(
                     ErrorClass::Conflict,
                     "VolumeInUse",
@@ -319,20 +437,37 @@ impl SimCloud {
         }
     }
 
-    fn force_detach(&mut self, uid: &ClusterUid, volume: &VolumeId, machine: &MachineId) -> Result<(), CallError> {
+    fn force_detach(
+        &mut self,
+        uid: &ClusterUid,
+        volume: &VolumeId,
+        machine: &MachineId,
+    ) -> Result<(), CallError> {
         let volume_key = self.volume_for(uid, volume)?;
-        let holder = self.volumes.get(&volume_key).and_then(|volume| match volume.state {
-            SimVolumeState::Attaching(holder) | SimVolumeState::Attached(holder) => Some(holder),
-            _ => None,
-        });
+        let holder = self
+            .volumes
+            .get(&volume_key)
+            .and_then(|volume| match volume.state {
+                SimVolumeState::Attaching(holder) | SimVolumeState::Attached(holder) => {
+                    Some(holder)
+                }
+                _ => None,
+            });
         let Some(machine_key) = machine_key(machine).filter(|key| holder == Some(*key)) else {
             let why = format!("volume {volume} is not attached to {machine}");
             return Err(refusal(ErrorClass::NotYet, "IncorrectState", why));
         };
-        if let Some(alive) = self.machines.get_mut(&machine_key).filter(|machine| !machine.state.is_terminal()) {
+        if let Some(alive) = self
+            .machines
+            .get_mut(&machine_key)
+            .filter(|machine| !machine.state.is_terminal())
+        {
             // Real clouds allow this, and the running machine loses its file system.
             alive.broken = Some(format!("its volume {volume} was detached by force"));
-            let what = format!("{volume} was taken from {machine}, which is {:?}", alive.state);
+            let what = format!(
+                "{volume} was taken from {machine}, which is {:?}",
+                alive.state
+            );
             self.history.violated("I3", what);
             self.update_node(machine_key);
         }
@@ -347,20 +482,37 @@ impl SimCloud {
         mark: impl FnOnce(&mut SimVolume),
     ) -> Result<(), CallError> {
         let key = self.volume_for(uid, volume)?;
-        let Some(found) = self.volumes.get_mut(&key) else { return Err(no_such_volume(volume)) };
+        let Some(found) = self.volumes.get_mut(&key) else {
+            return Err(no_such_volume(volume));
+        };
         mark(found);
         Ok(())
     }
 
     /// Takes a snapshot, and deletes the oldest ones of the volume.
-    fn take_snapshot(&mut self, uid: &ClusterUid, volume: &VolumeId, keep: u32) -> Result<(), CallError> {
+    fn take_snapshot(
+        &mut self,
+        uid: &ClusterUid,
+        volume: &VolumeId,
+        keep: u32,
+    ) -> Result<(), CallError> {
         let key = self.volume_for(uid, volume)?;
-        let Some(found) = self.volumes.get(&key) else { return Err(no_such_volume(volume)) };
+        let Some(found) = self.volumes.get(&key) else {
+            return Err(no_such_volume(volume));
+        };
         let (ownership, disk) = (found.ownership.clone(), found.disk.clone());
-        let snapshot = SimSnapshot { volume: volume.clone(), ownership, at_ms: self.now_ms, disk };
+        let snapshot = SimSnapshot {
+            volume: volume.clone(),
+            ownership,
+            at_ms: self.now_ms,
+            disk,
+        };
         let key = self.next_key();
         self.snapshots.insert(key, snapshot);
-        let own = self.snapshots.iter().filter(|(_, snapshot)| snapshot.volume == *volume);
+        let own = self
+            .snapshots
+            .iter()
+            .filter(|(_, snapshot)| snapshot.volume == *volume);
         let mut own: Vec<(u64, Key)> = own.map(|(key, snapshot)| (snapshot.at_ms, *key)).collect();
         own.sort_unstable();
         for (_, key) in own.iter().rev().skip(keep as usize) {
@@ -378,45 +530,78 @@ impl SimCloud {
         })
     }
 
-    fn machine_for(&mut self, uid: &ClusterUid, machine: &MachineId) -> Result<(Key, MachineState), CallError> {
+    fn machine_for(
+        &mut self,
+        uid: &ClusterUid,
+        machine: &MachineId,
+    ) -> Result<(Key, MachineState), CallError> {
         let found = machine_key(machine).and_then(|key| Some((key, self.machines.get(&key)?)));
         let Some((key, found)) = found else {
             let why = format!("machine {machine} does not exist");
-            return Err(refusal(ErrorClass::Fatal, "InvalidInstanceID.NotFound", why));
+            return Err(refusal(
+                ErrorClass::Fatal,
+                "InvalidInstanceID.NotFound",
+                why,
+            ));
         };
         let state = found.state;
         if found.ownership.uid != *uid {
-            self.history.violated("I9", format!("{machine} does not carry the mark of {uid}"));
+            self.history
+                .violated("I9", format!("{machine} does not carry the mark of {uid}"));
         }
         Ok((key, state))
     }
 
     fn volume_for(&mut self, uid: &ClusterUid, volume: &VolumeId) -> Result<Key, CallError> {
         let found = volume_key(volume).and_then(|key| Some((key, self.volumes.get(&key)?)));
-        let Some((key, found)) = found else { return Err(no_such_volume(volume)) };
+        let Some((key, found)) = found else {
+            return Err(no_such_volume(volume));
+        };
         if found.ownership.uid != *uid {
-            self.history.violated("I9", format!("{volume} does not carry the mark of {uid}"));
+            self.history
+                .violated("I9", format!("{volume} does not carry the mark of {uid}"));
         }
         Ok(key)
     }
 
-    /// Returns true if this request was executed with this idempotency token. A different request with the same token is refused.
+    /// Returns true if this request was executed with this idempotency token. A different request
+    /// with the same token is refused.
     fn is_repeated(&mut self, token: &Token, request: &ContentHash) -> Result<bool, CallError> {
         match self.tokens.get(token) {
             None => Ok(false),
             Some(used) if used.request == *request => Ok(true),
             Some(used) => {
-                let why = format!("the token was used to create {} with another request", used.made);
+                let why = format!(
+                    "the token was used to create {} with another request",
+                    used.made
+                );
                 self.history.violated("I12", format!("{token}: {why}"));
-                Err(refusal(ErrorClass::Fatal, "IdempotentParameterMismatch", why))
+                Err(refusal(
+                    ErrorClass::Fatal,
+                    "IdempotentParameterMismatch",
+                    why,
+                ))
             }
         }
     }
 
     fn note_token(&mut self, token: &Token, request: ContentHash, created_id: String) {
-        self.tokens.insert(token.clone(), TokenUse { request, made: created_id });
-        self.token_ends.push_back((self.now_ms.saturating_add(self.settings.token_ms), token.clone()));
-        while let Some((_, token)) = self.token_ends.front().filter(|(end, _)| *end <= self.now_ms) {
+        self.tokens.insert(
+            token.clone(),
+            TokenUse {
+                request,
+                made: created_id,
+            },
+        );
+        self.token_ends.push_back((
+            self.now_ms.saturating_add(self.settings.token_ms),
+            token.clone(),
+        ));
+        while let Some((_, token)) = self
+            .token_ends
+            .front()
+            .filter(|(end, _)| *end <= self.now_ms)
+        {
             self.tokens.remove(token);
             self.token_ends.pop_front();
         }
@@ -424,10 +609,22 @@ impl SimCloud {
 }
 
 fn no_such_volume(volume: &VolumeId) -> CallError {
-    refusal(ErrorClass::Fatal, "InvalidVolume.NotFound", format!("volume {volume} does not exist"))
+    refusal(
+        ErrorClass::Fatal,
+        "InvalidVolume.NotFound",
+        format!("volume {volume} does not exist"),
+    )
 }
 
 fn wrong_state(machine: &MachineId, state: MachineState, for_good: bool) -> CallError {
-    let class = if for_good { ErrorClass::Fatal } else { ErrorClass::NotYet };
-    refusal(class, "IncorrectInstanceState", format!("machine {machine} is in state {state:?}"))
+    let class = if for_good {
+        ErrorClass::Fatal
+    } else {
+        ErrorClass::NotYet
+    };
+    refusal(
+        class,
+        "IncorrectInstanceState",
+        format!("machine {machine} is in state {state:?}"),
+    )
 }

@@ -1,5 +1,6 @@
-//! Stateful services on simulated machines. They behave like etcd: members that start with the same list form a cluster, a change of the members needs
-//! its quorum, and a member with an empty disk knows nothing.
+//! Stateful services on simulated machines. They behave like etcd: members that start with the same
+//! list form a cluster, a change of the members needs its quorum, and a member with an empty disk
+//! knows nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -30,7 +31,11 @@ struct ServiceCluster<'a> {
 impl ServiceCluster<'_> {
     /// Number of members that run.
     fn healthy(&self) -> usize {
-        self.newest.members.iter().filter(|member| self.running.contains(member)).count()
+        self.newest
+            .members
+            .iter()
+            .filter(|member| self.running.contains(member))
+            .count()
     }
 
     fn has_quorum(&self) -> bool {
@@ -39,7 +44,9 @@ impl ServiceCluster<'_> {
 
     /// True if `address` runs as a member of this cluster, and the cluster has a quorum.
     fn is_served_by(&self, address: &Address) -> bool {
-        self.running.contains(&address) && self.newest.members.contains(address) && self.has_quorum()
+        self.running.contains(&address)
+            && self.newest.members.contains(address)
+            && self.has_quorum()
     }
 }
 
@@ -48,13 +55,26 @@ impl SimCloud {
     pub fn order_services(&mut self, orders: &BTreeMap<Address, Membership>, now_ms: u64) {
         self.advance(now_ms);
         for (address, membership) in orders {
-            let Some((key, volume)) = self.service_machine(address) else { continue };
-            let disk = self.volumes.get(&volume).and_then(|volume| volume.disk.service.clone());
+            let Some((key, volume)) = self.service_machine(address) else {
+                continue;
+            };
+            let disk = self
+                .volumes
+                .get(&volume)
+                .and_then(|volume| volume.disk.service.clone());
             match disk {
                 None if membership.is_member => {
                     let of_group = |id: &String| Address::new(format!("{}.{id}", address.group()));
-                    let members: BTreeSet<Address> = membership.members.keys().map(of_group).collect();
-                    self.write_service(volume, ServiceDisk { cluster: members.clone(), members, changes: 0 });
+                    let members: BTreeSet<Address> =
+                        membership.members.keys().map(of_group).collect();
+                    self.write_service(
+                        volume,
+                        ServiceDisk {
+                            cluster: members.clone(),
+                            members,
+                            changes: 0,
+                        },
+                    );
                 }
                 None => {
                     let add = |members: &mut BTreeSet<Address>| _ = members.insert(address.clone());
@@ -63,9 +83,13 @@ impl SimCloud {
                     }
                 }
                 Some(disk) => {
-                    let Some((target, member)) = &membership.remove else { continue };
+                    let Some((target, member)) = &membership.remove else {
+                        continue;
+                    };
                     let remove = |members: &mut BTreeSet<Address>| _ = members.remove(target);
-                    if self.change_service(address.group(), Some(&disk.cluster), remove).is_some()
+                    if self
+                        .change_service(address.group(), Some(&disk.cluster), remove)
+                        .is_some()
                         && let Some(machine) = self.machines.get_mut(&key)
                     {
                         let removed = Some((target.clone(), member.since));
@@ -78,26 +102,44 @@ impl SimCloud {
         }
         let groups: BTreeSet<&str> = orders.keys().map(Address::group).collect();
         for group in groups {
-            if self.service_clusters(group).iter().filter(|cluster| cluster.has_quorum()).count() > 1 {
-                self.history.violated("I28", format!("{group} has two clusters with a quorum"));
+            if self
+                .service_clusters(group)
+                .iter()
+                .filter(|cluster| cluster.has_quorum())
+                .count()
+                > 1
+            {
+                self.history
+                    .violated("I28", format!("{group} has two clusters with a quorum"));
             }
         }
     }
 
-    /// Changes the members of a cluster with a quorum, on all members that run. `first_members` selects the cluster.
-    /// Returns the data after the change, or `None` without such a cluster.
+    /// Changes the members of a cluster with a quorum, on all members that run. `first_members`
+    /// selects the cluster. Returns the data after the change, or `None` without such a cluster.
     fn change_service(
         &mut self,
         group: &str,
         first_members: Option<&BTreeSet<Address>>,
         change: impl Fn(&mut BTreeSet<Address>),
     ) -> Option<ServiceDisk> {
-        let mut clusters = self.service_clusters(group).into_iter().filter(ServiceCluster::has_quorum);
-        let cluster = clusters.find(|cluster| first_members.is_none_or(|first| *first == cluster.newest.cluster))?;
-        let mut next = ServiceDisk { changes: cluster.newest.changes + 1, ..cluster.newest.clone() };
+        let mut clusters = self
+            .service_clusters(group)
+            .into_iter()
+            .filter(ServiceCluster::has_quorum);
+        let cluster = clusters
+            .find(|cluster| first_members.is_none_or(|first| *first == cluster.newest.cluster))?;
+        let mut next = ServiceDisk {
+            changes: cluster.newest.changes + 1,
+            ..cluster.newest.clone()
+        };
         change(&mut next.members);
         if next.members != cluster.newest.members {
-            let machines: Vec<_> = cluster.running.iter().filter_map(|member| self.service_machine(member)).collect();
+            let machines: Vec<_> = cluster
+                .running
+                .iter()
+                .filter_map(|member| self.service_machine(member))
+                .collect();
             for (_, volume) in machines {
                 self.write_service(volume, next.clone());
             }
@@ -115,32 +157,55 @@ impl SimCloud {
     /// True if the machine runs a stateful service, and reaches the managers.
     fn runs_service(&self, machine: &SimMachine) -> bool {
         let home = self.swarm.as_ref().map_or(0, |swarm| swarm.home);
-        machine.boot.data.is_some() && machine.runs() && machine.broken.is_none() && machine.island == home
+        machine.boot.data.is_some()
+            && machine.runs()
+            && machine.broken.is_none()
+            && machine.island == home
     }
 
     /// Returns the running machine of a member with its volume.
     fn service_machine(&self, address: &Address) -> Option<(Key, Key)> {
-        let runs = |machine: &SimMachine| self.runs_service(machine) && machine.ownership.address == *address;
-        let key = self.by_address.get(address)?.iter().find(|key| self.machines.get(key).is_some_and(runs))?;
+        let runs = |machine: &SimMachine| {
+            self.runs_service(machine) && machine.ownership.address == *address
+        };
+        let key = self
+            .by_address
+            .get(address)?
+            .iter()
+            .find(|key| self.machines.get(key).is_some_and(runs))?;
         Some((*key, self.attached_volume(*key)?))
     }
 
     /// Returns the clusters of a service with members that run.
     fn service_clusters(&self, group: &str) -> Vec<ServiceCluster<'_>> {
         let mut clusters: Vec<ServiceCluster<'_>> = Vec::new();
-        for (key, machine) in self.machines.iter().filter(|(_, machine)| self.runs_service(machine)) {
+        for (key, machine) in self
+            .machines
+            .iter()
+            .filter(|(_, machine)| self.runs_service(machine))
+        {
             let address = &machine.ownership.address;
-            let volume = self.attached_volume(*key).and_then(|volume| self.volumes.get(&volume));
+            let volume = self
+                .attached_volume(*key)
+                .and_then(|volume| self.volumes.get(&volume));
             let disk = volume.and_then(|volume| volume.disk.service.as_ref());
-            let Some(disk) = disk.filter(|_| address.group() == group) else { continue };
-            match clusters.iter_mut().find(|cluster| cluster.newest.cluster == disk.cluster) {
+            let Some(disk) = disk.filter(|_| address.group() == group) else {
+                continue;
+            };
+            match clusters
+                .iter_mut()
+                .find(|cluster| cluster.newest.cluster == disk.cluster)
+            {
                 Some(cluster) => {
                     cluster.running.push(address);
                     if cluster.newest.changes < disk.changes {
                         cluster.newest = disk;
                     }
                 }
-                None => clusters.push(ServiceCluster { running: vec![address], newest: disk }),
+                None => clusters.push(ServiceCluster {
+                    running: vec![address],
+                    newest: disk,
+                }),
             }
         }
         clusters
@@ -148,27 +213,39 @@ impl SimCloud {
 
     /// Returns the reports of the machines of stateful services.
     pub(crate) fn service_reports(&self) -> Vec<(Address, BootReport)> {
-        let machines = self.machines.values().filter(|machine| self.runs_service(machine));
+        let machines = self
+            .machines
+            .values()
+            .filter(|machine| self.runs_service(machine));
         let mut groups = BTreeMap::new();
         let report = |machine: &SimMachine| {
             let address = &machine.ownership.address;
-            let clusters =
-                groups.entry(address.group().to_owned()).or_insert_with(|| self.service_clusters(address.group()));
+            let clusters = groups
+                .entry(address.group().to_owned())
+                .or_insert_with(|| self.service_clusters(address.group()));
             let is_healthy = clusters.iter().any(|cluster| cluster.is_served_by(address));
-            let failure = (!is_healthy).then(|| "the script `health` failed: exit status: 1".to_owned());
+            let failure =
+                (!is_healthy).then(|| "the script `health` failed: exit status: 1".to_owned());
             let removed = machine.removed.clone();
-            let report = ServiceReport { generation: machine.boot.generation, failure, removed };
+            let report = ServiceReport {
+                generation: machine.boot.generation,
+                failure,
+                removed,
+            };
             (address.clone(), BootReport::Service(report))
         };
         machines.map(report).collect()
     }
 
-    /// Returns the number of members of the service of `address`, and how many of the others are healthy. `None` if the member itself is not healthy.
+    /// Returns the number of members of the service of `address`, and how many of the others are
+    /// healthy. `None` if the member itself is not healthy.
     #[must_use]
     pub fn service_of(&self, address: &Address) -> Option<(usize, usize)> {
         self.service_machine(address)?;
         let clusters = self.service_clusters(address.group());
-        let cluster = clusters.iter().find(|cluster| cluster.is_served_by(address))?;
+        let cluster = clusters
+            .iter()
+            .find(|cluster| cluster.is_served_by(address))?;
         Some((cluster.newest.members.len(), cluster.healthy() - 1))
     }
 }

@@ -1,15 +1,18 @@
-//! Actual state of the cloud and the Swarm, for the invariants of the simulator and for tests. Kit never decides by it.
+//! Actual state of the cloud and the Swarm, for the invariants of the simulator and for tests. Kit
+//! never decides by it.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
 
 use kit_model::{
-    Address, Availability, BootDocument, BootId, ClusterState, ClusterUid, Generation, MachineId, NodeId, NodeRole,
-    NodeState, VolumeId,
+    Address, Availability, BootDocument, BootId, ClusterState, ClusterUid, Generation, MachineId,
+    NodeId, NodeRole, NodeState, VolumeId,
 };
 
 use super::SimCloud;
-use crate::records::{Key, SimMachine, SimVolume, SimVolumeState, machine_id, machine_key, node_key, volume_key};
+use crate::records::{
+    Key, SimMachine, SimVolume, SimVolumeState, machine_id, machine_key, node_key, volume_key,
+};
 
 /// Maximum number of violations and of committed states that are kept.
 const MAX_RECORDS: usize = 100;
@@ -97,17 +100,27 @@ impl SimCloud {
 
     /// Returns the ID of a machine, also of one that is no longer listed.
     pub(crate) fn machine_id(&self, key: Key) -> MachineId {
-        self.machines.get(&key).map_or_else(|| machine_id(key), |machine| machine.id.clone())
+        self.machines
+            .get(&key)
+            .map_or_else(|| machine_id(key), |machine| machine.id.clone())
     }
 
     /// Machines of `address` that are still listed, the oldest first.
     pub fn machines_at<'a>(&'a self, address: &Address) -> impl Iterator<Item = &'a SimMachine> {
-        self.by_address.get(address).into_iter().flatten().filter_map(|key| self.machines.get(key))
+        self.by_address
+            .get(address)
+            .into_iter()
+            .flatten()
+            .filter_map(|key| self.machines.get(key))
     }
 
     /// Machines of `address` that are not terminated.
-    pub fn live_machines_at<'a>(&'a self, address: &Address) -> impl Iterator<Item = &'a SimMachine> {
-        self.machines_at(address).filter(|machine| !machine.state.is_terminal())
+    pub fn live_machines_at<'a>(
+        &'a self,
+        address: &Address,
+    ) -> impl Iterator<Item = &'a SimMachine> {
+        self.machines_at(address)
+            .filter(|machine| !machine.state.is_terminal())
     }
 
     /// Number of machines that are not terminated.
@@ -129,14 +142,18 @@ impl SimCloud {
 
     /// Volumes of `address` that are not retired.
     pub fn volumes_at<'a>(&'a self, address: &'a Address) -> impl Iterator<Item = &'a SimVolume> {
-        self.volumes().filter(move |volume| !volume.retired && volume.ownership.address == *address)
+        self.volumes()
+            .filter(move |volume| !volume.retired && volume.ownership.address == *address)
     }
 
     /// True if the volume of the machine's member is attached to it.
     #[must_use]
     pub fn has_own_volume(&self, machine: &SimMachine) -> bool {
         let is_attached = |volume: &SimVolume| match volume.state {
-            SimVolumeState::Attached(key) => self.machines.get(&key).is_some_and(|holder| holder.id == machine.id),
+            SimVolumeState::Attached(key) => self
+                .machines
+                .get(&key)
+                .is_some_and(|holder| holder.id == machine.id),
             _ => false,
         };
         self.volumes_at(&machine.ownership.address).any(is_attached)
@@ -151,7 +168,9 @@ impl SimCloud {
     /// True if the controller on the machine of `member` runs.
     #[must_use]
     pub fn machine_runs(&self, member: &Address) -> bool {
-        self.machine_of(member).and_then(|key| self.machines.get(&key)).is_some_and(SimMachine::runs)
+        self.machine_of(member)
+            .and_then(|key| self.machines.get(&key))
+            .is_some_and(SimMachine::runs)
     }
 
     /// Returns the ID of the current boot of `member`'s machine, also while it is frozen.
@@ -164,7 +183,9 @@ impl SimCloud {
     /// Returns the boot document of `member`'s machine.
     #[must_use]
     pub fn boot_document(&self, member: &Address) -> Option<&BootDocument> {
-        self.machines.get(&self.machine_of(member)?).map(|machine| &*machine.boot)
+        self.machines
+            .get(&self.machine_of(member)?)
+            .map(|machine| &*machine.boot)
     }
 
     /// Returns the cluster that the Swarm belongs to.
@@ -177,7 +198,9 @@ impl SimCloud {
     #[must_use]
     pub fn leader(&self) -> Option<Address> {
         let leader = self.swarm.as_ref()?.leader?;
-        self.machines.get(&leader).map(|machine| machine.boot.address.clone())
+        self.machines
+            .get(&leader)
+            .map(|machine| machine.boot.address.clone())
     }
 
     /// Returns the time of the last election.
@@ -197,14 +220,19 @@ impl SimCloud {
     #[must_use]
     pub fn has_pending_role_change(&self) -> bool {
         self.swarm.as_ref().is_some_and(|swarm| {
-            swarm.entries.iter().any(|(key, entry)| (entry.role == NodeRole::Manager) != swarm.voters.contains(key))
+            swarm
+                .entries
+                .iter()
+                .any(|(key, entry)| (entry.role == NodeRole::Manager) != swarm.voters.contains(key))
         })
     }
 
     /// Returns the number of voters that must agree.
     #[must_use]
     pub fn majority(&self) -> u32 {
-        self.swarm.as_ref().map_or(1, |swarm| u32::try_from(swarm.majority()).unwrap_or(u32::MAX))
+        self.swarm.as_ref().map_or(1, |swarm| {
+            u32::try_from(swarm.majority()).unwrap_or(u32::MAX)
+        })
     }
 
     /// All nodes of the Swarm.
@@ -246,7 +274,11 @@ impl SimCloud {
             healthy: island == Some(swarm.home),
             availability: entry.availability,
             availability_ms: entry.availability_ms,
-            tasks: if island.is_some() { self.tasks_of(entry, NodeState::Ready) } else { 0 },
+            tasks: if island.is_some() {
+                self.tasks_of(entry, NodeState::Ready)
+            } else {
+                0
+            },
         })
     }
 }

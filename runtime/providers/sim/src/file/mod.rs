@@ -1,7 +1,8 @@
 //! Simulated cloud in one file, shared by the processes of one machine.
 //!
-//! A separate lock file serializes access. The file is replaced atomically, so that a killed process leaves either the
-//! old or the new version. The parsed content is cached until the file changes, and read-only access does not write.
+//! A separate lock file serializes access. The file is replaced atomically, so that a killed
+//! process leaves either the old or the new version. The parsed content is cached until the file
+//! changes, and read-only access does not write.
 
 mod traits;
 
@@ -25,7 +26,8 @@ use crate::settings::SimSettings;
 const FORMAT: u32 = 1;
 /// Value of the file's `kind` field.
 const KIND: &str = "kit simulated cloud";
-/// Maximum wait for the lock. Processes hold it for milliseconds, so a longer wait means that one hangs.
+/// Maximum wait for the lock. Processes hold it for milliseconds, so a longer wait means that one
+/// hangs.
 const LOCK_WAIT: Duration = Duration::from_secs(10);
 /// First pause between two attempts to lock. It doubles up to the longest pause.
 const FIRST_PAUSE: Duration = Duration::from_micros(500);
@@ -106,7 +108,11 @@ impl fmt::Display for SimFileError {
                 )
             }
             Self::Foreign(path) => {
-                write!(f, "{} is not the file of a simulated cloud. It was not changed", path.display())
+                write!(
+                    f,
+                    "{} is not the file of a simulated cloud. It was not changed",
+                    path.display()
+                )
             }
             Self::Newer(path, format) => {
                 write!(
@@ -116,7 +122,11 @@ impl fmt::Display for SimFileError {
                 )
             }
             Self::Damaged(path, why) => {
-                write!(f, "cannot parse the simulated cloud in {}: {why}. The file was not changed", path.display())
+                write!(
+                    f,
+                    "cannot parse the simulated cloud in {}: {why}. The file was not changed",
+                    path.display()
+                )
             }
         }
     }
@@ -150,7 +160,8 @@ struct ContentRef<'a> {
 }
 
 impl SimFile {
-    /// Opens the simulated cloud in `directory`, or creates it. An existing one keeps its seed and gets the new settings.
+    /// Opens the simulated cloud in `directory`, or creates it. An existing one keeps its seed and
+    /// gets the new settings.
     ///
     /// # Errors
     /// When the directory or the file cannot be used.
@@ -168,13 +179,16 @@ impl SimFile {
         seed: u64,
         clock: SimClock,
     ) -> Result<Self, SimFileError> {
-        fs::create_dir_all(directory).map_err(|error| SimFileError::Io(directory.to_owned(), error))?;
+        fs::create_dir_all(directory)
+            .map_err(|error| SimFileError::Io(directory.to_owned(), error))?;
         let file = Self::at(directory, clock);
         file.locked(|inner| {
             if inner.path.exists() {
                 return Ok(());
             }
-            inner.write(&SimCloud::new(settings.clone(), seed)).map(|_| ())
+            inner
+                .write(&SimCloud::new(settings.clone(), seed))
+                .map(|_| ())
         })?;
         file.with(|cloud| cloud.set_settings(settings))?;
         Ok(file)
@@ -200,7 +214,9 @@ impl SimFile {
             clock,
             cached: Mutex::new(None),
         };
-        Self { inner: Arc::new(inner) }
+        Self {
+            inner: Arc::new(inner),
+        }
     }
 
     /// Returns the path of the file.
@@ -209,7 +225,8 @@ impl SimFile {
         &self.inner.path
     }
 
-    /// Advances the cloud to the current time, calls `change`, and writes the file if anything changed.
+    /// Advances the cloud to the current time, calls `change`, and writes the file if anything
+    /// changed.
     ///
     /// # Errors
     /// When the file cannot be locked, read or written; then nothing has changed.
@@ -219,7 +236,11 @@ impl SimFile {
             let stamp = inner.stamp()?;
             let mut cached = match cache.take() {
                 Some(cached) if cached.stamp == stamp => cached,
-                _ => Cached { stamp, held: inner.hold()?, cloud: inner.read()? },
+                _ => Cached {
+                    stamp,
+                    held: inner.hold()?,
+                    cloud: inner.read()?,
+                },
             };
             let before = cached.cloud.changes();
             cached.cloud.advance(inner.clock.now_ms());
@@ -237,15 +258,24 @@ impl SimFile {
     #[must_use]
     pub fn now(&self) -> Now {
         match &self.inner.clock {
-            SimClock::Wall => Now { boot_ms: boot_clock_ms(), wall_ms: wall_ms() },
+            SimClock::Wall => Now {
+                boot_ms: boot_clock_ms(),
+                wall_ms: wall_ms(),
+            },
             SimClock::Manual(ms) => {
                 let ms = ms.load(Ordering::SeqCst);
-                Now { boot_ms: ms, wall_ms: ms }
+                Now {
+                    boot_ms: ms,
+                    wall_ms: ms,
+                }
             }
         }
     }
 
-    fn locked<T>(&self, work: impl FnOnce(&Inner) -> Result<T, SimFileError>) -> Result<T, SimFileError> {
+    fn locked<T>(
+        &self,
+        work: impl FnOnce(&Inner) -> Result<T, SimFileError>,
+    ) -> Result<T, SimFileError> {
         let inner = &*self.inner;
         let io = |error| SimFileError::Io(inner.lock_path.clone(), error);
         let lock = OpenOptions::new()
@@ -264,7 +294,9 @@ impl SimFile {
                     std::thread::sleep(pause);
                     pause = (pause * 2).min(LONGEST_PAUSE);
                 }
-                Err(TryLockError::WouldBlock) => return Err(SimFileError::Locked(inner.path.clone())),
+                Err(TryLockError::WouldBlock) => {
+                    return Err(SimFileError::Locked(inner.path.clone()));
+                }
                 Err(TryLockError::Error(error)) => return Err(io(error)),
             }
         }
@@ -297,11 +329,14 @@ impl Inner {
             return Err(SimFileError::Foreign(self.path.clone()));
         }
         let bytes = fs::read(&self.path).map_err(io)?;
-        let damaged = |error: serde_json::Error| SimFileError::Damaged(self.path.clone(), error.to_string());
+        let damaged =
+            |error: serde_json::Error| SimFileError::Damaged(self.path.clone(), error.to_string());
         // Distinguishes another kind of file from a truncated one.
         let frame = match serde_json::from_slice::<Frame>(&bytes) {
             Ok(frame) => frame,
-            Err(error) if bytes.starts_with(format!("{{\"kind\":\"{KIND}\"").as_bytes()) => return Err(damaged(error)),
+            Err(error) if bytes.starts_with(format!("{{\"kind\":\"{KIND}\"").as_bytes()) => {
+                return Err(damaged(error));
+            }
             Err(_) => return Err(SimFileError::Foreign(self.path.clone())),
         };
         if frame.kind != KIND {
@@ -310,13 +345,20 @@ impl Inner {
         if frame.format > u64::from(FORMAT) {
             return Err(SimFileError::Newer(self.path.clone(), frame.format));
         }
-        serde_json::from_slice::<Content>(&bytes).map(|content| content.cloud).map_err(damaged)
+        serde_json::from_slice::<Content>(&bytes)
+            .map(|content| content.cloud)
+            .map_err(damaged)
     }
 
-    /// Replaces the file atomically, but without fsync: a simulated cloud does not have to survive a power failure.
+    /// Replaces the file atomically, but without fsync: a simulated cloud does not have to survive
+    /// a power failure.
     fn write(&self, cloud: &SimCloud) -> Result<Stamp, SimFileError> {
         let io = |error| SimFileError::Io(self.path.clone(), error);
-        let content = ContentRef { kind: KIND, format: FORMAT, cloud };
+        let content = ContentRef {
+            kind: KIND,
+            format: FORMAT,
+            cloud,
+        };
         let bytes = serde_json::to_vec(&content)
             .map_err(|error| SimFileError::Damaged(self.path.clone(), error.to_string()))?;
         // A fixed name is safe because of the lock. Leftovers of a killed process are overwritten.
@@ -339,7 +381,9 @@ impl SimClock {
 }
 
 fn wall_ms() -> u64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    let since = SystemTime::now()
+        .duration_since(UNIX_EPOCH)
+        .unwrap_or_default();
     u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
 }
 

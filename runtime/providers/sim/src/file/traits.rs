@@ -7,9 +7,10 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use kit_graph::Instance;
 use kit_model::{
-    Address, Admission, BootDocument, BootId, BootReport, Call, ClusterClaim, ClusterState, ClusterUid, CommitResult,
-    Inventory, LeaderDetector, Leadership, Membership, Outcome, Provider, ProviderError, RevisionId, Snapshot,
-    Snapshots, StateStore, StateVersion, StoreError, SwarmControl, SwarmView, VOLUME, Versioned, VolumeId,
+    Address, Admission, BootDocument, BootId, BootReport, Call, ClusterClaim, ClusterState,
+    ClusterUid, CommitResult, Inventory, LeaderDetector, Leadership, Membership, Outcome, Provider,
+    ProviderError, RevisionId, Snapshot, Snapshots, StateStore, StateVersion, StoreError,
+    SwarmControl, SwarmView, VOLUME, Versioned, VolumeId,
 };
 
 use super::{SimFile, SimFileError};
@@ -23,8 +24,8 @@ pub struct SimProvider {
     sender: Sender,
 }
 
-/// Simulated cloud as seen from one member's machine: its Docker Engine, the Swarm's store and the cloud's API. While the machine
-/// does not run, all requests fail.
+/// Simulated cloud as seen from one member's machine: its Docker Engine, the Swarm's store and the
+/// cloud's API. While the machine does not run, all requests fail.
 #[derive(Debug, Clone)]
 pub struct SimMember {
     member: Address,
@@ -35,13 +36,19 @@ impl SimFile {
     /// Returns the cloud's API for an operator's process.
     #[must_use]
     pub fn provider(&self) -> SimProvider {
-        SimProvider { file: self.clone(), sender: Sender::Operator }
+        SimProvider {
+            file: self.clone(),
+            sender: Sender::Operator,
+        }
     }
 
     /// Returns the view of `member`'s machine.
     #[must_use]
     pub fn on_member(&self, member: Address) -> SimMember {
-        let provider = SimProvider { file: self.clone(), sender: Sender::Member(member.clone()) };
+        let provider = SimProvider {
+            file: self.clone(),
+            sender: Sender::Member(member.clone()),
+        };
         SimMember { member, provider }
     }
 }
@@ -76,7 +83,11 @@ impl SimProvider {
         })?
     }
 
-    fn send_if(&self, admission: Admission<'_>, send: impl FnOnce(&mut SimCloud, u64) -> Outcome) -> Outcome {
+    fn send_if(
+        &self,
+        admission: Admission<'_>,
+        send: impl FnOnce(&mut SimCloud, u64) -> Outcome,
+    ) -> Outcome {
         let sent = self.file.with(|cloud| {
             // The last step before the request takes effect.
             if let Err(why) = admission() {
@@ -98,7 +109,11 @@ impl Provider for SimProvider {
         self.request(|cloud, _| Ok(cloud.cluster_claim(cluster)))
     }
 
-    async fn claim_cluster(&self, cluster: &str, uid: ClusterUid) -> Result<ClusterClaim, ProviderError> {
+    async fn claim_cluster(
+        &self,
+        cluster: &str,
+        uid: ClusterUid,
+    ) -> Result<ClusterClaim, ProviderError> {
         self.request(|cloud, now_ms| Ok(cloud.claim_cluster(cluster, uid, now_ms)))
     }
 
@@ -110,19 +125,32 @@ impl Provider for SimProvider {
         let at = self.file.now();
         self.request(|cloud, now_ms| {
             let inventory = cloud.list(&self.sender, uid, ips, at, now_ms)?;
-            Ok(Inventory { details: cloud.details(uid, at), ..inventory })
+            Ok(Inventory {
+                details: cloud.details(uid, at),
+                ..inventory
+            })
         })
     }
 
     async fn send(&self, uid: &ClusterUid, call: &Call, admission: Admission<'_>) -> Outcome {
-        self.send_if(admission, |cloud, now_ms| cloud.execute(&self.sender, uid, call, now_ms))
+        self.send_if(admission, |cloud, now_ms| {
+            cloud.execute(&self.sender, uid, call, now_ms)
+        })
     }
 
-    async fn remove_resource(&self, uid: &ClusterUid, address: &Address) -> Result<(), ProviderError> {
+    async fn remove_resource(
+        &self,
+        uid: &ClusterUid,
+        address: &Address,
+    ) -> Result<(), ProviderError> {
         self.request(|cloud, now_ms| cloud.remove_resource(uid, address, now_ms))
     }
 
-    async fn remove_volume(&self, uid: &ClusterUid, volume: &VolumeId) -> Result<(), ProviderError> {
+    async fn remove_volume(
+        &self,
+        uid: &ClusterUid,
+        volume: &VolumeId,
+    ) -> Result<(), ProviderError> {
         self.request(|cloud, now_ms| cloud.remove_volume(uid, volume, now_ms))
     }
 
@@ -130,7 +158,9 @@ impl Provider for SimProvider {
     fn can_change(&self, from: &Instance, to: &Instance) -> bool {
         let mut names = from.properties.keys().chain(to.properties.keys());
         from.kind == VOLUME
-            && names.all(|name| name == "snapshots" || from.properties.get(name) == to.properties.get(name))
+            && names.all(|name| {
+                name == "snapshots" || from.properties.get(name) == to.properties.get(name)
+            })
     }
 
     fn snapshots(&self) -> Option<&dyn Snapshots> {
@@ -140,7 +170,11 @@ impl Provider for SimProvider {
 
 #[async_trait]
 impl Snapshots for SimProvider {
-    async fn snapshots_of(&self, uid: &ClusterUid, address: &Address) -> Result<Vec<Snapshot>, ProviderError> {
+    async fn snapshots_of(
+        &self,
+        uid: &ClusterUid,
+        address: &Address,
+    ) -> Result<Vec<Snapshot>, ProviderError> {
         let at = self.file.now();
         self.request(|cloud, _| Ok(cloud.snapshots(uid, address, at)))
     }
@@ -158,15 +192,23 @@ impl SimMember {
     /// # Errors
     /// When the file cannot be used.
     pub fn boot_id(&self) -> Result<Option<BootId>, SimFileError> {
-        self.query_cloud(|cloud, member, _| cloud.boot_id(member).filter(|_| cloud.machine_runs(member)))
+        self.query_cloud(|cloud, member, _| {
+            cloud.boot_id(member).filter(|_| cloud.machine_runs(member))
+        })
     }
 
-    /// Returns true if the machine is frozen. Its controller pauses, and later continues with its old state.
+    /// Returns true if the machine is frozen. Its controller pauses, and later continues with its
+    /// old state.
     ///
     /// # Errors
     /// When the file cannot be used.
     pub fn is_frozen(&self) -> Result<bool, SimFileError> {
-        self.query_cloud(|cloud, member, _| cloud.live_machines_at(member).last().is_some_and(|machine| machine.frozen))
+        self.query_cloud(|cloud, member, _| {
+            cloud
+                .live_machines_at(member)
+                .last()
+                .is_some_and(|machine| machine.frozen)
+        })
     }
 
     /// Returns the machine's boot document.
@@ -189,11 +231,17 @@ impl SimMember {
     ///
     /// # Errors
     /// When the file cannot be used.
-    pub fn order_services(&self, orders: &BTreeMap<Address, Membership>) -> Result<(), SimFileError> {
+    pub fn order_services(
+        &self,
+        orders: &BTreeMap<Address, Membership>,
+    ) -> Result<(), SimFileError> {
         self.query_cloud(|cloud, _, now_ms| cloud.order_services(orders, now_ms))
     }
 
-    fn query_cloud<T>(&self, question: impl FnOnce(&mut SimCloud, &Address, u64) -> T) -> Result<T, SimFileError> {
+    fn query_cloud<T>(
+        &self,
+        question: impl FnOnce(&mut SimCloud, &Address, u64) -> T,
+    ) -> Result<T, SimFileError> {
         self.provider.file.with(|cloud| {
             let now_ms = cloud.now_ms();
             question(cloud, &self.member, now_ms)
@@ -207,7 +255,11 @@ impl Provider for SimMember {
         self.provider.cluster_claim(cluster).await
     }
 
-    async fn claim_cluster(&self, cluster: &str, uid: ClusterUid) -> Result<ClusterClaim, ProviderError> {
+    async fn claim_cluster(
+        &self,
+        cluster: &str,
+        uid: ClusterUid,
+    ) -> Result<ClusterClaim, ProviderError> {
         self.provider.claim_cluster(cluster, uid).await
     }
 
@@ -223,11 +275,19 @@ impl Provider for SimMember {
         Provider::send(&self.provider, uid, call, admission).await
     }
 
-    async fn remove_resource(&self, uid: &ClusterUid, address: &Address) -> Result<(), ProviderError> {
+    async fn remove_resource(
+        &self,
+        uid: &ClusterUid,
+        address: &Address,
+    ) -> Result<(), ProviderError> {
         self.provider.remove_resource(uid, address).await
     }
 
-    async fn remove_volume(&self, uid: &ClusterUid, volume: &VolumeId) -> Result<(), ProviderError> {
+    async fn remove_volume(
+        &self,
+        uid: &ClusterUid,
+        volume: &VolumeId,
+    ) -> Result<(), ProviderError> {
         self.provider.remove_volume(uid, volume).await
     }
 
@@ -243,7 +303,8 @@ impl Provider for SimMember {
 #[async_trait]
 impl LeaderDetector for SimMember {
     async fn observe(&self) -> Leadership {
-        self.query_cloud(SimCloud::leadership).unwrap_or_else(|error| Leadership::Unknown(error.to_string()))
+        self.query_cloud(SimCloud::leadership)
+            .unwrap_or_else(|error| Leadership::Unknown(error.to_string()))
     }
 }
 
@@ -254,22 +315,29 @@ impl SwarmControl for SimMember {
     }
 
     async fn nodes(&self) -> Result<SwarmView, String> {
-        self.query_cloud(SimCloud::nodes).map_err(|error| error.to_string())?
+        self.query_cloud(SimCloud::nodes)
+            .map_err(|error| error.to_string())?
     }
 
     async fn send(&self, call: &Call, admission: Admission<'_>) -> Outcome {
-        self.provider.send_if(admission, |cloud, now_ms| match cloud.swarm_uid().cloned() {
-            Some(uid) => cloud.execute(&self.provider.sender, &uid, call, now_ms),
-            None => Outcome::Unknown(format!("Docker on {} is not part of a Swarm", self.member)),
+        self.provider.send_if(admission, |cloud, now_ms| {
+            match cloud.swarm_uid().cloned() {
+                Some(uid) => cloud.execute(&self.provider.sender, &uid, call, now_ms),
+                None => {
+                    Outcome::Unknown(format!("Docker on {} is not part of a Swarm", self.member))
+                }
+            }
         })
     }
 
     async fn stop_local_engine(&self) -> Result<(), String> {
-        self.query_cloud(SimCloud::stop_engine).map_err(|error| error.to_string())?
+        self.query_cloud(SimCloud::stop_engine)
+            .map_err(|error| error.to_string())?
     }
 
     async fn start_local_engine(&self) -> Result<(), String> {
-        self.query_cloud(SimCloud::start_engine).map_err(|error| error.to_string())?
+        self.query_cloud(SimCloud::start_engine)
+            .map_err(|error| error.to_string())?
     }
 }
 
@@ -285,8 +353,10 @@ impl StateStore for SimMember {
     }
 
     async fn update_state(&self, base: StateVersion, cluster_state: &ClusterState) -> CommitResult {
-        self.query_cloud(|cloud, member, now_ms| cloud.update_state(member, base, cluster_state, now_ms))
-            .unwrap_or_else(|error| CommitResult::Unknown(error.to_string()))
+        self.query_cloud(|cloud, member, now_ms| {
+            cloud.update_state(member, base, cluster_state, now_ms)
+        })
+        .unwrap_or_else(|error| CommitResult::Unknown(error.to_string()))
     }
 
     async fn revision(&self, revision: &RevisionId) -> Result<Arc<[u8]>, StoreError> {
@@ -294,7 +364,9 @@ impl StateStore for SimMember {
     }
 
     async fn put_revision(&self, revision: &RevisionId, bytes: &[u8]) -> Result<(), StoreError> {
-        self.query_cloud(|cloud, member, now_ms| cloud.put_revision(member, revision, bytes, now_ms))?
+        self.query_cloud(|cloud, member, now_ms| {
+            cloud.put_revision(member, revision, bytes, now_ms)
+        })?
     }
 
     async fn revisions(&self) -> Result<Vec<RevisionId>, StoreError> {

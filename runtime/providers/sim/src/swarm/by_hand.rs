@@ -12,16 +12,19 @@ pub enum NodeChange {
     Promote,
     /// `docker node demote`.
     Demote,
-    /// `docker swarm leave --force` on the machine. It erases the Swarm state there, and the node stays in the list.
+    /// `docker swarm leave --force` on the machine. It erases the Swarm state there, and the node
+    /// stays in the list.
     Leave,
-    /// `docker node rm --force`, for a manager after its demotion. The machine keeps the state of the removed node.
+    /// `docker node rm --force`, for a manager after its demotion. The machine keeps the state of
+    /// the removed node.
     Remove,
     /// Writes `daemon.json` without Kit's engine labels. The next boot adds them again.
     RemoveEngineLabels,
 }
 
 impl SimCloud {
-    /// Removes a node whose machine is gone, with `docker node rm`, for a manager after its demotion.
+    /// Removes a node whose machine is gone, with `docker node rm`, for a manager after its
+    /// demotion.
     pub fn remove_node_by_hand(&mut self, node: &NodeId) {
         if let Some(key) = node_key(node) {
             self.remove_entry(key);
@@ -31,7 +34,11 @@ impl SimCloud {
 
     /// Changes the node of a machine. Returns `None` if Docker would refuse it.
     pub(crate) fn change_by_hand(&mut self, key: Key, change: NodeChange) -> Option<()> {
-        let node = self.machines.get(&key).filter(|machine| machine.engine_runs())?.node?;
+        let node = self
+            .machines
+            .get(&key)
+            .filter(|machine| machine.engine_runs())?
+            .node?;
         let swarm = self.swarm.as_mut()?;
         let leader = swarm.leader;
         let entry = swarm.entries.get_mut(&node)?;
@@ -43,8 +50,16 @@ impl SimCloud {
                 self.update_raft();
             }
             NodeChange::Promote | NodeChange::Demote => {
-                let role = if change == NodeChange::Promote { NodeRole::Manager } else { NodeRole::Worker };
-                let action = leader.map(|_| Action::SetRole { node: node_id(node), version: entry.version, role })?;
+                let role = if change == NodeChange::Promote {
+                    NodeRole::Manager
+                } else {
+                    NodeRole::Worker
+                };
+                let action = leader.map(|_| Action::SetRole {
+                    node: node_id(node),
+                    version: entry.version,
+                    role,
+                })?;
                 self.apply_to_swarm(&action).ok()?;
             }
             NodeChange::Remove => {

@@ -38,7 +38,11 @@ impl SimCloud {
     /// Number of voters that run in a network partition.
     pub(crate) fn voters_on(&self, island: u64) -> usize {
         let Some(swarm) = &self.swarm else { return 0 };
-        swarm.voters.iter().filter(|node| self.node_island(**node) == Some(island)).count()
+        swarm
+            .voters
+            .iter()
+            .filter(|node| self.node_island(**node) == Some(island))
+            .count()
     }
 
     /// Returns the network partition of a node, if it runs.
@@ -50,25 +54,44 @@ impl SimCloud {
 
     /// Returns the state of `member`'s machine in the Raft group.
     pub(crate) fn raft_state(&self, member: &Address) -> RaftState {
-        let Some(key) = self.machine_of(member) else { return RaftState::Down };
-        let Some(machine) = self.machines.get(&key).filter(|machine| machine.engine_runs()) else {
+        let Some(key) = self.machine_of(member) else {
             return RaftState::Down;
         };
-        let Some(swarm) = &self.swarm else { return RaftState::NotManager };
-        if !machine.node.is_some_and(|node| swarm.voters.contains(&node)) {
+        let Some(machine) = self
+            .machines
+            .get(&key)
+            .filter(|machine| machine.engine_runs())
+        else {
+            return RaftState::Down;
+        };
+        let Some(swarm) = &self.swarm else {
+            return RaftState::NotManager;
+        };
+        if !machine
+            .node
+            .is_some_and(|node| swarm.voters.contains(&node))
+        {
             return RaftState::NotManager;
         }
         let now = self.now_ms();
         if swarm.leader == Some(key) {
             return RaftState::Leader;
         }
-        if swarm.stale_leaders.get(&key).is_some_and(|claim| now < claim.until_ms) {
+        if swarm
+            .stale_leaders
+            .get(&key)
+            .is_some_and(|claim| now < claim.until_ms)
+        {
             return RaftState::StaleLeader;
         }
         if swarm.leader.is_some() && swarm.home == machine.island {
             return RaftState::Follower;
         }
-        let lost_ms = machine.island_since_ms.max(if swarm.leader.is_none() { swarm.lost_ms } else { 0 });
+        let lost_ms = machine.island_since_ms.max(if swarm.leader.is_none() {
+            swarm.lost_ms
+        } else {
+            0
+        });
         if now < lost_ms.saturating_add(self.settings.belief.to_ms) {
             RaftState::StaleFollower
         } else {
@@ -79,14 +102,27 @@ impl SimCloud {
     /// Updates the node of a changed machine, and the Raft group.
     pub(crate) fn update_node(&mut self, key: Key) {
         self.touch();
-        let Some(machine) = self.machines.get(&key) else { return };
-        if machine.engine_runs() && self.swarm.as_ref().is_some_and(|swarm| swarm.waiting.contains(&key)) {
+        let Some(machine) = self.machines.get(&key) else {
+            return;
+        };
+        if machine.engine_runs()
+            && self
+                .swarm
+                .as_ref()
+                .is_some_and(|swarm| swarm.waiting.contains(&key))
+        {
             let join = self.jitter(self.settings.join_ms);
             self.schedule(join, Timer::Join(key));
         }
-        let Some(node) = self.machines.get(&key).and_then(|machine| machine.node) else { return };
+        let Some(node) = self.machines.get(&key).and_then(|machine| machine.node) else {
+            return;
+        };
         self.update_link(node);
-        if self.swarm.as_ref().is_some_and(|swarm| swarm.voters.contains(&node)) {
+        if self
+            .swarm
+            .as_ref()
+            .is_some_and(|swarm| swarm.voters.contains(&node))
+        {
             self.update_raft();
         }
     }
@@ -97,9 +133,19 @@ impl SimCloud {
         let island = self.node_island(node);
         let Some(swarm) = &mut self.swarm else { return };
         let up = island == Some(swarm.home);
-        if let Some(entry) = swarm.entries.get_mut(&node).filter(|entry| entry.link.up != up) {
-            let before = entry.link.state(node, swarm.elected_ms, now, &self.settings);
-            entry.link = Link { up, since_ms: now, before };
+        if let Some(entry) = swarm
+            .entries
+            .get_mut(&node)
+            .filter(|entry| entry.link.up != up)
+        {
+            let before = entry
+                .link
+                .state(node, swarm.elected_ms, now, &self.settings);
+            entry.link = Link {
+                up,
+                since_ms: now,
+                before,
+            };
         }
     }
 
@@ -111,7 +157,11 @@ impl SimCloud {
         if let Some(leader) = swarm.leader {
             let votes = self.leader_votes(leader);
             if votes >= needed {
-                if self.machines.get(&leader).is_some_and(|machine| machine.island != swarm.home) {
+                if self
+                    .machines
+                    .get(&leader)
+                    .is_some_and(|machine| machine.island != swarm.home)
+                {
                     self.set_leader(leader, false);
                 }
                 return;
@@ -119,12 +169,15 @@ impl SimCloud {
             self.remove_leader(leader);
             return;
         }
-        // A partitioned leader that reaches a majority again continues, if no other one was elected.
+        // A partitioned leader that reaches a majority again continues, if no other one was
+        // elected.
         let due = swarm.election_due;
         let again = swarm
             .stale_leaders
             .iter()
-            .find(|(key, claim)| now < claim.until_ms && due.is_some() && self.leader_votes(**key) >= needed)
+            .find(|(key, claim)| {
+                now < claim.until_ms && due.is_some() && self.leader_votes(**key) >= needed
+            })
             .map(|(key, _)| *key);
         if let Some(leader) = again {
             self.set_leader(leader, false);
@@ -139,9 +192,16 @@ impl SimCloud {
     /// Returns the number of voters that a leader on this machine reaches, or 0 if it cannot lead.
     fn leader_votes(&self, key: Key) -> usize {
         let Some(swarm) = &self.swarm else { return 0 };
-        let votes = self.machines.get(&key).filter(|machine| machine.engine_runs() && machine.broken.is_none());
+        let votes = self
+            .machines
+            .get(&key)
+            .filter(|machine| machine.engine_runs() && machine.broken.is_none());
         match votes {
-            Some(machine) if machine.node.is_some_and(|node| swarm.voters.contains(&node)) => {
+            Some(machine)
+                if machine
+                    .node
+                    .is_some_and(|node| swarm.voters.contains(&node)) =>
+            {
                 self.voters_on(machine.island)
             }
             _ => 0,
@@ -157,7 +217,11 @@ impl SimCloud {
         let claim_ms = self.settings.claim.pick(&mut self.random);
         if let Some(swarm) = &mut self.swarm {
             if is_partitioned {
-                let claim = StaleLeader { until_ms: now + claim_ms, cluster_state: swarm.cluster_state.clone(), nodes };
+                let claim = StaleLeader {
+                    until_ms: now + claim_ms,
+                    cluster_state: swarm.cluster_state.clone(),
+                    nodes,
+                };
                 swarm.stale_leaders.insert(leader, claim);
             }
             swarm.leader = None;
@@ -179,7 +243,11 @@ impl SimCloud {
     fn electable_island(&self) -> Option<u64> {
         let swarm = self.swarm.as_ref()?;
         let needed = swarm.majority();
-        swarm.voters.iter().filter_map(|node| self.node_island(*node)).find(|island| self.voters_on(*island) >= needed)
+        swarm
+            .voters
+            .iter()
+            .filter_map(|node| self.node_island(*node))
+            .find(|island| self.voters_on(*island) >= needed)
     }
 
     pub(crate) fn election(&mut self, due_ms: u64) {
@@ -192,7 +260,9 @@ impl SimCloud {
             return;
         }
         // Without a majority, the next voter that returns starts another election.
-        let Some(island) = self.electable_island() else { return };
+        let Some(island) = self.electable_island() else {
+            return;
+        };
         let Some(swarm) = &self.swarm else { return };
         let candidates: Vec<Key> = swarm
             .voters
@@ -201,7 +271,10 @@ impl SimCloud {
             .filter_map(|node| swarm.entries.get(node)?.machine)
             .collect();
         let chosen = self.random.below(candidates.len() as u64);
-        if let Some(leader) = usize::try_from(chosen).ok().and_then(|index| candidates.get(index)) {
+        if let Some(leader) = usize::try_from(chosen)
+            .ok()
+            .and_then(|index| candidates.get(index))
+        {
             self.set_leader(*leader, true);
         }
     }
@@ -209,8 +282,13 @@ impl SimCloud {
     /// Makes the machine the leader, with or without an election.
     pub(crate) fn set_leader(&mut self, leader: Key, elected: bool) {
         let now = self.now_ms();
-        let Some(island) = self.machines.get(&leader).map(|machine| machine.island) else { return };
-        let address = self.machines.get(&leader).map(|machine| machine.boot.address.clone());
+        let Some(island) = self.machines.get(&leader).map(|machine| machine.island) else {
+            return;
+        };
+        let address = self
+            .machines
+            .get(&leader)
+            .map(|machine| machine.boot.address.clone());
         let Some(swarm) = &mut self.swarm else { return };
         let moved = swarm.home != island;
         swarm.leader = Some(leader);
@@ -221,7 +299,9 @@ impl SimCloud {
         let machines = &self.machines;
         // No time passes on a frozen machine.
         let frozen = |key: &Key| machines.get(key).is_some_and(|machine| machine.frozen);
-        swarm.stale_leaders.retain(|key, claim| now < claim.until_ms || frozen(key));
+        swarm
+            .stale_leaders
+            .retain(|key, claim| now < claim.until_ms || frozen(key));
         if elected {
             swarm.elected_ms = now;
         }
@@ -236,7 +316,8 @@ impl SimCloud {
         self.touch();
     }
 
-    /// Lets a partitioned or frozen leader report itself as leader a little longer after its repair.
+    /// Lets a partitioned or frozen leader report itself as leader a little longer after its
+    /// repair.
     pub(crate) fn extend_claim(&mut self, key: Key) {
         let now = self.now_ms();
         let belief = self.settings.belief.pick(&mut self.random);
@@ -250,18 +331,29 @@ impl SimCloud {
 }
 
 impl Link {
-    /// Returns the time from which the leader reports a node without a connection as down. It differs between nodes.
+    /// Returns the time from which the leader reports a node without a connection as down. It
+    /// differs between nodes.
     pub(crate) fn down_ms(self, node: Key, elected_ms: u64, settings: &crate::SimSettings) -> u64 {
         let spread = settings.down.to_ms.saturating_sub(settings.down.from_ms) + 1;
         self.since_ms.max(elected_ms) + settings.down.from_ms + node % spread
     }
 
     /// Returns the state of a node that the leader reports.
-    pub(crate) fn state(self, node: Key, elected_ms: u64, now: u64, settings: &crate::SimSettings) -> NodeState {
+    pub(crate) fn state(
+        self,
+        node: Key,
+        elected_ms: u64,
+        now: u64,
+        settings: &crate::SimSettings,
+    ) -> NodeState {
         if self.up {
             if self.since_ms < elected_ms {
                 // A new leader has not heard from it yet.
-                return if now >= elected_ms + settings.unknown_ms { NodeState::Ready } else { NodeState::Unknown };
+                return if now >= elected_ms + settings.unknown_ms {
+                    NodeState::Ready
+                } else {
+                    NodeState::Unknown
+                };
             }
             if self.before == NodeState::Ready || now >= self.since_ms + settings.ready_ms {
                 return NodeState::Ready;

@@ -12,15 +12,21 @@ impl SimCloud {
     /// Initializes the Swarm on the first manager.
     pub(crate) fn init_swarm(&mut self, key: Key) {
         let now = self.now_ms();
-        let Some(machine) = self.machines.get(&key) else { return };
+        let Some(machine) = self.machines.get(&key) else {
+            return;
+        };
         let (uid, address) = (machine.boot.uid.clone(), machine.boot.address.clone());
         let former = self.swarm.take();
         let mut number = 1;
         if let Some(former) = former {
             number = former.number + 1;
-            let others = former.entries.values().any(|entry| entry.address != address);
+            let others = former
+                .entries
+                .values()
+                .any(|entry| entry.address != address);
             if former.uid == uid && others {
-                let what = format!("{address} began a second Swarm while the first had other nodes");
+                let what =
+                    format!("{address} began a second Swarm while the first had other nodes");
                 self.history.violated("I17", what);
             }
             for machine in self.machines.values_mut() {
@@ -60,7 +66,11 @@ impl SimCloud {
         let now = self.now_ms();
         let machine = self.machines.get_mut(&key)?;
         machine.node = Some(node);
-        let (address, generation, ip) = (machine.boot.address.clone(), machine.boot.generation, machine.ip);
+        let (address, generation, ip) = (
+            machine.boot.address.clone(),
+            machine.boot.generation,
+            machine.ip,
+        );
         let swarm = self.swarm.as_mut()?;
         swarm.next_version += 1;
         let entry = Entry {
@@ -76,25 +86,45 @@ impl SimCloud {
             availability_ms: now,
             labels: std::sync::Arc::default(),
             version: swarm.next_version,
-            link: Link { up: true, since_ms: now, before: NodeState::Unknown },
+            link: Link {
+                up: true,
+                since_ms: now,
+                before: NodeState::Unknown,
+            },
         };
         swarm.entries.insert(node, entry);
         if role == NodeRole::Manager {
             swarm.voters.insert(node);
         }
-        let state = DiskSwarm { swarm: swarm.number, node, expired: false, ca: swarm.ca };
+        let state = DiskSwarm {
+            swarm: swarm.number,
+            node,
+            expired: false,
+            ca: swarm.ca,
+        };
         self.write_disk(key, Some(state));
         Some(node)
     }
 
     /// Lets the machine return as the node that is stored on its disk.
     pub(crate) fn resume_node(&mut self, key: Key, disk: &DiskSwarm) {
-        let Some(machine) = self.machines.get(&key) else { return };
-        let (address, generation, ip) = (machine.boot.address.clone(), machine.boot.generation, machine.ip);
+        let Some(machine) = self.machines.get(&key) else {
+            return;
+        };
+        let (address, generation, ip) = (
+            machine.boot.address.clone(),
+            machine.boot.generation,
+            machine.ip,
+        );
         let Some(swarm) = &mut self.swarm else { return };
-        let Some(entry) = swarm.entries.get_mut(&disk.node) else { return };
+        let Some(entry) = swarm.entries.get_mut(&disk.node) else {
+            return;
+        };
         if entry.address != address {
-            self.history.violated("I18", format!("{address} goes on as the node of {}", entry.address));
+            self.history.violated(
+                "I18",
+                format!("{address} goes on as the node of {}", entry.address),
+            );
         }
         let former = entry.machine.replace(key);
         entry.generation = generation;
@@ -121,12 +151,21 @@ impl SimCloud {
         }
     }
 
-    /// Separates the machine from its former node. The node stays in the list until it is removed, as a stale voter if it was a
-    /// manager.
+    /// Separates the machine from its former node. The node stays in the list until it is removed,
+    /// as a stale voter if it was a manager.
     pub(crate) fn forget_node(&mut self, key: Key) {
-        let Some(node) = self.machines.get_mut(&key).and_then(|machine| machine.node.take()) else { return };
+        let Some(node) = self
+            .machines
+            .get_mut(&key)
+            .and_then(|machine| machine.node.take())
+        else {
+            return;
+        };
         if let Some(swarm) = &mut self.swarm
-            && let Some(entry) = swarm.entries.get_mut(&node).filter(|entry| entry.machine == Some(key))
+            && let Some(entry) = swarm
+                .entries
+                .get_mut(&node)
+                .filter(|entry| entry.machine == Some(key))
         {
             entry.machine = None;
         }
@@ -144,8 +183,11 @@ impl SimCloud {
 
     /// Lets waiting machines try to join again, after an election or a change of the cluster state.
     pub(crate) fn retry_joins(&mut self) {
-        let waiting: Vec<Key> =
-            self.swarm.as_ref().map(|swarm| swarm.waiting.iter().copied().collect()).unwrap_or_default();
+        let waiting: Vec<Key> = self
+            .swarm
+            .as_ref()
+            .map(|swarm| swarm.waiting.iter().copied().collect())
+            .unwrap_or_default();
         for key in waiting {
             let join = self.jitter(self.settings.join_ms);
             self.schedule(join, Timer::Join(key));
@@ -156,10 +198,19 @@ impl SimCloud {
         let now = self.now_ms();
         let ticket_ms = self.settings.ticket_ms;
         let may = self.may_join_now(key);
-        let formed = self.attached_volume(key).and_then(|volume| self.volumes.get(&volume)).is_some_and(|it| it.formed);
-        let Some(machine) = self.machines.get(&key) else { return };
-        let (id, address, generation, island) =
-            (machine.id.clone(), machine.boot.address.clone(), machine.boot.generation, machine.island);
+        let formed = self
+            .attached_volume(key)
+            .and_then(|volume| self.volumes.get(&volume))
+            .is_some_and(|it| it.formed);
+        let Some(machine) = self.machines.get(&key) else {
+            return;
+        };
+        let (id, address, generation, island) = (
+            machine.id.clone(),
+            machine.boot.address.clone(),
+            machine.boot.generation,
+            machine.island,
+        );
         let Some(swarm) = &mut self.swarm else { return };
         if !swarm.waiting.contains(&key) || !may {
             return;
@@ -167,16 +218,22 @@ impl SimCloud {
         if swarm.leader.is_none() || swarm.home != island {
             return;
         }
-        let Some(cluster_state) = &swarm.cluster_state else { return };
-        let intent = cluster_state
-            .value
-            .intent(&address)
-            .filter(|it| it.generation == generation && it.kind != kit_model::OperationKind::Remove);
+        let Some(cluster_state) = &swarm.cluster_state else {
+            return;
+        };
+        let intent = cluster_state.value.intent(&address).filter(|it| {
+            it.generation == generation && it.kind != kit_model::OperationKind::Remove
+        });
         let begun = intent.map(|intent| intent.begun_wall_ms);
         if begun.is_none_or(|begun_ms| now > begun_ms.saturating_add(ticket_ms)) {
             return;
         }
-        if formed && !cluster_state.value.approvals.contains(&Approval::Rejoin(address.clone())) {
+        if formed
+            && !cluster_state
+                .value
+                .approvals
+                .contains(&Approval::Rejoin(address.clone()))
+        {
             return;
         }
         // A ticket is valid only for the first machine that uses it.
@@ -196,10 +253,17 @@ impl SimCloud {
         }
     }
 
-    /// Simulates a manager that was wiped and joined again manually: its former node stays as a stale voter.
+    /// Simulates a manager that was wiped and joined again manually: its former node stays as a
+    /// stale voter.
     pub(crate) fn rejoin_wiped(&mut self, key: Key) -> Result<(), String> {
-        let Some(swarm) = &self.swarm else { return Err("the Swarm does not exist".to_owned()) };
-        let Some(machine) = self.machines.get(&key).filter(|machine| machine.engine_runs()) else {
+        let Some(swarm) = &self.swarm else {
+            return Err("the Swarm does not exist".to_owned());
+        };
+        let Some(machine) = self
+            .machines
+            .get(&key)
+            .filter(|machine| machine.engine_runs())
+        else {
             return Err("Docker does not run on the machine".to_owned());
         };
         let Some(former) = machine.node.filter(|node| swarm.voters.contains(node)) else {
@@ -225,16 +289,19 @@ impl SimCloud {
     }
 
     fn may_join_now(&self, key: Key) -> bool {
-        self.machines
-            .get(&key)
-            .is_some_and(|machine| machine.engine_runs() && matches!(machine.finding, Some(BootReport::NewNode(_))))
+        self.machines.get(&key).is_some_and(|machine| {
+            machine.engine_runs() && matches!(machine.finding, Some(BootReport::NewNode(_)))
+        })
     }
 
-    /// Applies a changed role to the Raft group, unless the remaining managers would have no majority.
+    /// Applies a changed role to the Raft group, unless the remaining managers would have no
+    /// majority.
     pub(crate) fn role_settles(&mut self, node: Key) {
         let (role_ms, now) = (self.settings.role_ms, self.now_ms());
         let Some(swarm) = &self.swarm else { return };
-        let Some(entry) = swarm.entries.get(&node) else { return };
+        let Some(entry) = swarm.entries.get(&node) else {
+            return;
+        };
         let votes = swarm.voters.contains(&node);
         match (entry.role, votes) {
             (NodeRole::Manager, false) => {
@@ -278,15 +345,23 @@ impl SimCloud {
 
     fn machine_runs_node(&self, node: Key) -> Option<Key> {
         let machine = self.swarm.as_ref()?.entries.get(&node)?.machine?;
-        self.machines.get(&machine).filter(|machine| machine.engine_runs()).map(|_| machine)
+        self.machines
+            .get(&machine)
+            .filter(|machine| machine.engine_runs())
+            .map(|_| machine)
     }
 
     /// Removes a node from the list.
     pub(crate) fn remove_entry(&mut self, node: Key) {
         let Some(swarm) = &mut self.swarm else { return };
-        let Some(entry) = swarm.entries.remove(&node) else { return };
+        let Some(entry) = swarm.entries.remove(&node) else {
+            return;
+        };
         swarm.voters.remove(&node);
-        if let Some(machine) = entry.machine.and_then(|machine| self.machines.get_mut(&machine)) {
+        if let Some(machine) = entry
+            .machine
+            .and_then(|machine| self.machines.get_mut(&machine))
+        {
             machine.node = None;
             if machine.engine_runs() {
                 machine.finding = Some(BootReport::NewNode(NewNodeReason::NodeRemoved));

@@ -11,8 +11,8 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use kit_model::{
-    Action, Address, Availability, ClusterState, ClusterUid, Generation, MachineId, NodeId, NodeRole, NodeState,
-    RevisionId, StateVersion, SwarmView, Versioned,
+    Action, Address, Availability, ClusterState, ClusterUid, Generation, MachineId, NodeId,
+    NodeRole, NodeState, RevisionId, StateVersion, SwarmView, Versioned,
 };
 use serde::{Deserialize, Serialize};
 
@@ -65,7 +65,8 @@ pub(crate) struct Entry {
     pub(crate) id: NodeId,
     pub(crate) address: Address,
     pub(crate) generation: Generation,
-    /// Machine that runs as this node. None for a stale voter, and after the machine joined as another node.
+    /// Machine that runs as this node. None for a stale voter, and after the machine joined as
+    /// another node.
     pub(crate) machine: Option<Key>,
     /// False identity that the engine claims, if any.
     #[serde(default)]
@@ -135,7 +136,10 @@ pub(crate) enum Write {
 impl Entry {
     /// Returns the identity that the engine claims.
     pub(crate) fn claim(&self) -> kit_model::Claim {
-        let truth = || kit_model::Claim { address: self.address.clone(), generation: self.generation };
+        let truth = || kit_model::Claim {
+            address: self.address.clone(),
+            generation: self.generation,
+        };
         self.false_claim.clone().unwrap_or_else(truth)
     }
 }

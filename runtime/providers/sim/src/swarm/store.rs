@@ -3,7 +3,10 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use kit_model::{Address, ClusterState, CommitResult, RevisionId, StateError, StateVersion, StoreError, Versioned};
+use kit_model::{
+    Address, ClusterState, CommitResult, RevisionId, StateError, StateVersion, StoreError,
+    Versioned,
+};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::election::RaftState;
@@ -17,12 +20,14 @@ const MAX_REVISION_BYTES: usize = 1_000_000;
 const RETAINED_REVISIONS: usize = 10;
 
 /// Error of a write on a partitioned leader.
-pub(crate) const TIMED_OUT: &str = "the write timed out: the leader cannot reach a majority of the managers";
+pub(crate) const TIMED_OUT: &str =
+    "the write timed out: the leader cannot reach a majority of the managers";
 
 /// Minimum age of deleted revisions, because a commit stores its revision before the cluster state.
 const PRUNE_AFTER_MS: u64 = 3_600_000;
 
-/// Time in milliseconds that an engine retries an accepted write, even after the client has disconnected.
+/// Time in milliseconds that an engine retries an accepted write, even after the client has
+/// disconnected.
 const ENGINE_TRIES_MS: u64 = 20_000;
 
 /// Maximum number of writes that wait for a later leader, more than a partitioned controller sends.
@@ -33,8 +38,14 @@ impl SimCloud {
     ///
     /// # Errors
     /// When Docker on `via` does not answer, is not a manager, or has no leader.
-    pub fn cluster_state(&mut self, via: &Address, now_ms: u64) -> Result<Option<Versioned<ClusterState>>, StoreError> {
-        Ok(self.shared_state(via, now_ms)?.map(|state| state.map(Arc::unwrap_or_clone)))
+    pub fn cluster_state(
+        &mut self,
+        via: &Address,
+        now_ms: u64,
+    ) -> Result<Option<Versioned<ClusterState>>, StoreError> {
+        Ok(self
+            .shared_state(via, now_ms)?
+            .map(|state| state.map(Arc::unwrap_or_clone)))
     }
 
     /// Reads the cluster state like [`Self::cluster_state`], without copying it.
@@ -59,7 +70,11 @@ impl SimCloud {
     ///
     /// # Errors
     /// See [`Self::cluster_state`].
-    pub fn state_version(&mut self, via: &Address, now_ms: u64) -> Result<Option<StateVersion>, StoreError> {
+    pub fn state_version(
+        &mut self,
+        via: &Address,
+        now_ms: u64,
+    ) -> Result<Option<StateVersion>, StoreError> {
         Ok(self.shared_state(via, now_ms)?.map(|state| state.version))
     }
 
@@ -68,15 +83,28 @@ impl SimCloud {
         match self.raft_state(via) {
             RaftState::Leader | RaftState::Follower => Ok(None),
             RaftState::StaleLeader => Ok(self.machine_of(via)),
-            RaftState::Down => Err(StoreError::Unavailable(format!("Docker on {via} does not answer"))),
-            RaftState::NotManager => Err(StoreError::Unavailable(format!("{via} is not a Swarm manager"))),
-            RaftState::StaleFollower => Err(StoreError::Unavailable("the leader did not answer in time".to_owned())),
-            RaftState::NoLeader => Err(StoreError::Unavailable("the Swarm does not have a leader".to_owned())),
+            RaftState::Down => Err(StoreError::Unavailable(format!(
+                "Docker on {via} does not answer"
+            ))),
+            RaftState::NotManager => Err(StoreError::Unavailable(format!(
+                "{via} is not a Swarm manager"
+            ))),
+            RaftState::StaleFollower => Err(StoreError::Unavailable(
+                "the leader did not answer in time".to_owned(),
+            )),
+            RaftState::NoLeader => Err(StoreError::Unavailable(
+                "the Swarm does not have a leader".to_owned(),
+            )),
         }
     }
 
     /// Creates the cluster state through Docker on `via`.
-    pub fn create_state(&mut self, via: &Address, cluster_state: &ClusterState, now_ms: u64) -> CommitResult {
+    pub fn create_state(
+        &mut self,
+        via: &Address,
+        cluster_state: &ClusterState,
+        now_ms: u64,
+    ) -> CommitResult {
         self.advance(now_ms);
         self.write_state(via, None, cluster_state)
     }
@@ -93,77 +121,120 @@ impl SimCloud {
         self.write_state(via, Some(base), cluster_state)
     }
 
-    fn write_state(&mut self, via: &Address, base: Option<StateVersion>, cluster_state: &ClusterState) -> CommitResult {
+    fn write_state(
+        &mut self,
+        via: &Address,
+        base: Option<StateVersion>,
+        cluster_state: &ClusterState,
+    ) -> CommitResult {
         if let Err(error @ StateError::TooLarge { .. }) = cluster_state.to_bytes() {
             return CommitResult::Unknown(error.to_string());
         }
         self.touch();
         match self.raft_state(via) {
-            RaftState::Leader | RaftState::Follower => self.commit_state(base, Arc::new(cluster_state.clone())),
+            RaftState::Leader | RaftState::Follower => {
+                self.commit_state(base, Arc::new(cluster_state.clone()))
+            }
             RaftState::StaleLeader => {
                 self.store_uncommitted(
                     via,
-                    Write::ClusterState { base, cluster_state: Arc::new(cluster_state.clone()) },
+                    Write::ClusterState {
+                        base,
+                        cluster_state: Arc::new(cluster_state.clone()),
+                    },
                 );
                 CommitResult::Unknown(TIMED_OUT.to_owned())
             }
             RaftState::Down => CommitResult::Unknown(format!("Docker on {via} does not answer")),
             RaftState::NotManager => CommitResult::Unknown(format!("{via} is not a Swarm manager")),
-            RaftState::StaleFollower => CommitResult::Unknown("the leader did not answer in time".to_owned()),
-            RaftState::NoLeader => CommitResult::Unknown("the Swarm does not have a leader".to_owned()),
+            RaftState::StaleFollower => {
+                CommitResult::Unknown("the leader did not answer in time".to_owned())
+            }
+            RaftState::NoLeader => {
+                CommitResult::Unknown("the Swarm does not have a leader".to_owned())
+            }
         }
     }
 
-    fn commit_state(&mut self, base: Option<StateVersion>, cluster_state: Arc<ClusterState>) -> CommitResult {
-        let Some(swarm) = &mut self.swarm else { return CommitResult::Stale };
-        if swarm.cluster_state.as_ref().map(|cluster_state| cluster_state.version) != base {
+    fn commit_state(
+        &mut self,
+        base: Option<StateVersion>,
+        cluster_state: Arc<ClusterState>,
+    ) -> CommitResult {
+        let Some(swarm) = &mut self.swarm else {
+            return CommitResult::Stale;
+        };
+        if swarm
+            .cluster_state
+            .as_ref()
+            .map(|cluster_state| cluster_state.version)
+            != base
+        {
             return CommitResult::Stale;
         }
         swarm.next_version += 1;
         let version = StateVersion(swarm.next_version);
-        swarm.cluster_state = Some(Versioned { version, value: Arc::clone(&cluster_state) });
+        swarm.cluster_state = Some(Versioned {
+            version,
+            value: Arc::clone(&cluster_state),
+        });
         self.history.committed(cluster_state);
         self.retry_joins();
         CommitResult::Committed(version)
     }
 
-    /// Stores a write of a partitioned leader. If there is already another leader, the write is not in its log, but the engine
-    /// retries it for a while and sends it as soon as it reaches that leader.
+    /// Stores a write of a partitioned leader. If there is already another leader, the write is not
+    /// in its log, but the engine retries it for a while and sends it as soon as it reaches that
+    /// leader.
     pub(crate) fn store_uncommitted(&mut self, via: &Address, write: Write) {
         let survives = self.random.chance(self.settings.late_commit_permille);
         let now = self.now_ms();
         if let Some(swarm) = &mut self.swarm
             && swarm.uncommitted.len() < MAX_UNCOMMITTED
         {
-            let tries_until_ms = swarm.leader.is_some().then(|| now.saturating_add(ENGINE_TRIES_MS));
-            swarm.uncommitted.push(UncommittedWrite { by: via.clone(), survives, tries_until_ms, write });
+            let tries_until_ms = swarm
+                .leader
+                .is_some()
+                .then(|| now.saturating_add(ENGINE_TRIES_MS));
+            swarm.uncommitted.push(UncommittedWrite {
+                by: via.clone(),
+                survives,
+                tries_until_ms,
+                write,
+            });
         }
     }
 
-    /// Commits the writes that a machine's engine still retries, in order, after it reaches the leader again.
+    /// Commits the writes that a machine's engine still retries, in order, after it reaches the
+    /// leader again.
     pub(crate) fn retry_uncommitted(&mut self, key: u64) {
         let now = self.now_ms();
-        let Some(machine) = self.machines.get(&key) else { return };
+        let Some(machine) = self.machines.get(&key) else {
+            return;
+        };
         let (by, island) = (&machine.boot.address, machine.island);
         let Some(swarm) = &mut self.swarm else { return };
         let reaches = swarm.home == island && swarm.leader.is_some_and(|leader| leader != key);
         let mut due = Vec::new();
-        swarm.uncommitted.retain(|entry| match entry.tries_until_ms {
-            Some(until_ms) if now > until_ms => false,
-            Some(_) if reaches && entry.by == *by => {
-                due.extend(entry.survives.then(|| entry.clone()));
-                false
-            }
-            _ => true,
-        });
+        swarm
+            .uncommitted
+            .retain(|entry| match entry.tries_until_ms {
+                Some(until_ms) if now > until_ms => false,
+                Some(_) if reaches && entry.by == *by => {
+                    due.extend(entry.survives.then(|| entry.clone()));
+                    false
+                }
+                _ => true,
+            });
         due.into_iter().for_each(|entry| self.commit_late(entry));
     }
 
     /// Commits the writes in the log of the new leader, in order.
     pub(crate) fn commit_replicated(&mut self, elected: bool) {
         let Some(swarm) = &mut self.swarm else { return };
-        let (in_log, tried) =
-            std::mem::take(&mut swarm.uncommitted).into_iter().partition(|one| one.tries_until_ms.is_none());
+        let (in_log, tried) = std::mem::take(&mut swarm.uncommitted)
+            .into_iter()
+            .partition(|one| one.tries_until_ms.is_none());
         swarm.uncommitted = tried;
         let in_log: Vec<UncommittedWrite> = in_log;
         for entry in in_log {
@@ -176,7 +247,10 @@ impl SimCloud {
 
     fn commit_late(&mut self, entry: UncommittedWrite) {
         match entry.write {
-            Write::ClusterState { base, cluster_state } => {
+            Write::ClusterState {
+                base,
+                cluster_state,
+            } => {
                 self.commit_state(base, cluster_state);
             }
             Write::Call(action) => {
@@ -189,7 +263,12 @@ impl SimCloud {
     ///
     /// # Errors
     /// When the store does not answer, or the revision does not exist.
-    pub fn revision(&mut self, via: &Address, revision: &RevisionId, now_ms: u64) -> Result<Arc<[u8]>, StoreError> {
+    pub fn revision(
+        &mut self,
+        via: &Address,
+        revision: &RevisionId,
+        now_ms: u64,
+    ) -> Result<Arc<[u8]>, StoreError> {
         self.advance(now_ms);
         self.readable_state(via)?;
         self.swarm
@@ -211,14 +290,19 @@ impl SimCloud {
     ) -> Result<(), StoreError> {
         self.advance(now_ms);
         if bytes.len() > MAX_REVISION_BYTES {
-            return Err(StoreError::TooLarge { bytes: bytes.len(), limit: MAX_REVISION_BYTES });
+            return Err(StoreError::TooLarge {
+                bytes: bytes.len(),
+                limit: MAX_REVISION_BYTES,
+            });
         }
         if self.readable_state(via)?.is_some() {
             return Err(StoreError::Unavailable(TIMED_OUT.to_owned()));
         }
         let kept_ms = self.now_ms();
         let is_graph = |bytes: &[u8]| kit_graph::Graph::from_bytes(bytes).is_ok();
-        let Some(swarm) = &mut self.swarm else { return Ok(()) };
+        let Some(swarm) = &mut self.swarm else {
+            return Ok(());
+        };
         match swarm.revisions.get_mut(revision) {
             Some(stored) if *stored.bytes == *bytes => {
                 // Its minimum age starts again.
@@ -228,10 +312,15 @@ impl SimCloud {
             }
             // As in a real Swarm, only a damaged revision is written again.
             Some(stored) if is_graph(&stored.bytes) || !is_graph(bytes) => {
-                Err(StoreError::Corrupt(format!("revision {revision} already exists with different content")))
+                Err(StoreError::Corrupt(format!(
+                    "revision {revision} already exists with different content"
+                )))
             }
             Some(_) | None => {
-                let stored = StoredRevision { kept_ms, bytes: Arc::from(bytes) };
+                let stored = StoredRevision {
+                    kept_ms,
+                    bytes: Arc::from(bytes),
+                };
                 swarm.revisions.insert(revision.clone(), stored);
                 swarm.prune(kept_ms);
                 self.touch();
@@ -247,19 +336,29 @@ impl SimCloud {
     pub fn revisions(&mut self, via: &Address, now_ms: u64) -> Result<Vec<RevisionId>, StoreError> {
         self.advance(now_ms);
         self.readable_state(via)?;
-        Ok(self.swarm.as_ref().map(|swarm| swarm.revisions.keys().cloned().collect()).unwrap_or_default())
+        Ok(self
+            .swarm
+            .as_ref()
+            .map(|swarm| swarm.revisions.keys().cloned().collect())
+            .unwrap_or_default())
     }
 }
 
 impl Swarm {
-    /// Deletes the oldest revisions that the cluster state does not reference, down to the minimum number.
+    /// Deletes the oldest revisions that the cluster state does not reference, down to the minimum
+    /// number.
     fn prune(&mut self, now_ms: u64) {
-        let named: BTreeSet<&RevisionId> =
-            self.cluster_state.iter().flat_map(|cluster_state| cluster_state.value.revisions()).collect();
+        let named: BTreeSet<&RevisionId> = self
+            .cluster_state
+            .iter()
+            .flat_map(|cluster_state| cluster_state.value.revisions())
+            .collect();
         let mut old: Vec<(u64, RevisionId)> = self
             .revisions
             .iter()
-            .filter(|(id, stored)| now_ms >= stored.kept_ms.saturating_add(PRUNE_AFTER_MS) && !named.contains(id))
+            .filter(|(id, stored)| {
+                now_ms >= stored.kept_ms.saturating_add(PRUNE_AFTER_MS) && !named.contains(id)
+            })
             .map(|(id, stored)| (stored.kept_ms, id.clone()))
             .collect();
         old.sort();

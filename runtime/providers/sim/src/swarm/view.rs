@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use kit_model::{
-    Action, Address, Availability, BootReport, CallError, ErrorClass, Leadership, ManagerStatus, Node, NodeId,
-    NodeRole, NodeState, Reachability, SwarmView, Workload,
+    Action, Address, Availability, BootReport, CallError, ErrorClass, Leadership, ManagerStatus,
+    Node, NodeId, NodeRole, NodeState, Reachability, SwarmView, Workload,
 };
 
 use super::Entry;
@@ -16,11 +16,17 @@ impl SimCloud {
     /// Returns the leadership as reported by Docker on `via`.
     pub fn leadership(&mut self, via: &Address, now_ms: u64) -> Leadership {
         self.advance(now_ms);
-        let last = || self.swarm.as_ref().and_then(|swarm| swarm.last_leader.clone());
+        let last = || {
+            self.swarm
+                .as_ref()
+                .and_then(|swarm| swarm.last_leader.clone())
+        };
         match self.raft_state(via) {
             RaftState::Leader | RaftState::StaleLeader => Leadership::Leader,
             RaftState::Follower | RaftState::StaleFollower => Leadership::Follower(last()),
-            RaftState::NoLeader => Leadership::NoLeader("the Swarm does not have a leader".to_owned()),
+            RaftState::NoLeader => {
+                Leadership::NoLeader("the Swarm does not have a leader".to_owned())
+            }
             RaftState::Down => Leadership::Unknown(format!("Docker on {via} does not answer")),
             RaftState::NotManager => Leadership::NotManager,
         }
@@ -32,7 +38,10 @@ impl SimCloud {
     /// When Docker on `via` does not answer, is not a manager, or has no leader.
     pub fn nodes(&mut self, via: &Address, now_ms: u64) -> Result<SwarmView, String> {
         self.advance(now_ms);
-        match self.readable_state(via).map_err(|error| error.to_string())? {
+        match self
+            .readable_state(via)
+            .map_err(|error| error.to_string())?
+        {
             Some(key) => Ok(self
                 .swarm
                 .as_ref()
@@ -46,22 +55,47 @@ impl SimCloud {
     /// Returns the leader's list of nodes.
     #[must_use]
     pub fn true_nodes(&self) -> SwarmView {
-        let Some(swarm) = &self.swarm else { return SwarmView::default() };
-        let nodes = swarm.entries.iter().map(|(node, entry)| self.node_of(*node, entry)).collect();
+        let Some(swarm) = &self.swarm else {
+            return SwarmView::default();
+        };
+        let nodes = swarm
+            .entries
+            .iter()
+            .map(|(node, entry)| self.node_of(*node, entry))
+            .collect();
         // Its tasks belong to no service.
-        SwarmView { nodes, workload: Workload::Services(Arc::default()), ..SwarmView::default() }
+        SwarmView {
+            nodes,
+            workload: Workload::Services(Arc::default()),
+            ..SwarmView::default()
+        }
     }
 
     /// Calls `note` with each time at which the leadership or the list of nodes changes by itself.
     pub(crate) fn note_swarm_changes(&self, note: &mut impl FnMut(u64)) {
-        let (Some(swarm), settings) = (&self.swarm, &self.settings) else { return };
-        note(swarm.elected_ms.saturating_add(settings.reachability_unknown_ms));
+        let (Some(swarm), settings) = (&self.swarm, &self.settings) else {
+            return;
+        };
+        note(
+            swarm
+                .elected_ms
+                .saturating_add(settings.reachability_unknown_ms),
+        );
         note(swarm.elected_ms + settings.unknown_ms);
         if swarm.leader.is_none() {
             note(swarm.lost_ms.saturating_add(settings.belief.to_ms));
         }
-        swarm.stale_leaders.values().for_each(|claim| note(claim.until_ms));
-        self.machines.values().for_each(|machine| note(machine.island_since_ms.saturating_add(settings.belief.to_ms)));
+        swarm
+            .stale_leaders
+            .values()
+            .for_each(|claim| note(claim.until_ms));
+        self.machines.values().for_each(|machine| {
+            note(
+                machine
+                    .island_since_ms
+                    .saturating_add(settings.belief.to_ms),
+            )
+        });
         for (node, entry) in &swarm.entries {
             if entry.link.up {
                 note(entry.link.since_ms + settings.ready_ms);
@@ -73,7 +107,10 @@ impl SimCloud {
                 // The tasks end at equal intervals.
                 let tasks = u64::from(settings.tasks_per_node);
                 (0..tasks).for_each(|left| {
-                    note(entry.availability_ms + settings.task_stop_ms - left * settings.task_stop_ms / tasks)
+                    note(
+                        entry.availability_ms + settings.task_stop_ms
+                            - left * settings.task_stop_ms / tasks,
+                    )
                 });
             }
         }
@@ -86,7 +123,8 @@ impl SimCloud {
         let state = entry.link.state(node, elected_ms, now, &self.settings);
         let votes = swarm.is_some_and(|swarm| swarm.voters.contains(&node));
         let manager = votes.then(|| ManagerStatus {
-            leader: entry.machine.is_some() && swarm.is_some_and(|swarm| swarm.leader == entry.machine),
+            leader: entry.machine.is_some()
+                && swarm.is_some_and(|swarm| swarm.leader == entry.machine),
             reachability: self.reachability(entry),
         });
         Node {
@@ -95,7 +133,9 @@ impl SimCloud {
             address: None,
             generation: None,
             // The leader has no connection to itself.
-            ip: entry.ip.filter(|_| !manager.is_some_and(|status| status.leader)),
+            ip: entry
+                .ip
+                .filter(|_| !manager.is_some_and(|status| status.leader)),
             role: entry.role,
             availability: entry.availability,
             state,
@@ -106,12 +146,19 @@ impl SimCloud {
         }
     }
 
-    /// Returns the reachability of a manager. The leader checks only the IP address, so a stale voter is reachable if another
-    /// node uses its address.
+    /// Returns the reachability of a manager. The leader checks only the IP address, so a stale
+    /// voter is reachable if another node uses its address.
     fn reachability(&self, entry: &Entry) -> Reachability {
-        let Some(swarm) = &self.swarm else { return Reachability::Unknown };
+        let Some(swarm) = &self.swarm else {
+            return Reachability::Unknown;
+        };
         let leads = entry.machine.is_some() && swarm.leader == entry.machine;
-        if !leads && self.now_ms() < swarm.elected_ms.saturating_add(self.settings.reachability_unknown_ms) {
+        if !leads
+            && self.now_ms()
+                < swarm
+                    .elected_ms
+                    .saturating_add(self.settings.reachability_unknown_ms)
+        {
             return Reachability::Unknown;
         }
         let answers = entry.link.up
@@ -119,9 +166,16 @@ impl SimCloud {
                 .voters
                 .iter()
                 .filter_map(|other| swarm.entries.get(other))
-                .any(|other| other.link.up && other.address == entry.address && other.ip == entry.ip);
-        let recent = entry.machine.is_some() && self.now_ms() < entry.link.since_ms + self.settings.unreachable_ms;
-        if answers || recent { Reachability::Reachable } else { Reachability::Unreachable }
+                .any(|other| {
+                    other.link.up && other.address == entry.address && other.ip == entry.ip
+                });
+        let recent = entry.machine.is_some()
+            && self.now_ms() < entry.link.since_ms + self.settings.unreachable_ms;
+        if answers || recent {
+            Reachability::Reachable
+        } else {
+            Reachability::Unreachable
+        }
     }
 
     pub(crate) fn tasks_of(&self, entry: &Entry, state: NodeState) -> u32 {
@@ -140,7 +194,8 @@ impl SimCloud {
         }
     }
 
-    /// Returns the boot reports that the leader received from machines that did not join, and from machines with a volume.
+    /// Returns the boot reports that the leader received from machines that did not join, and from
+    /// machines with a volume.
     pub fn boot_reports(&mut self, via: &Address, now_ms: u64) -> Vec<(Address, BootReport)> {
         self.advance(now_ms);
         if self.readable_state(via) != Ok(None) {
@@ -151,7 +206,9 @@ impl SimCloud {
             .machines
             .values()
             .filter(|machine| machine.runs() && machine.island == home)
-            .filter(|machine| machine.boot.data.is_none() && (machine.boot.has_volume || machine.node.is_none()))
+            .filter(|machine| {
+                machine.boot.data.is_none() && (machine.boot.has_volume || machine.node.is_none())
+            })
             .filter_map(|machine| Some((machine.boot.address.clone(), machine.finding.clone()?)))
             .collect();
         found.extend(self.service_reports());
@@ -160,21 +217,33 @@ impl SimCloud {
         found
     }
 
-    /// Returns the results of `health` scripts, which always pass, from the new machines of open operations.
+    /// Returns the results of `health` scripts, which always pass, from the new machines of open
+    /// operations.
     fn health_reports(&self) -> impl Iterator<Item = (Address, BootReport)> {
-        let state = self.swarm.as_ref().and_then(|swarm| swarm.cluster_state.as_ref());
-        let joined = self.machines.values().filter(|it| it.boot.health && it.runs() && it.node.is_some());
+        let state = self
+            .swarm
+            .as_ref()
+            .and_then(|swarm| swarm.cluster_state.as_ref());
+        let joined = self
+            .machines
+            .values()
+            .filter(|it| it.boot.health && it.runs() && it.node.is_some());
         joined.filter_map(move |machine| {
             let intent = state?.value.intent(&machine.boot.address)?;
             let report = BootReport::Health(intent.generation, None);
-            (intent.generation == machine.boot.generation).then(|| (machine.boot.address.clone(), report))
+            (intent.generation == machine.boot.generation)
+                .then(|| (machine.boot.address.clone(), report))
         })
     }
 
     /// Applies a Swarm request on the leader.
     pub(crate) fn apply_to_swarm(&mut self, action: &Action) -> Result<(), CallError> {
         match action {
-            Action::SetAvailability { node, version, availability } => {
+            Action::SetAvailability {
+                node,
+                version,
+                availability,
+            } => {
                 let now = self.now_ms();
                 self.change_node(node, *version, |entry| {
                     if entry.availability == *availability {
@@ -186,14 +255,22 @@ impl SimCloud {
                 })
                 .map(drop)
             }
-            Action::SetLabels { node, version, labels } => self
+            Action::SetLabels {
+                node,
+                version,
+                labels,
+            } => self
                 .change_node(node, *version, |entry| {
                     let differs = *entry.labels != *labels;
                     entry.labels = labels.clone().into();
                     differs
                 })
                 .map(drop),
-            Action::SetRole { node, version, role } => {
+            Action::SetRole {
+                node,
+                version,
+                role,
+            } => {
                 self.refuse_last_manager(node, *role)?;
                 let (key, has_changed) = self.change_node(node, *version, |entry| {
                     let differs = entry.role != *role;
@@ -208,13 +285,18 @@ impl SimCloud {
             }
             Action::RemoveNode { node } => {
                 let key = self.entry_key(node)?;
-                let Some(swarm) = &self.swarm else { return Err(no_such_node(node)) };
+                let Some(swarm) = &self.swarm else {
+                    return Err(no_such_node(node));
+                };
                 if swarm.voters.contains(&key) {
                     let why = format!("node {node} is a manager. Demote it before removing it");
                     return Err(refusal(ErrorClass::NotYet, "FailedPrecondition", why));
                 }
                 let down = swarm.entries.get(&key).is_some_and(|entry| {
-                    entry.link.state(key, swarm.elected_ms, self.now_ms(), &self.settings) == NodeState::Down
+                    entry
+                        .link
+                        .state(key, swarm.elected_ms, self.now_ms(), &self.settings)
+                        == NodeState::Down
                 });
                 if !down {
                     let why = format!("node {node} is not down and cannot be removed");
@@ -223,14 +305,22 @@ impl SimCloud {
                 self.remove_entry(key);
                 Ok(())
             }
-            _ => Err(refusal(ErrorClass::Fatal, "Unimplemented", "unsupported Swarm request".to_owned())),
+            _ => Err(refusal(
+                ErrorClass::Fatal,
+                "Unimplemented",
+                "unsupported Swarm request".to_owned(),
+            )),
         }
     }
 
     fn refuse_last_manager(&self, node: &NodeId, role: NodeRole) -> Result<(), CallError> {
         let key = self.entry_key(node)?;
         match &self.swarm {
-            Some(swarm) if role == NodeRole::Worker && swarm.voters.len() == 1 && swarm.voters.contains(&key) => {
+            Some(swarm)
+                if role == NodeRole::Worker
+                    && swarm.voters.len() == 1
+                    && swarm.voters.contains(&key) =>
+            {
                 let why = format!("node {node} is the last manager of the Swarm");
                 Err(refusal(ErrorClass::Fatal, "FailedPrecondition", why))
             }
@@ -240,7 +330,11 @@ impl SimCloud {
 
     fn entry_key(&self, node: &NodeId) -> Result<Key, CallError> {
         node_key(node)
-            .filter(|key| self.swarm.as_ref().is_some_and(|swarm| swarm.entries.contains_key(key)))
+            .filter(|key| {
+                self.swarm
+                    .as_ref()
+                    .is_some_and(|swarm| swarm.entries.contains_key(key))
+            })
             .ok_or_else(|| no_such_node(node))
     }
 
@@ -252,11 +346,19 @@ impl SimCloud {
         change: impl FnOnce(&mut Entry) -> bool,
     ) -> Result<(Key, bool), CallError> {
         let key = self.entry_key(node)?;
-        let Some(swarm) = &mut self.swarm else { return Err(no_such_node(node)) };
+        let Some(swarm) = &mut self.swarm else {
+            return Err(no_such_node(node));
+        };
         let next = swarm.next_version + 1;
-        let Some(entry) = swarm.entries.get_mut(&key) else { return Err(no_such_node(node)) };
+        let Some(entry) = swarm.entries.get_mut(&key) else {
+            return Err(no_such_node(node));
+        };
         if entry.version != version {
-            return Err(refusal(ErrorClass::NotYet, "Unknown", "update out of sequence".to_owned()));
+            return Err(refusal(
+                ErrorClass::NotYet,
+                "Unknown",
+                "update out of sequence".to_owned(),
+            ));
         }
         if !change(entry) {
             return Ok((key, false));
@@ -269,9 +371,17 @@ impl SimCloud {
 }
 
 fn no_such_node(node: &NodeId) -> CallError {
-    refusal(ErrorClass::Fatal, "NotFound", format!("node {node} does not exist in the Swarm"))
+    refusal(
+        ErrorClass::Fatal,
+        "NotFound",
+        format!("node {node} does not exist in the Swarm"),
+    )
 }
 
 pub(crate) fn refusal(class: ErrorClass, code: &str, message: String) -> CallError {
-    CallError { class, code: code.to_owned(), message }
+    CallError {
+        class,
+        code: code.to_owned(),
+        message,
+    }
 }

@@ -1,15 +1,20 @@
 //! A cluster on a simulated cloud, for tests.
 
-#![allow(dead_code, unreachable_pub, reason = "each test file uses its own part of it")]
+#![allow(
+    dead_code,
+    unreachable_pub,
+    reason = "each test file uses its own part of it"
+)]
 
 use std::net::IpAddr;
 use std::sync::Arc;
 
 use kit_graph::{Instance, Properties, Value};
 use kit_model::{
-    Action, Address, Authority, BootDocument, Call, CallError, CallId, ClusterState, ClusterUid, CommitResult,
-    ContentHash, Epoch, Generation, Inventory, MachineId, MachineRequest, MachineState, Node, NodeState, Now,
-    Operation, OperationKind, Outcome, RevisionId, Token, VolumeId,
+    Action, Address, Authority, BootDocument, Call, CallError, CallId, ClusterState, ClusterUid,
+    CommitResult, ContentHash, Epoch, Generation, Inventory, MachineId, MachineRequest,
+    MachineState, Node, NodeState, Now, Operation, OperationKind, Outcome, RevisionId, Token,
+    VolumeId,
 };
 use kit_sim::{CloudFault, Sender, SimCloud, SimSettings, Span};
 
@@ -44,14 +49,25 @@ pub fn ip(number: u8) -> IpAddr {
 }
 
 pub fn instance(kind: &str, fields: &[(&str, Value)]) -> Arc<Instance> {
-    let properties: Properties = fields.iter().map(|(name, value)| ((*name).to_owned(), value.clone())).collect();
-    Arc::new(Instance { kind: kind.to_owned(), properties })
+    let properties: Properties = fields
+        .iter()
+        .map(|(name, value)| ((*name).to_owned(), value.clone()))
+        .collect();
+    Arc::new(Instance {
+        kind: kind.to_owned(),
+        properties,
+    })
 }
 
 impl TestCluster {
     pub fn new(settings: SimSettings) -> Self {
-        let mut cluster =
-            Self { cloud: SimCloud::new(settings, 7), now: 1_000_000, uid: "uid-1".into(), calls: 0, size: 3 };
+        let mut cluster = Self {
+            cloud: SimCloud::new(settings, 7),
+            now: 1_000_000,
+            uid: "uid-1".into(),
+            calls: 0,
+            size: 3,
+        };
         let network = cluster.network();
         assert_eq!(cluster.call("net", network), Outcome::Done);
         cluster.pass(1_000);
@@ -71,14 +87,23 @@ impl TestCluster {
         cluster.size = size;
         cluster.create_manager(1, 0, true);
         let first = ClusterState::first(cluster.uid.clone(), "sha256:1".into());
-        assert!(matches!(cluster.cloud.create_state(&member(1), &first, cluster.now), CommitResult::Committed(_)));
+        assert!(matches!(
+            cluster.cloud.create_state(&member(1), &first, cluster.now),
+            CommitResult::Committed(_)
+        ));
         let volume = cluster.volume(1);
-        assert_eq!(cluster.call("managers.m1", Action::MarkFormed { volume }), Outcome::Done);
+        assert_eq!(
+            cluster.call("managers.m1", Action::MarkFormed { volume }),
+            Outcome::Done
+        );
         for number in 2..=size {
             cluster.commit_creation(&member(number), u64::from(number));
             cluster.create_manager(number, u64::from(number), false);
             let volume = cluster.volume(number);
-            assert_eq!(cluster.call(member(number).as_str(), Action::MarkFormed { volume }), Outcome::Done);
+            assert_eq!(
+                cluster.call(member(number).as_str(), Action::MarkFormed { volume }),
+                Outcome::Done
+            );
         }
         cluster.pass(MINUTE);
         assert_eq!(cluster.ready(), usize::from(size), "{:#?}", cluster.nodes());
@@ -91,15 +116,27 @@ impl TestCluster {
         let create = self.volume_request(number, 0);
         assert_eq!(self.call(address.as_str(), create), Outcome::Done);
         let request = self.request(number, generation, seed);
-        assert_eq!(self.call(address.as_str(), Action::CreateMachine(Arc::new(request))), Outcome::Done);
+        assert_eq!(
+            self.call(address.as_str(), Action::CreateMachine(Arc::new(request))),
+            Outcome::Done
+        );
         self.pass(5_000);
         let (volume, machine) = (self.volume(number), self.machine(number));
-        assert_eq!(self.call(address.as_str(), Action::AttachVolume { volume, machine }), Outcome::Done);
+        assert_eq!(
+            self.call(address.as_str(), Action::AttachVolume { volume, machine }),
+            Outcome::Done
+        );
         self.pass(5_000);
     }
 
     pub fn network(&self) -> Action {
-        let net = instance("sim.Network", &[("cidr", "172.31.0.0/16".into()), ("subnet", "172.31.16.0/20".into())]);
+        let net = instance(
+            "sim.Network",
+            &[
+                ("cidr", "172.31.0.0/16".into()),
+                ("subnet", "172.31.16.0/20".into()),
+            ],
+        );
         Action::CreateResource {
             address: "net".into(),
             instance: net,
@@ -112,10 +149,18 @@ impl TestCluster {
     pub fn volume_request(&self, number: u8, generation: u64) -> Action {
         let address = member(number);
         Action::CreateVolume {
-            token: Token::of_generation(&self.uid, &Address::new(format!("{address} volume")), Generation(generation)),
+            token: Token::of_generation(
+                &self.uid,
+                &Address::new(format!("{address} volume")),
+                Generation(generation),
+            ),
             address,
             generation: Generation(generation),
-            properties: Arc::new([("size".to_owned(), Value::from("20GiB"))].into_iter().collect()),
+            properties: Arc::new(
+                [("size".to_owned(), Value::from("20GiB"))]
+                    .into_iter()
+                    .collect(),
+            ),
             machine: instance("sim.Machine", &[]),
             ip: None,
             snapshot: None,
@@ -130,7 +175,13 @@ impl TestCluster {
         self.request_of(&Address::of_slot("workers", slot), generation, None, false)
     }
 
-    fn request_of(&self, address: &Address, generation: u64, ip: Option<IpAddr>, seed: bool) -> MachineRequest {
+    fn request_of(
+        &self,
+        address: &Address,
+        generation: u64,
+        ip: Option<IpAddr>,
+        seed: bool,
+    ) -> MachineRequest {
         let generation = Generation(generation);
         let manager = ip.is_some();
         let boot = BootDocument {
@@ -194,13 +245,19 @@ impl TestCluster {
     }
 
     pub fn inject(&mut self, fault: CloudFault) {
-        self.cloud.inject(&fault, self.now).unwrap_or_else(|error| panic!("{fault:?}: {error}"));
+        self.cloud
+            .inject(&fault, self.now)
+            .unwrap_or_else(|error| panic!("{fault:?}: {error}"));
     }
 
     /// Commits the operation that creates `address`, as the leader does before its requests.
     pub fn commit_creation(&mut self, address: &Address, generation: u64) {
         let via = self.cloud.leader().expect("a leader");
-        let cluster_state = self.cloud.cluster_state(&via, self.now).expect("readable").expect("a cluster state");
+        let cluster_state = self
+            .cloud
+            .cluster_state(&via, self.now)
+            .expect("readable")
+            .expect("a cluster state");
         let mut next = cluster_state.value;
         next.epoch = Epoch(next.epoch.0.max(generation));
         next.operations.insert(
@@ -217,27 +274,46 @@ impl TestCluster {
                 begun_wall_ms: self.now,
             },
         );
-        let result = self.cloud.update_state(&via, cluster_state.version, &next, self.now);
+        let result = self
+            .cloud
+            .update_state(&via, cluster_state.version, &next, self.now);
         assert!(matches!(result, CommitResult::Committed(_)), "{result:?}");
     }
 
     pub fn list(&mut self) -> Inventory {
         let ips: Vec<IpAddr> = (1..=self.size).map(ip).collect();
-        let at = Now { boot_ms: self.now, wall_ms: self.now };
-        self.cloud.list(&Sender::Operator, &self.uid.clone(), &ips, at, self.now).expect("a listing")
+        let at = Now {
+            boot_ms: self.now,
+            wall_ms: self.now,
+        };
+        self.cloud
+            .list(&Sender::Operator, &self.uid.clone(), &ips, at, self.now)
+            .expect("a listing")
     }
 
     pub fn machine(&self, number: u8) -> MachineId {
-        self.cloud.machines_at(&member(number)).last().expect("a machine").id.clone()
+        self.cloud
+            .machines_at(&member(number))
+            .last()
+            .expect("a machine")
+            .id
+            .clone()
     }
 
     pub fn state(&self, number: u8) -> MachineState {
-        self.cloud.machines_at(&member(number)).last().expect("a machine").state
+        self.cloud
+            .machines_at(&member(number))
+            .last()
+            .expect("a machine")
+            .state
     }
 
     pub fn volume(&self, number: u8) -> VolumeId {
         let address = member(number);
-        let found = self.cloud.volumes().find(|volume| volume.ownership.address == address && !volume.retired);
+        let found = self
+            .cloud
+            .volumes()
+            .find(|volume| volume.ownership.address == address && !volume.retired);
         found.expect("a volume").id.clone()
     }
 
@@ -249,21 +325,34 @@ impl TestCluster {
 
     pub fn node(&mut self, number: u8) -> Node {
         let address = member(number);
-        self.nodes().into_iter().find(|node| node.claims(&address)).expect("a node")
+        self.nodes()
+            .into_iter()
+            .find(|node| node.claims(&address))
+            .expect("a node")
     }
 
     pub fn ready(&mut self) -> usize {
-        self.nodes().iter().filter(|node| node.state == NodeState::Ready).count()
+        self.nodes()
+            .iter()
+            .filter(|node| node.state == NodeState::Ready)
+            .count()
     }
 
     pub fn leader(&self) -> u8 {
         let leader = self.cloud.leader().expect("a leader");
-        leader.as_str().trim_start_matches("managers.m").parse().expect("a manager")
+        leader
+            .as_str()
+            .trim_start_matches("managers.m")
+            .parse()
+            .expect("a manager")
     }
 
     pub fn epoch_at(&mut self, number: u8) -> u64 {
-        let cluster_state =
-            self.cloud.cluster_state(&member(number), self.now).expect("readable").expect("a cluster state");
+        let cluster_state = self
+            .cloud
+            .cluster_state(&member(number), self.now)
+            .expect("readable")
+            .expect("a cluster state");
         cluster_state.value.epoch.0
     }
 }

@@ -1,5 +1,5 @@
-//! Simulated machine with loop devices as disks. Each test runs in a child process with its own mount namespace. When
-//! that process ends, its mounts and loop devices are removed.
+//! Simulated machine with loop devices as disks. Each test runs in a child process with its own
+//! mount namespace. When that process ends, its mounts and loop devices are removed.
 
 use std::cell::Cell;
 use std::fs::{File, OpenOptions};
@@ -20,8 +20,8 @@ pub(super) const CHILD_PROCESS: &str = "KIT_TEST_MOUNTS_APART";
 /// Requirements of these tests.
 pub(super) const NEEDS: &str = "it needs root, mounts and losetup";
 
-/// Returns true in the child process, which runs the test. Otherwise starts that process, or reports that the test is
-/// skipped.
+/// Returns true in the child process, which runs the test. Otherwise starts that process, or
+/// reports that the test is skipped.
 pub(super) fn in_child_process(test: &str) -> bool {
     if std::env::var_os(CHILD_PROCESS).is_some() {
         return true;
@@ -29,14 +29,29 @@ pub(super) fn in_child_process(test: &str) -> bool {
     let apart = || {
         let mut command = Command::new("unshare");
         // The child is killed together with `unshare`.
-        command.args(["--mount", "--propagation", "private", "--fork", "--kill-child", "--"]);
+        command.args([
+            "--mount",
+            "--propagation",
+            "private",
+            "--fork",
+            "--kill-child",
+            "--",
+        ]);
         command
     };
-    let can = apart().args(["sh", "-c", "mount -t tmpfs kit-test /mnt && losetup -f"]).output();
+    let can = apart()
+        .args(["sh", "-c", "mount -t tmpfs kit-test /mnt && losetup -f"])
+        .output();
     if !can.is_ok_and(|output| output.status.success()) {
-        assert!(std::env::var_os("KIT_LAB_REQUIRED").is_none(), "no loop device can be made here: {NEEDS}");
+        assert!(
+            std::env::var_os("KIT_LAB_REQUIRED").is_none(),
+            "no loop device can be made here: {NEEDS}"
+        );
         // The output of `eprintln!` would be captured.
-        let _ = writeln!(std::io::stderr(), "SKIPPED {test}: no loop device can be made here: {NEEDS}");
+        let _ = writeln!(
+            std::io::stderr(),
+            "SKIPPED {test}: no loop device can be made here: {NEEDS}"
+        );
         return false;
     }
     let test = name_of(test);
@@ -46,8 +61,15 @@ pub(super) fn in_child_process(test: &str) -> bool {
         .env(CHILD_PROCESS, "1")
         .output()
         .unwrap();
-    let printed = format!("{}{}", String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
-    assert!(output.status.success() && printed.contains("1 passed"), "{printed}");
+    let printed = format!(
+        "{}{}",
+        String::from_utf8_lossy(&output.stdout),
+        String::from_utf8_lossy(&output.stderr)
+    );
+    assert!(
+        output.status.success() && printed.contains("1 passed"),
+        "{printed}"
+    );
     false
 }
 
@@ -59,7 +81,11 @@ pub(super) fn name_of(test: &str) -> String {
 
 pub(super) fn run(program: &str, arguments: &[&str]) -> String {
     let output = Command::new(program).args(arguments).output().unwrap();
-    assert!(output.status.success(), "{program} {arguments:?}: {}", String::from_utf8_lossy(&output.stderr));
+    assert!(
+        output.status.success(),
+        "{program} {arguments:?}: {}",
+        String::from_utf8_lossy(&output.stderr)
+    );
     String::from_utf8_lossy(&output.stdout).trim().to_owned()
 }
 
@@ -84,7 +110,10 @@ impl Machine {
         for directory in ["dev/disk/by-id", "block", "place", "state"] {
             fs::create_dir_all(root.join(directory)).unwrap();
         }
-        Self { root, disks: Cell::new(0) }
+        Self {
+            root,
+            disks: Cell::new(0),
+        }
     }
 
     pub(super) fn path(&self, name: &str) -> PathBuf {
@@ -99,7 +128,12 @@ impl Machine {
     pub(super) fn disk_with(&self, flags: &[&str]) -> Loop {
         let number = self.disks.replace(self.disks.get() + 1);
         let path = self.path(&format!("image-{number}"));
-        let image = OpenOptions::new().read(true).write(true).create_new(true).open(&path).unwrap();
+        let image = OpenOptions::new()
+            .read(true)
+            .write(true)
+            .create_new(true)
+            .open(&path)
+            .unwrap();
         image.set_len(BYTES).unwrap();
         let shown = path.display().to_string();
         let device = run("losetup", &[&["-f", "--show"], flags, &[&shown]].concat());
@@ -107,7 +141,11 @@ impl Machine {
         // The device is removed when it is no longer open.
         run("losetup", &["-d", &device]);
         fs::remove_file(path).unwrap();
-        Loop { device, _open: open, image }
+        Loop {
+            device,
+            _open: open,
+            image,
+        }
     }
 
     /// Adds the disk under a device name, and optionally a link by its ID.
@@ -141,8 +179,11 @@ impl Machine {
 
     pub(super) async fn mount(&self, it: &Boot) -> Result<MountedDisk, OperatorError> {
         let place = self.path("place");
-        let shown =
-            DevicePaths { by_id: self.path("dev/disk/by-id"), block: self.path("block"), dev: self.path("dev") };
+        let shown = DevicePaths {
+            by_id: self.path("dev/disk/by-id"),
+            block: self.path("block"),
+            dev: self.path("dev"),
+        };
         let disk = Disk {
             disk: &it.disk,
             name: DiskName::of(&it.uid.into(), &it.member.into()),
@@ -153,7 +194,12 @@ impl Machine {
             // Only inotify events cause a new search.
             search_interval: Duration::from_secs(3600),
         };
-        let mounted = Command::new("mountpoint").arg("-q").arg(&place).status().unwrap().success();
+        let mounted = Command::new("mountpoint")
+            .arg("-q")
+            .arg(&place)
+            .status()
+            .unwrap()
+            .success();
         disk.mount(mounted).await
     }
 
@@ -161,12 +207,22 @@ impl Machine {
         run("umount", &[&self.path("place").display().to_string()]);
     }
 
-    /// Checks that the disk is refused with this error, that nothing is mounted, and that no disk was changed.
-    pub(super) async fn refuses(&self, it: &Boot, disks: &[&Loop], code: &str, words: &str) -> OperatorError {
+    /// Checks that the disk is refused with this error, that nothing is mounted, and that no disk
+    /// was changed.
+    pub(super) async fn refuses(
+        &self,
+        it: &Boot,
+        disks: &[&Loop],
+        code: &str,
+        words: &str,
+    ) -> OperatorError {
         let all = || disks.iter().map(|disk| disk.bytes()).collect::<Vec<_>>();
         let before = all();
         let error = self.mount(it).await.expect_err(words);
-        assert!(error.code == code && printed(&error).contains(words), "{words}: {error:?}");
+        assert!(
+            error.code == code && printed(&error).contains(words),
+            "{words}: {error:?}"
+        );
         assert!(all() == before, "{words}: bytes were changed");
         assert!(!self.path("place/kit").exists(), "{words}");
         error
@@ -198,7 +254,11 @@ impl Loop {
 
 /// Returns the message and the help of an error.
 pub(super) fn printed(error: &OperatorError) -> String {
-    format!("{}; {}", error.message, error.help.as_deref().unwrap_or_default())
+    format!(
+        "{}; {}",
+        error.message,
+        error.help.as_deref().unwrap_or_default()
+    )
 }
 
 /// Offset on a disk, and the bytes there.
@@ -215,8 +275,18 @@ pub(super) struct Boot {
 
 /// Returns the input for the volume `vol1` of `managers.m1`.
 pub(super) fn told(is_new: bool) -> Boot {
-    let disk = BootDisk { serial: "vol1".to_owned(), device: None, bytes: None, is_new };
-    Boot { uid: "u", member: "managers.m1", disk, time_limit: Duration::ZERO }
+    let disk = BootDisk {
+        serial: "vol1".to_owned(),
+        device: None,
+        bytes: None,
+        is_new,
+    };
+    Boot {
+        uid: "u",
+        member: "managers.m1",
+        disk,
+        time_limit: Duration::ZERO,
+    }
 }
 
 pub(super) const ID: Option<&str> = Some("nvme-Amazon_Elastic_Block_Store_vol1");
@@ -226,7 +296,10 @@ pub(super) async fn with_a_file() -> (Machine, Loop) {
     let machine = Machine::new();
     let disk = machine.disk();
     machine.attach(&disk, "nvme1n1", ID);
-    assert_eq!(machine.mount(&told(true)).await.unwrap().how, Outcome::Formatted);
+    assert_eq!(
+        machine.mount(&told(true)).await.unwrap().how,
+        Outcome::Formatted
+    );
     fs::write(machine.path("place/kit"), "kept").unwrap();
     machine.unmount();
     (machine, disk)
