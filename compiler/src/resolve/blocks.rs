@@ -1,7 +1,7 @@
 //! Fields, members, rules and loops in a block.
 
 use indexmap::IndexMap;
-use kit_lang::ast::{self, AstNode};
+use kit_lang::ast;
 
 use super::Resolver;
 use crate::diagnostics;

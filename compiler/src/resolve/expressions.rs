@@ -1,6 +1,6 @@
 //! Expressions.
 
-use kit_lang::ast::{self, AstNode};
+use kit_lang::ast;
 
 use super::{Found, Resolver, types};
 use crate::diagnostics;

@@ -56,7 +56,7 @@ pub(crate) async fn look_up(
             let mut matching =
                 parameters.filter(|parameter| parameter.parameter_key() == Some(&name));
             // For a parameter of an SSM type, the resolved value is the one that the stack uses.
-            asked.find_map(|parameter| parameter.resolved_value.or(parameter.parameter_value))
+            matching.find_map(|parameter| parameter.resolved_value.or(parameter.parameter_value))
         }
         other => {
             return Err(MetadataError::new(format!(

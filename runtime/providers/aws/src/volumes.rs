@@ -204,7 +204,7 @@ fn current_volume(volumes: &[ec2::Volume], uid: &ClusterUid) -> Option<MemberVol
         })
     });
     // The same order as in a listing.
-    kept.min_by(|a, b| a.id.cmp(&b.id))
+    own_volumes.min_by(|a, b| a.id.cmp(&b.id))
 }
 
 impl Connection {
