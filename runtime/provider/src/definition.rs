@@ -1,4 +1,4 @@
-//! What a provider's crate exports.
+//! The definition that a provider's crate exports.
 
 use std::fmt::Display;
 use std::pin::Pin;

@@ -1,4 +1,4 @@
-//! What an operator's computer needs from a provider, in addition to what controllers need.
+//! Parts of a provider that only an operator's computer needs.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

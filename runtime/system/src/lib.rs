@@ -1,4 +1,4 @@
-//! What the controller, the agent, the operator and the providers need from the operating system:
+//! The operating system for the controller, the agent, the operator and the providers:
 //! files, clocks, processes and ssh. Their errors with a code are here too.
 //!
 //! Files are replaced atomically and read with a limit, because a machine can lose power at any
