@@ -564,7 +564,7 @@ impl Operator {
             kit_planner::MAX_PAUSE_REASON_CHARS.saturating_sub(by.chars().count() + " ()".len());
         let cut = |why: &str| why.chars().take(room).collect::<String>();
         let why = why.map_or_else(
-            || format!("no reason is_prepared ({by})"),
+            || format!("no reason given ({by})"),
             |why| format!("{} ({by})", cut(why)),
         );
         self.change_state(spec, None, &|cluster_state| {
