@@ -25,8 +25,37 @@ jobs:
         with:
           name: ${{ matrix.arch }}
           path: target/release-files
-  publish:
+  # For operators. It installs the Linux program of this release on machines, so it needs that program's hash.
+  build-macos:
     needs: build
+    permissions:
+      contents: read
+    runs-on: macos-15
+    env:
+      KIT_RELEASE_URL: https://github.com/${{ github.repository }}/releases/download/${{ github.ref_name }}/kitc-linux-amd64
+    steps:
+      - uses: actions/checkout@11d5960a326750d5838078e36cf38b85af677262 # v4.4.0
+        with:
+          persist-credentials: false
+      - uses: actions/download-artifact@d3f86a106a0bac45b974a628896c90dbdf5c8093 # v4.3.0
+        with:
+          name: amd64
+          path: linux
+      - name: Build and test
+        run: |
+          KIT_RELEASE_SHA256=$(shasum -a 256 linux/kitc-linux-amd64 | cut -d' ' -f1)
+          export KIT_RELEASE_SHA256
+          cargo build --release --locked --target aarch64-apple-darwin -p kitc --features aws
+          mkdir files
+          cp target/aarch64-apple-darwin/release/kitc files/kitc-macos-arm64
+          files/kitc-macos-arm64 simulate examples/swarm-sim.kit --kill leader@60s
+          cd files && shasum -a 256 kitc-macos-arm64 >SHA256SUMS
+      - uses: actions/upload-artifact@ea165f8d65b6e75b540449e92b4886f43607fa02 # v4.6.2
+        with:
+          name: macos
+          path: files
+  publish:
+    needs: [build, build-macos]
     runs-on: ubuntu-24.04
     permissions:
       contents: write # creates the release
@@ -50,7 +79,7 @@ jobs:
       - uses: actions/attest-build-provenance@e8998f949152b193b063cb0ec769d69d929409be # v2.4.0
         with:
           subject-path: |
-            files/*/kitc-linux-*
+            files/*/kitc-*
             files/*/*.deb
       - name: Push the image
         id: image
@@ -74,4 +103,4 @@ jobs:
         run: |
           cat files/*/SHA256SUMS >SHA256SUMS
           gh release create "$GITHUB_REF_NAME" --repo "$GITHUB_REPOSITORY" --generate-notes \
-            files/*/kitc-linux-* files/*/*.deb SHA256SUMS
+            files/*/kitc-* files/*/*.deb SHA256SUMS

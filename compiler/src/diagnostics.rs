@@ -82,8 +82,11 @@ pub(crate) fn undefined<'n>(
             |other: &&stdlib::Module| known.clone().into_iter().any(|known| known == other.name);
         let mut providers = stdlib::MODULES
             .iter()
-            .filter(|module| module.has_provider());
-        return match providers.find(is_used).filter(|_| module.has_provider()) {
+            .filter(|module| crate::stdlib::has_provider(module));
+        return match providers
+            .find(is_used)
+            .filter(|_| crate::stdlib::has_provider(module))
+        {
             Some(used) => {
                 error.with_help(format!("use `{}`, as in the rest of the file", used.name))
             }

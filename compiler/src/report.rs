@@ -180,15 +180,16 @@ impl Report {
         self.sink.has_errors()
     }
 
-    /// The number of diagnostics, with repetitions and those that were dropped.
-    pub(crate) fn count(&self) -> usize {
-        self.sink.as_slice().len()
+    /// The number of errors with their repetitions, and of dropped diagnostics.
+    pub(crate) fn error_count(&self) -> usize {
+        let diagnostics = self.sink.as_slice().iter().enumerate();
+        let errors =
+            diagnostics.filter(|(_, diagnostic)| diagnostic.severity == kit_lang::Severity::Error);
+        let repetitions = |index| self.repetitions.get(&index).map_or(0, |(_, count)| *count);
+        errors
+            .map(|(index, _)| 1 + repetitions(index))
+            .sum::<usize>()
             + self.sink.dropped()
-            + self
-                .repetitions
-                .values()
-                .map(|(_, count)| count)
-                .sum::<usize>()
     }
 
     pub(crate) fn dropped(&self) -> usize {

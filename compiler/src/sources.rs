@@ -145,7 +145,7 @@ impl Sources {
         }
         let id = self.add(module.path, module.text);
         self.standard.insert(module.path, id);
-        self.set_parsed(id, module.parsed());
+        self.set_parsed(id, crate::stdlib::parsed(module));
         id
     }
 }

@@ -154,6 +154,10 @@ impl Input {
             let Some(name) = committed_names.get(&found.span.source) else {
                 continue;
             };
+            // The value may be intended, and the help says how to allow it.
+            if found.severity == kit_lang::Severity::Warning && found.span.start > 0 {
+                continue;
+            }
             found.help = Some(match found.help.take().filter(|_| found.span.start == 0) {
                 // The error is in the name: the file has no such parameter.
                 Some(help) => format!("add --unset {name} to drop the committed value; {help}"),

@@ -7,11 +7,11 @@ use std::sync::Arc;
 use kit_lang::Code;
 use kit_model::{Address, Inventory, Machine, MachineId, MachineState, Spec};
 use kit_operator::{Operator, Route};
+use kit_provider::Shell;
 use kit_system::OperatorError;
 use kit_system::ssh::SshLogin;
 
 use crate::cluster::ClusterArgs;
-use crate::cluster::remote::engine_of_this_machine;
 use crate::failure::Failure;
 
 /// Machines of a cluster, with its last known revision.
@@ -33,11 +33,8 @@ pub(crate) struct Host {
 /// Way to run commands on a machine.
 pub(crate) enum Access {
     Ssh(SshLogin),
-    /// `engine` is the URL of the Docker Engine that runs the container.
-    Container {
-        id: String,
-        engine: String,
-    },
+    /// The provider's own commands.
+    Shell(Shell),
 }
 
 impl Hosts {
@@ -57,31 +54,16 @@ impl Hosts {
         let spec = spec.ok_or_else(|| view.via.err().unwrap_or_else(|| operator.not_formed()));
         let silent = |why| Failure::new(Code(kit_system::codes::PROVIDER_SILENT), why);
         let inventory = view.inventory.map_err(silent)?;
-        let engine = match &spec {
-            Ok(spec) if spec.provider.kind == "docker.Provider" => Some(
-                match spec
-                    .provider
-                    .properties
-                    .get("host")
-                    .and_then(|host| host.as_str())
-                {
-                    Some(host) => host.to_owned(),
-                    None => format!("unix://{}", engine_of_this_machine()?.socket().display()),
-                },
-            ),
-            Err(_)
-                if inventory
-                    .machines
-                    .iter()
-                    .any(|it| operator.connection.login(&it.ownership.address).is_some()) =>
-            {
-                None
-            }
-            Err(why) if operator.connection.route() != Route::ProviderOnly => {
-                return Err(why.clone().into());
-            }
-            _ => None,
-        };
+        let shells = operator.connection.shells().await;
+        let mut shells = shells.map_err(|error| silent(error.to_string()))?;
+        let has_login = |it: &Machine| operator.connection.login(&it.ownership.address).is_some();
+        if let Err(why) = &spec
+            && shells.is_empty()
+            && !inventory.machines.iter().any(has_login)
+            && operator.connection.route() != Route::ProviderOnly
+        {
+            return Err(why.clone().into());
+        }
         let mut running = Vec::new();
         // During an update, a slot has two machines. Commands reach the new one.
         let mut machines: Vec<&Machine> = inventory.machines.iter().collect();
@@ -93,11 +75,8 @@ impl Hosts {
                 continue;
             };
             let address = machine.ownership.address.clone();
-            let access = match engine.clone() {
-                Some(engine) => Access::Container {
-                    id: machine.id.to_string(),
-                    engine,
-                },
+            let access = match shells.remove(&machine.id) {
+                Some(shell) => Access::Shell(shell),
                 None if let Some(login) =
                     found_login(operator, &inventory, machine, only.is_none()).await? =>
                 {

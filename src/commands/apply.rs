@@ -336,6 +336,7 @@ impl Apply {
             .prepare_controller(&machine, &graph, events(self.format))
             .await?;
         let join_service = tokio::spawn(join_service.run());
+        let credentials = tokio::spawn(connection.follow_credentials(&graph));
         let operator = Operator::new(connection);
         let pruning = tokio::spawn(
             operator
@@ -346,6 +347,7 @@ impl Apply {
             .run_one_controller(&operator, member, &spec, listener)
             .await;
         join_service.abort();
+        credentials.abort();
         pruning.abort();
         ended
     }
@@ -483,6 +485,9 @@ impl Apply {
         // After the confirmation, so that a rejected plan leaves no files.
         let mut operator = last_operator.insert(self.operator(graph).await?).clone();
         if planned.base.is_none() {
+            operator
+                .check_credentials(&revision.spec, &self.cluster_args.secrets())
+                .await?;
             operator.set_first_secrets(&revision.spec, self.cluster_args.secrets())?;
         }
         let progress = Arc::new(ProgressLine::new());

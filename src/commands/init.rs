@@ -2,11 +2,13 @@
 
 use std::io::{BufRead, IsTerminal as _, Write};
 use std::path::{Path, PathBuf};
+use std::sync::LazyLock;
 
+use clap::builder::PossibleValue;
 use clap::{Args, ValueEnum};
 use kit_compiler::Sources;
 use kit_lang::SourceId;
-use kit_lang::ast::Decl;
+use kit_lang::ast::{AstNode as _, Decl};
 
 use crate::exit::Exit;
 use crate::failure::Failure;
@@ -24,16 +26,14 @@ use crate::{codes, files};
   kitc init --template sim                      three managers and a worker on the simulated cloud
   kitc init shop.kit --template aws --name shop
 
-Templates: one-node (one machine for development), sim, docker and aws (three managers and
-workers), ssh (three hosts that you have), zones (workers in several zones), zookeeper, etcd.
 Existing files are not overwritten.")]
 pub(crate) struct Init {
     /// File to create; - writes to standard output
     #[arg(value_name = "FILE", default_value = "cluster.kit")]
     file: PathBuf,
 
-    /// Template: one-node, sim, docker, aws, ssh, zones, zookeeper or etcd
-    #[arg(long, value_name = "TEMPLATE", value_enum, hide_possible_values = true)]
+    /// Template for the file
+    #[arg(long, value_name = "TEMPLATE", value_enum)]
     template: Option<Template>,
 
     /// Name of the cluster
@@ -41,40 +41,38 @@ pub(crate) struct Init {
     name: Option<String>,
 }
 
-/// Templates for new files.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-enum Template {
-    /// One machine for development
-    OneNode,
-    /// Three managers and a worker on the simulated cloud
-    Sim,
-    /// Three managers and a worker in Docker containers
-    Docker,
-    /// Three managers and a worker on Amazon EC2
-    Aws,
-    /// Three managers on hosts that you reach over SSH
-    Ssh,
-    /// Workers in several zones
-    Zones,
-    /// A ZooKeeper ensemble
-    Zookeeper,
-    /// An etcd ensemble
-    Etcd,
+/// A file for a new cluster. Each is one of the tested examples.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Template {
+    name: &'static str,
+    text: &'static str,
 }
 
-impl Template {
-    /// Returns the text of the template, which is one of the tested examples.
-    fn text(self) -> &'static str {
-        match self {
-            Template::OneNode => include_str!("../../examples/one-node.kit"),
-            Template::Sim => include_str!("../../examples/swarm-sim.kit"),
-            Template::Docker => include_str!("../../examples/swarm-docker.kit"),
-            Template::Aws => include_str!("../../examples/swarm-aws.kit"),
-            Template::Ssh => include_str!("../../examples/swarm-ssh.kit"),
-            Template::Zones => include_str!("../../examples/swarm-zones.kit"),
-            Template::Zookeeper => include_str!("../../examples/zookeeper.kit"),
-            Template::Etcd => include_str!("../../examples/etcd.kit"),
-        }
+/// The templates that show a kind of cluster. Each provider adds its own.
+const EXAMPLES: [(&str, &str); 4] = [
+    ("one-node", include_str!("../../examples/one-node.kit")),
+    ("zones", include_str!("../../examples/swarm-zones.kit")),
+    ("zookeeper", include_str!("../../examples/zookeeper.kit")),
+    ("etcd", include_str!("../../examples/etcd.kit")),
+];
+
+impl ValueEnum for Template {
+    fn value_variants<'a>() -> &'a [Self] {
+        static ALL: LazyLock<Vec<Template>> = LazyLock::new(|| {
+            let all = kit_stdlib::TEMPLATES.iter().chain(&EXAMPLES);
+            all.map(|&(name, text)| Template { name, text }).collect()
+        });
+        &ALL
+    }
+
+    /// The help is the first sentence of the file.
+    fn to_possible_value(&self) -> Option<PossibleValue> {
+        let summary = self
+            .text
+            .trim_start_matches("## ")
+            .split([':', '.', '\n'])
+            .next();
+        Some(PossibleValue::new(self.name).help(summary))
     }
 }
 
@@ -102,7 +100,7 @@ impl Init {
                     codes::NO_TEMPLATE,
                     "a template is needed, and standard input is not a terminal",
                 )
-                .with_help(PASS_IT));
+                .with_help(template_help()));
             }
         };
         if findings.has_errors() {
@@ -116,10 +114,7 @@ impl Init {
         }
         files::write_new(&self.file, text.as_bytes())?;
         let file_name = files::display_path(&self.file);
-        let options: String = required_parameters(&findings.sources, root)
-            .iter()
-            .map(|name| format!(" --set {name}=…"))
-            .collect();
+        let options = required_options(&findings.sources, root).concat();
         let file = shlex::try_quote(&file_name)
             .map_or_else(|_| file_name.clone(), |quoted| quoted.into_owned());
         writeln!(
@@ -131,7 +126,7 @@ impl Init {
 
     /// Returns the template with this cluster name, and its diagnostics.
     fn new_file(&self, template: Template, name: Option<&str>) -> NewFile {
-        let text = named(template.text(), name);
+        let text = named(template.text, name);
         let mut findings = Findings::default();
         let root = findings
             .sources
@@ -182,9 +177,11 @@ struct NewFile {
     root: SourceId,
 }
 
-/// Suggested fix for a missing template.
-const PASS_IT: &str =
-    "add --template NAME: one-node, sim, docker, aws, ssh, zones, zookeeper or etcd";
+/// Returns the suggested fix for a missing template.
+fn template_help() -> String {
+    let names = Vec::from_iter(Template::value_variants().iter().map(|it| it.name));
+    format!("add --template NAME: {}", names.join(", "))
+}
 
 /// Maximum number of attempts to answer a prompt.
 const MAX_PROMPTS: u32 = 3;
@@ -240,7 +237,7 @@ fn prompt_for_template(
         none = format!("unknown template `{}`", printable(&answer));
         question = format!("{none}. Number from 1 to {}, or name: ", all.len());
     }
-    Err(Failure::new(codes::NO_TEMPLATE, none).with_help(PASS_IT))
+    Err(Failure::new(codes::NO_TEMPLATE, none).with_help(template_help()))
 }
 
 /// Returns the template that an answer selects by number or name.
@@ -253,12 +250,22 @@ fn template_of(answer: &str) -> Option<Template> {
     numbered.or_else(|| Template::from_str(answer, true).ok())
 }
 
-/// Returns the parameters without a default.
-fn required_parameters(sources: &Sources, root: SourceId) -> Vec<String> {
+/// Returns an option for each parameter without a default, with a space before it.
+fn required_options(sources: &Sources, root: SourceId) -> Vec<String> {
     let parsed = kit_lang::parse(sources.get(root).map_or("", |source| source.text.as_str()));
     let params = parsed.file().declarations().filter_map(|one| match one {
         Decl::Param(param) if param.default().is_none() => {
-            param.name().map(|name| name.text().to_owned())
+            let name = param.name()?.text().to_owned();
+            let is_secret = param
+                .ty()?
+                .syntax()
+                .to_string()
+                .trim_start()
+                .starts_with("secret");
+            Some(match is_secret {
+                true => format!(" --secret {name}=@…"),
+                false => format!(" --set {name}=…"),
+            })
         }
         _ => None,
     });
@@ -278,7 +285,7 @@ fn ask(input: &mut impl BufRead, err: &mut impl Write, question: &str) -> Result
     if read == 0 {
         return Err(
             Failure::new(codes::NO_TEMPLATE, "cannot read the answer: end of input")
-                .with_help(PASS_IT),
+                .with_help(template_help()),
         );
     }
     Ok(answer.trim().to_owned())
@@ -291,7 +298,7 @@ mod tests {
     #[test]
     fn each_template_checks_is_laid_out_and_takes_a_name() {
         for template in Template::value_variants() {
-            let text = named(template.text(), Some("shop-7"));
+            let text = named(template.text, Some("shop-7"));
             assert!(
                 text.contains("param name: string = \"shop-7\"\n"),
                 "{template:?}"
@@ -327,8 +334,8 @@ mod tests {
                     .count(),
             )
         };
-        assert_eq!(answers("2\n"), (Some(Template::Sim), 1));
-        assert_eq!(answers("9\n0\nAWS\n"), (Some(Template::Aws), 3));
+        assert_eq!(answers("2\n"), (Some(Template::value_variants()[1]), 1));
+        assert_eq!(answers("99\n0\nAWS\n"), (template_of("aws"), 3));
         assert_eq!(answers("a\nb\nc\n2\n"), (None, 3));
         assert_eq!(answers("a\n"), (None, 2));
     }
@@ -337,10 +344,18 @@ mod tests {
     fn required_parameters_are_listed() {
         let of = |template: Template| {
             let mut sources = Sources::new();
-            let root = sources.add("cluster.kit", template.text());
-            required_parameters(&sources, root)
+            let root = sources.add("cluster.kit", template.text);
+            required_options(&sources, root).concat()
         };
-        assert_eq!(of(Template::Aws), ["ssh_key", "admins"]);
-        assert_eq!(of(Template::Sim), Vec::<String>::new());
+        assert_eq!(
+            of(template_of("aws").unwrap()),
+            " --set ssh_key=… --set admins=…"
+        );
+        assert_eq!(of(template_of("sim").unwrap()), "");
+        let secret = Template {
+            text: "param token: secret<string>",
+            ..template_of("sim").unwrap()
+        };
+        assert_eq!(of(secret), " --secret token=@…");
     }
 }

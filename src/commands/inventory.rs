@@ -146,17 +146,11 @@ fn connection_variables(access: &Access) -> Vec<(&'static str, Value)> {
                 json!(login.jump().map(|jump| format!("-o ProxyJump={jump}"))),
             ),
         ],
-        Access::Container { id, engine } => {
-            // Ansible splits the arguments as a shell does.
-            let engine = shlex::try_quote(engine).unwrap_or_default();
-            vec![
-                ("ansible_host", literal(id)),
-                ("ansible_connection", json!("community.docker.docker")),
-                (
-                    "ansible_docker_extra_args",
-                    literal(&format!("--host={engine}")),
-                ),
-            ]
+        Access::Shell(shell) => {
+            let variables = shell.ansible.iter();
+            variables
+                .map(|(name, value)| (*name, literal(value)))
+                .collect()
         }
     }
 }
@@ -166,21 +160,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn socket_of_the_engine_is_one_argument_and_no_template() {
-        let arguments = |engine: &str| {
-            let access = Access::Container {
-                id: "c1".to_owned(),
-                engine: engine.to_owned(),
-            };
-            Value::from_iter(connection_variables(&access))["ansible_docker_extra_args"].clone()
-        };
+    fn variables_of_a_provider_are_no_templates() {
+        let access = Access::Shell(kit_provider::Shell {
+            exec: Vec::new(),
+            terminal: Vec::new(),
+            logs: None,
+            ansible: vec![("plain", "a".to_owned()), ("odd", "{{ b }}".to_owned())],
+        });
         assert_eq!(
-            arguments("unix:///run/docker.sock"),
-            "--host=unix:///run/docker.sock"
-        );
-        assert_eq!(
-            arguments("unix:///a {{ b }}"),
-            json!({ "__ansible_unsafe": "--host='unix:///a {{ b }}'" })
+            Value::from_iter(connection_variables(&access)),
+            json!({ "plain": "a", "odd": { "__ansible_unsafe": "{{ b }}" } })
         );
     }
 }

@@ -549,10 +549,16 @@ struct Source {
 
 impl Source {
     fn clusters(&self) -> Result<Vec<SimulatedCluster>, Failure> {
-        let clusters = match &self.graph {
-            Some(graph) => SimulatedCluster::new(graph.clone()).map(|cluster| vec![cluster]),
-            None => SimulatedCluster::shapes(),
-        };
+        let clusters =
+            match &self.graph {
+                Some(graph) => SimulatedCluster::new(graph.clone()).map(|cluster| {
+                    match crate::providers::PROVIDERS.definition(&graph.cluster.provider.kind) {
+                        Ok(provider) if !provider.has_tokens => vec![cluster.without_tokens()],
+                        _ => vec![cluster],
+                    }
+                }),
+                None => SimulatedCluster::shapes(),
+            };
         let clusters =
             clusters.map_err(|error| Failure::new(codes::NOT_SIMULATED, error.to_string()))?;
         Ok(clusters

@@ -1,5 +1,5 @@
-//! `kitc ssh` and `kitc logs`: run `ssh` for a machine of the cluster, or `docker` if the machine
-//! is a container.
+//! `kitc ssh` and `kitc logs`: run `ssh` for a machine of the cluster, or the provider's own
+//! command, such as `docker exec`.
 
 use std::io::IsTerminal as _;
 use std::os::unix::process::CommandExt as _;
@@ -125,16 +125,17 @@ impl Ssh {
         let line = (!self.command.is_empty()).then(|| self.command.join(" "));
         Err(match self.target.access().await? {
             Access::Ssh(login) => exec(login.command().args(line)),
-            Access::Container { id, engine } => {
-                let input = if line.is_none() && std::io::stdin().is_terminal() {
-                    "-it"
+            Access::Shell(shell) => {
+                let is_interactive = line.is_none() && std::io::stdin().is_terminal();
+                let words = if is_interactive {
+                    shell.terminal
                 } else {
-                    "-i"
+                    shell.exec
                 };
                 let line = line
                     .as_deref()
                     .unwrap_or("exec \"$(command -v bash || echo sh)\"");
-                exec(docker(&engine).args(["exec", input, &id, "sh", "-c", line]))
+                exec(command(&words).args(["sh", "-c", line]))
             }
         })
     }
@@ -144,29 +145,26 @@ impl Logs {
     /// Replaces this process by the program that shows the logs.
     pub(crate) async fn run(self) -> Result<Exit, Failure> {
         let (lines, follow) = (self.lines.to_string(), self.follow.then_some("-f"));
+        let units = "-u kit -u 'kit-*' -u docker -u 'cloud-*'";
+        let journal = format!(
+            "journalctl --no-pager {units} -n {lines} {}",
+            follow.unwrap_or_default()
+        );
         Err(match self.target.access().await? {
-            Access::Ssh(login) => {
-                let units = "-u kit -u 'kit-*' -u docker -u 'cloud-*'";
-                let line = format!(
-                    "journalctl --no-pager {units} -n {lines} {}",
-                    follow.unwrap_or_default()
-                );
-                exec(&mut login.as_root(&line))
-            }
-            Access::Container { id, engine } => exec(
-                docker(&engine)
-                    .args(["logs", "-n", &lines])
-                    .args(follow)
-                    .arg(id),
-            ),
+            Access::Ssh(login) => exec(&mut login.as_root(&journal)),
+            Access::Shell(shell) => match shell.logs {
+                Some(logs) => exec(command(&logs).args(["-n", &lines]).args(follow)),
+                None => exec(command(&shell.exec).args(["sh", "-c", &journal])),
+            },
         })
     }
 }
 
-fn docker(engine: &str) -> Command {
-    let mut docker = Command::new("docker");
-    docker.args(["--host", engine]);
-    docker
+/// Returns the command of a program with its first arguments.
+fn command(words: &[String]) -> Command {
+    let mut command = Command::new(words.first().map_or("", String::as_str));
+    command.args(words.iter().skip(1));
+    command
 }
 
 /// Returns only if the program cannot be started.

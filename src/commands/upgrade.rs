@@ -1,13 +1,12 @@
 //! `kitc upgrade`: installs this version of kitc on all managers.
 
 use std::io::Write as _;
-use std::path::Path;
 
 use clap::Args;
 use kit_lang::Code;
 use kit_model::{Address, Role};
 use kit_operator::Report;
-use kit_system::own_program::{OWN_PROGRAM, own_sha256};
+use kit_system::machine_program;
 use semver::Version;
 
 use crate::cluster::AnyCluster;
@@ -65,7 +64,7 @@ impl Upgrade {
                 )?;
             }
         }
-        let sha256 = own_sha256()?;
+        let (program, sha256) = (machine_program::path()?, machine_program::sha256()?);
         let version = format!("{} ({})", env!("CARGO_PKG_VERSION"), &sha256[..12]);
         let names: Vec<&str> = managers.iter().map(|member| member.as_str()).collect();
         writeln!(
@@ -75,9 +74,7 @@ impl Upgrade {
         )?;
         confirm::confirm(console, "Continue?", self.yes)?;
         for member in managers {
-            let install = operator
-                .connection
-                .install_kitc(member, Path::new(OWN_PROGRAM), sha256);
+            let install = operator.connection.install_kitc(member, &program, sha256);
             let installed = interrupt::or_fail(install).await?;
             installed.map_err(|why| {
                 Failure::new(

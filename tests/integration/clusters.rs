@@ -1166,6 +1166,7 @@ fn status_reports_elections_and_a_missing_controller() {
         "without a controller there are no repairs"
     );
     cluster.ok(&["pause", FILE]);
+    assert!(String::from_utf8_lossy(&cluster.run(&["status"]).stdout).contains("no reason given"));
     let resumed = cluster.run(&["resume"]);
     assert!(
         resumed.status.success()

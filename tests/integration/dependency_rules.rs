@@ -9,22 +9,29 @@ use serde_json::Value;
 
 use crate::root;
 
+/// Name of each crate in `runtime/providers` that has no rules of its own.
+const CLOUD: &str = "a cloud";
+
 /// The crates of the workspace, and those that each may use. A crate may use only earlier ones.
 const MAY_USE: &[(&str, &[&str])] = &[
     ("kit-lang", &[]),
     ("kit-graph", &[]),
-    ("kit-compiler", &["kit-lang", "kit-graph"]),
+    ("kit-stdlib", &[]),
+    ("kit-compiler", &["kit-lang", "kit-graph", "kit-stdlib"]),
     ("tree-sitter-kit", &["kit-lang", "kit-compiler"]),
     ("kit-loader", &["kit-lang", "kit-compiler"]),
     ("kit-lsp", &["kit-lang", "kit-compiler", "kit-loader"]),
-    ("kit-model", &["kit-graph"]),
+    ("kit-model", &["kit-graph", "kit-stdlib"]),
     ("kit-planner", &["kit-graph", "kit-model"]),
     ("kit-sim", &["kit-graph", "kit-model"]),
     ("kit-conformance", &["kit-graph", "kit-model", "kit-sim"]),
     ("kit-swarm", &["kit-graph", "kit-model", "kit-conformance"]),
     ("kit-system", &["kit-graph", "kit-model"]),
     ("kit-join", &["kit-graph", "kit-model", "kit-system"]),
-    ("kit-provider", &["kit-graph", "kit-model", "kit-system"]),
+    (
+        "kit-provider",
+        &["kit-graph", "kit-model", "kit-conformance", "kit-system"],
+    ),
     (
         "kit-controller",
         &[
@@ -63,17 +70,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
         ],
     ),
     (
-        "kit-aws",
-        &[
-            "kit-graph",
-            "kit-model",
-            "kit-conformance",
-            "kit-system",
-            "kit-provider",
-        ],
-    ),
-    (
-        "kit-docker",
+        CLOUD,
         &[
             "kit-graph",
             "kit-model",
@@ -107,7 +104,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
             "kit-compiler",
             "kit-loader",
             "kit-lsp",
-            "kit-aws",
+            "kit-stdlib",
             "kit-model",
             "kit-planner",
             "kit-sim",
@@ -118,7 +115,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
             "kit-controller",
             "kit-agent",
             "kit-operator",
-            "kit-docker",
+            CLOUD,
             "kit-ssh",
         ],
     ),
@@ -128,6 +125,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
 const PURE: &[&str] = &[
     "kit-lang",
     "kit-graph",
+    "kit-stdlib",
     "kit-compiler",
     "kit-model",
     "kit-planner",
@@ -137,8 +135,8 @@ const PURE: &[&str] = &[
 /// The same for modules. Their tests may read files.
 const PURE_MODULES: &[&str] = &[
     "src/commands/import/infrakit",
-    "runtime/providers/aws/src/userdata",
-    "runtime/providers/aws/src/userdata.rs",
+    "runtime/provider/src/user_data",
+    "runtime/provider/src/user_data.rs",
 ];
 
 /// Paths that no pure module may use.
@@ -181,8 +179,8 @@ const BELONGS_TO: &[(&str, &[&str])] = &[
     ("clap_complete", &["kitc"]),
     ("indicatif", &["kitc"]),
     ("tokio-rustls", &["kit-join"]),
-    ("bollard", &["kit-docker", "kit-swarm"]),
-    ("reqwest", &["kit-loader", "kit-controller"]),
+    ("bollard", &[CLOUD, "kit-swarm"]),
+    ("reqwest", &["kit-loader", "kit-controller", CLOUD]),
     ("axum", &["kitc"]),
     ("hyper", &["kitc", "kit-join", "kit-swarm"]),
     ("hyper-util", &["kitc", "kit-join", "kit-swarm"]),
@@ -311,6 +309,19 @@ fn read_packages() -> BTreeMap<String, Package> {
     found
 }
 
+/// Returns the name of a crate in the rules.
+fn role(name: &str) -> &str {
+    let is_provider = packages()[name]
+        .directory
+        .starts_with(root().join("runtime/providers"));
+    let has_rules = MAY_USE.iter().any(|(other, _)| *other == name);
+    if is_provider && !has_rules {
+        CLOUD
+    } else {
+        name
+    }
+}
+
 #[test]
 fn crates_use_only_earlier_crates() {
     let packages = packages();
@@ -326,17 +337,14 @@ fn crates_use_only_earlier_crates() {
     }
     for (name, package) in packages {
         let may_use = known
-            .get(name.as_str())
+            .get(role(name))
             .unwrap_or_else(|| panic!("add {name} to MAY_USE"));
         for used in package
             .direct
             .iter()
             .filter(|used| packages.contains_key(*used))
         {
-            assert!(
-                may_use.contains(&used.as_str()),
-                "{name} may not use {used}"
-            );
+            assert!(may_use.contains(&role(used)), "{name} may not use {used}");
         }
     }
 }
@@ -382,7 +390,7 @@ fn pure_crates_have_pure_dependencies() {
 fn dependencies_have_owners() {
     for (name, package) in packages() {
         for (dependency, owners) in BELONGS_TO {
-            let allowed = owners.contains(&name.as_str()) || !package.direct.contains(*dependency);
+            let allowed = owners.contains(&role(name)) || !package.direct.contains(*dependency);
             assert!(allowed, "{name} uses {dependency}; only {owners:?} may");
         }
         for dependency in package

@@ -68,8 +68,13 @@ fn succeeds(arguments: &[&str]) -> Vec<u8> {
 }
 
 #[test]
-fn examples_are_valid_and_formatted() {
-    for path in examples() {
+fn examples_and_templates_are_valid_and_formatted() {
+    let template =
+        |(name, _): &(&str, &str)| root().join(format!("runtime/providers/{name}/template.kit"));
+    for path in examples()
+        .into_iter()
+        .chain(kit_stdlib::TEMPLATES.iter().map(template))
+    {
         let path = path.to_str().expect("UTF-8");
         succeeds(&["check", "--deny", "warnings", path]);
         succeeds(&["fmt", "--check", path]);

@@ -3,8 +3,6 @@
 
 use kit_model::{NEWER_FIELDS, STATE_FORMAT};
 
-use crate::root;
-
 /// Fields that all versions with format 5 know. This list never changes.
 const FIELDS_OF_FORMAT_5: &str = include_str!("fields-of-format-5.txt");
 
@@ -33,13 +31,18 @@ fn fields_of(module: &str) -> Vec<String> {
 #[test]
 fn new_fields_of_the_standard_library_have_a_format() {
     let mut old_fields = 0;
-    for path in std::fs::read_dir(root().join("stdlib/std"))
-        .expect("the modules")
-        .flatten()
-        .map(|entry| entry.path())
+    for kit_stdlib::Module {
+        name: module, text, ..
+    } in kit_stdlib::MODULES.iter().copied()
     {
-        let module = path.file_stem().expect("a name").to_string_lossy();
-        for field in fields_of(&std::fs::read_to_string(&path).expect("a module")) {
+        // An older `kitc` cannot run in a cluster whose provider it does not know.
+        let is_provider = kit_stdlib::TEMPLATES
+            .iter()
+            .any(|(name, _)| *name == module);
+        if is_provider && !FIELDS_OF_FORMAT_5.contains(&format!("{module}.Machine.")) {
+            continue;
+        }
+        for field in fields_of(text) {
             let is_old = FIELDS_OF_FORMAT_5
                 .lines()
                 .any(|old| old == format!("{module}.{field}"));

@@ -55,9 +55,9 @@ impl Checker<'_> {
                 return Ty::Bool;
             }
             BinaryOp::Range => {
-                let before = self.report.count();
+                let before = self.report.error_count();
                 self.check(module, left, &Ty::Int, ValueContext::Computed);
-                if self.report.count() == before {
+                if self.report.error_count() == before {
                     self.check(module, right, &Ty::Int, ValueContext::Computed);
                 }
                 return Ty::List(Rc::new(Ty::Int));

@@ -114,9 +114,9 @@ impl<'a> Evaluator<'a> {
         self.resources(0, provider, Kind::ProviderResource);
         // If the leading group has errors, the rules of other groups do not depend on it.
         if let LeaderGroup::Group(leader, _) = self.leads {
-            let before = self.report.count();
+            let before = self.report.error_count();
             self.group(leader, provider);
-            if self.report.count() > before {
+            if self.report.error_count() > before {
                 self.leads = LeaderGroup::Unknown;
             }
         }

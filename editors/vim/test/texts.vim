@@ -73,6 +73,7 @@ endif
 bwipeout!
 
 let s:files = glob(s:root . '/examples/*.kit', 0, 1) + glob(s:root . '/examples/parts/*.kit', 0, 1)
+      \ + glob(s:root . '/runtime/providers/*/schema.kit', 0, 1)
       \ + glob(s:root . '/stdlib/std/*.kit', 0, 1) + [s:root . '/lang/tests/syntax.kit']
 let s:seen = 0
 for s:file in s:files

@@ -1,10 +1,13 @@
 //! Tests of a [`Provider`].
 
+use std::future::poll_fn;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::task::Poll;
 
 use async_trait::async_trait;
+use futures_util::future::select;
 use kit_graph::{Instance, Properties};
 use kit_model::{
     Action, Address, Authority, BootDocument, Call, CallError, CallId, ClusterUid, ContentHash,
@@ -36,6 +39,20 @@ pub trait CloudWorld: Send + Sync {
     async fn pass(&self, ms: u64);
     /// Maximum time until a listing shows a change.
     fn timeout_ms(&self) -> u64;
+    /// Creates a declared resource, such as the network of [`Self::machine`].
+    async fn create_resource(&self, address: Address, instance: Arc<Instance>)
+    where
+        Self: Sized,
+    {
+        let action = Action::CreateResource {
+            token: Token::of_generation(&self.uid(), &address, Generation(0)),
+            address,
+            instance,
+            content: "content".into(),
+            changes: false,
+        };
+        done(self, action).await;
+    }
 }
 
 /// Number of observations during the maximum time.
@@ -192,7 +209,7 @@ async fn runs(world: &impl CloudWorld, id: &str, request: &MachineRequest) -> Ma
     .id
 }
 
-async fn terminated(world: &impl CloudWorld, id: &str, machine: &MachineId) {
+async fn terminated(world: &impl CloudWorld, machine: &MachineId) {
     done(
         world,
         Action::TerminateMachine {
@@ -201,9 +218,59 @@ async fn terminated(world: &impl CloudWorld, id: &str, machine: &MachineId) {
     )
     .await;
     until(world, "terminated machine", |seen| {
-        live(seen, id, MachineState::Terminated)
+        has_ended(seen, machine).then_some(())
     })
     .await;
+}
+
+/// True if a machine is terminated. A cloud without tokens may forget it at once.
+fn has_ended(inventory: &Inventory, id: &MachineId) -> bool {
+    let machine = inventory.machines.iter().find(|machine| machine.id == *id);
+    machine.map_or(inventory.creates_in_steps, |machine| {
+        machine.state.is_terminal()
+    })
+}
+
+/// Repeats a call until it succeeds. An earlier attempt may still be at work in the cloud.
+async fn repeat(world: &impl CloudWorld, action: Action) {
+    for _ in 0..ATTEMPTS {
+        match send(world, action.clone()).await {
+            Outcome::Done => return,
+            Outcome::Refused(error) => assert_ne!(error.class, ErrorClass::Fatal, "{error}"),
+            Outcome::Unknown(_) | Outcome::NotSent(_) => {}
+        }
+        world
+            .pass(world.timeout_ms().div_ceil(ATTEMPTS).max(250))
+            .await;
+    }
+    done(world, action).await;
+}
+
+/// Abandons a call just after its changing request number `step`, and then repeats it. Returns
+/// false if the call had ended before.
+async fn lose_reply(world: &impl CloudWorld, action: Action, step: u64) -> bool {
+    let requests = AtomicU64::new(0);
+    let lease = || {
+        requests.fetch_add(1, Ordering::Relaxed);
+        Ok(())
+    };
+    let is_sent = async {
+        // The call wakes this task.
+        poll_fn(|_| match requests.load(Ordering::Relaxed) >= step {
+            true => Poll::Ready(()),
+            false => Poll::Pending,
+        })
+        .await;
+        world.pass(5).await;
+    };
+    let (uid, call) = (world.uid(), call(&"contract.a".into(), action.clone()));
+    select(
+        world.provider().send(&uid, &call, &lease),
+        Box::pin(is_sent),
+    )
+    .await;
+    repeat(world, action).await;
+    requests.into_inner() >= step
 }
 
 async fn volume(world: &impl CloudWorld, id: &str) -> Volume {
@@ -345,17 +412,95 @@ pub async fn token_with_another_request_is_refused(world: &impl CloudWorld) {
     );
 }
 
-/// The token of a terminated machine creates no second one.
-pub async fn token_returns_a_terminated_machine(world: &impl CloudWorld) {
+/// The token of a terminated machine starts no second one. In a cloud without tokens, only the first
+/// request of a creation can be late, because the next one needs the lease again.
+pub async fn late_creation_does_not_revive_a_machine(world: &impl CloudWorld) {
     let machine = running(world, "a", 1).await;
-    terminated(world, "a", &machine).await;
-    done(world, create(&request(world, "a", 1, 1))).await;
+    terminated(world, &machine).await;
+    let late = create(&request(world, "a", 1, 1));
+    if list(world).await.creates_in_steps {
+        send_first_request(world, late).await;
+    } else {
+        done(world, late).await;
+    }
     world.pass(world.timeout_ms()).await;
     let machines = list(world).await.machines;
     assert!(
         machines.iter().all(|machine| machine.state.is_terminal()),
         "{machines:#?}"
     );
+
+    // What it has left does not block the next generation.
+    runs(world, "a", &request(world, "a", 2, 1)).await;
+    assert_eq!(list(world).await.unfinished, []);
+}
+
+/// Sends a call whose lease ends after one request.
+async fn send_first_request(world: &impl CloudWorld, action: Action) {
+    let requests = AtomicU64::new(0);
+    let lease = || match requests.fetch_add(1, Ordering::Relaxed) {
+        0 => Ok(()),
+        _ => Err("no lease".to_owned()),
+    };
+    let call = call(&"contract.a".into(), action);
+    world.provider().send(&world.uid(), &call, &lease).await;
+}
+
+/// The same call completes a creation whose lease has ended, and the planner can discard it.
+pub async fn unfinished_machine_is_completed_or_discarded(world: &impl CloudWorld) {
+    if !list(world).await.creates_in_steps {
+        return;
+    }
+    let (first, second) = (request(world, "a", 1, 1), request(world, "b", 1, 2));
+    send_first_request(world, create(&first)).await;
+    send_first_request(world, create(&second)).await;
+    let seen = list(world).await;
+    assert_eq!((seen.machines.len(), seen.unfinished.len()), (0, 2));
+
+    let completed = runs(world, "a", &first).await;
+    // The request for the completed one is late.
+    for unfinished in seen.unfinished {
+        let machine = unfinished.id;
+        done(world, Action::DiscardMachine { machine }).await;
+    }
+    let seen = list(world).await;
+    assert_eq!(seen.unfinished, []);
+    assert_eq!(
+        Vec::from_iter(seen.machines.iter().map(|it| &it.id)),
+        [&completed]
+    );
+}
+
+/// Each reply is lost in turn, and exactly one of everything exists afterwards.
+pub async fn call_without_a_reply_can_be_repeated(world: &impl CloudWorld) {
+    for step in 1.. {
+        let id = &format!("a{step}");
+        let request = request_of(world, id, 1, 1, true);
+        let mut is_lost = lose_reply(world, create_volume(world, id), step).await;
+        is_lost |= lose_reply(world, create(&request), step).await;
+        let is_running = |seen: &Inventory| live(seen, id, MachineState::Running);
+        let machine = until(world, "running machine", is_running).await.id;
+
+        let seen = list(world).await;
+        assert_eq!(seen.machines_of(&request.address).count(), 1, "{seen:#?}");
+        assert_eq!(seen.volumes.len() as u64, step, "{seen:#?}");
+        assert!(
+            seen.unfinished.is_empty() && seen.retired.is_empty(),
+            "{seen:#?}"
+        );
+
+        let terminate = Action::TerminateMachine {
+            machine: machine.clone(),
+        };
+        is_lost |= lose_reply(world, terminate, step).await;
+        until(world, "terminated machine", |seen| {
+            has_ended(seen, &machine).then_some(())
+        })
+        .await;
+        if !is_lost {
+            return;
+        }
+    }
 }
 
 /// No second machine gets the address before the first one is terminated.
@@ -366,10 +511,16 @@ pub async fn ip_address_is_in_use_until_termination(world: &impl CloudWorld) {
         refused(world, again.clone()).await.class,
         ErrorClass::Conflict
     );
-    done(world, Action::TerminateMachine { machine }).await;
+    done(
+        world,
+        Action::TerminateMachine {
+            machine: machine.clone(),
+        },
+    )
+    .await;
     for _ in 0..=ATTEMPTS {
         let outcome = send(world, again.clone()).await;
-        let ended = live(&list(world).await, "a", MachineState::Terminated).is_some();
+        let ended = has_ended(&list(world).await, &machine);
         match outcome {
             Outcome::Done => {
                 assert!(ended, "created before the IP address was free");
@@ -405,7 +556,7 @@ pub async fn starting_a_running_machine_succeeds(world: &impl CloudWorld) {
 /// A late request does no harm.
 pub async fn terminating_a_terminated_machine_succeeds(world: &impl CloudWorld) {
     let machine = running(world, "a", 1).await;
-    terminated(world, "a", &machine).await;
+    terminated(world, &machine).await;
     done(world, Action::TerminateMachine { machine }).await;
 }
 
@@ -464,7 +615,7 @@ pub async fn forced_detach_from_another_machine_is_refused(world: &impl CloudWor
 /// It is free after the termination, or after a forced detach.
 pub async fn volume_survives_its_machine(world: &impl CloudWorld) {
     let (volume, machine) = attached(world, "a", 1).await;
-    terminated(world, "a", &machine).await;
+    terminated(world, &machine).await;
     world.pass(world.timeout_ms()).await;
     let address = &volume.ownership.address;
     if list(world)
@@ -600,15 +751,10 @@ pub async fn machine_of_another_cluster_is_unmanaged(world: &impl CloudWorld) {
 /// A repeated request creates no second resource.
 pub async fn declared_resource_is_created_once(world: &impl CloudWorld) {
     let (address, instance) = world.resource();
-    let action = Action::CreateResource {
-        address: address.clone(),
-        instance,
-        content: "content".into(),
-        changes: false,
-        token: Token::of_generation(&world.uid(), &address, Generation(0)),
-    };
     for _ in 0..2 {
-        done(world, action.clone()).await;
+        world
+            .create_resource(address.clone(), Arc::clone(&instance))
+            .await;
     }
     until(world, "resource", |seen| {
         let resources: Vec<_> = seen

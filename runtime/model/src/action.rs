@@ -82,6 +82,11 @@ pub enum Action {
         /// The machine.
         machine: MachineId,
     },
+    /// Deletes an [`crate::UnfinishedMachine`]. It has no effect on a machine that has run.
+    DiscardMachine {
+        /// The machine.
+        machine: MachineId,
+    },
     /// Attaches a member's volume to its machine.
     AttachVolume {
         /// The volume.
@@ -300,7 +305,8 @@ pub struct Call {
 pub enum Outcome {
     /// Accepted. Its effect may become visible later.
     Done,
-    /// Not sent, because the lease guard refused it.
+    /// Not sent, because the lease guard refused it. Of a call with several requests, earlier ones
+    /// may have left something that its repetition finishes.
     NotSent(String),
     /// Refused by the provider. It has no effect.
     Refused(CallError),
@@ -354,6 +360,7 @@ impl Action {
             Self::StartMachine { .. } => "start machine",
             Self::RebootMachine { .. } => "reboot machine",
             Self::TerminateMachine { .. } => "terminate machine",
+            Self::DiscardMachine { .. } => "discard machine",
             Self::AttachVolume { .. } => "attach volume",
             Self::ForceDetach { .. } => "force-detach volume",
             Self::MarkFormed { .. } => "mark volume formed",

@@ -23,6 +23,10 @@ pub struct ClusterClaim {
 pub struct Inventory {
     /// Machines in order of ID. Terminated ones are included while the provider lists them.
     pub machines: Vec<Machine>,
+    /// Machines that were created and never started. They hold no IP address and no volume, and
+    /// only a repetition of their request starts them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unfinished: Vec<UnfinishedMachine>,
     /// Volumes in order of ID.
     pub volumes: Vec<Volume>,
     /// Volumes that no longer belong to a member, in order of ID. Kit keeps them until an operator
@@ -40,6 +44,10 @@ pub struct Inventory {
     pub unclear: Vec<String>,
     /// True if listings are strongly consistent: they show everything that was acknowledged before.
     pub strong: bool,
+    /// True if a creation takes several requests, each with its own lease check. A late one then
+    /// starts no machine other than an `unfinished` one, however late it is.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub creates_in_steps: bool,
     /// True if each machine reports its own state, as hosts do. A stolen one can then lie about it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub self_reported: bool,
@@ -151,6 +159,15 @@ pub struct Machine {
     pub state: MachineState,
     /// Private IP address, which it keeps until it is terminated.
     pub ip: Option<IpAddr>,
+}
+
+/// Machine whose creation was interrupted, refused halfway, or arrived late.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UnfinishedMachine {
+    /// Provider's ID.
+    pub id: MachineId,
+    /// Member or slot that it was created for.
+    pub address: Address,
 }
 
 /// State of a machine.

@@ -58,8 +58,8 @@ pub use identity::{
 };
 pub use inventory::{
     Attachment, ClusterClaim, Details, HostProblem, HostWork, Inventory, LiveResource,
-    LoadBalancer, Machine, MachineState, OwnershipTags, Snapshot, TargetState, UnmanagedResource,
-    Volume, VolumeState,
+    LoadBalancer, Machine, MachineState, OwnershipTags, Snapshot, TargetState, UnfinishedMachine,
+    UnmanagedResource, Volume, VolumeState,
 };
 pub use ipnet::IpNet;
 pub use last_good::LastGood;
@@ -69,7 +69,8 @@ pub use policy::Policy;
 pub use service_guard::{ServiceGuard, ServiceHarm, ServiceShortage};
 pub use spec::{
     Amount, DOCKER_POOL, GroupSpec, MemberSpec, ResourceSpec, Role, SERVICE_TIMEOUT_MS,
-    ServiceScripts, ServiceSpec, SnapshotPolicy, Spec, SpecError, VolumeSpec, overlap,
+    ServiceScripts, ServiceSpec, SnapshotPolicy, Spec, SpecError, VolumeSpec, can_change,
+    changes_in_place, credentials_of, overlap,
 };
 pub use store::{CommitResult, StateVersion, StoreError};
 pub use swarm::{
@@ -81,7 +82,7 @@ pub use ticket::{
 };
 pub use traits::{
     Admission, Host, HostState, LeaderDetector, Provider, ProviderError, StateStore, SwarmControl,
-    TRACE_TARGET, VOLUME,
+    TRACE_TARGET,
 };
 pub use wording::Wording;
 pub use workload::{

@@ -8,7 +8,8 @@ use std::sync::Arc;
 
 use ipnet::{IpNet, Ipv4Net};
 use kit_graph::{
-    Graph, Instance, Population, Properties, Script, Value, parse_duration_ms, parse_percent,
+    Graph, Instance, Population, Properties, Script, Value, parse_bytes, parse_duration_ms,
+    parse_percent,
 };
 use serde::{Deserialize, Serialize};
 
@@ -65,6 +66,13 @@ pub struct ResourceSpec {
 }
 
 impl ResourceSpec {
+    /// True if it can get the configuration of `other` while the cluster uses it.
+    #[must_use]
+    pub fn can_become(&self, other: &Self) -> bool {
+        let (from, to) = (&self.instance, &other.instance);
+        from.kind == to.kind && can_change(&from.kind, &from.properties, &to.properties)
+    }
+
     /// Returns true for a load balancer. Machines work without it.
     #[must_use]
     pub fn is_load_balancer(&self) -> bool {
@@ -355,6 +363,9 @@ impl Spec {
                     why,
                 });
             }
+            if spec.role != Role::Manager {
+                check_credentials(group, &graph.cluster.provider)?;
+            }
             groups.insert(group.name.clone(), spec);
         }
         let leader = graph
@@ -527,13 +538,19 @@ impl Spec {
             .unwrap_or_default()
     }
 
-    /// Returns the names of the secrets that any `setup` reads.
+    /// Returns the machine configuration of each group and each member.
+    pub fn machines(&self) -> impl Iterator<Item = &Instance> {
+        let of_groups = self.groups.values().map(|group| &*group.machine);
+        of_groups.chain(self.members.values().map(|member| &*member.machine))
+    }
+
+    /// Returns the names of the secrets that the Swarm needs: those that any `setup` reads, and the
+    /// provider's credentials.
     #[must_use]
     pub fn secrets(&self) -> BTreeSet<&str> {
-        let machines = self.groups.values().map(|group| &group.machine);
-        let machines = machines.chain(self.members.values().map(|member| &member.machine));
-        machines
+        self.machines()
             .flat_map(|machine| secrets_of_setup(&machine.properties))
+            .chain(credentials_of(&self.provider))
             .collect()
     }
 
@@ -547,6 +564,28 @@ impl Spec {
         let group = self.group_of(address)?;
         let slot = address.slot()?;
         (group.members.is_empty() && slot >= 1 && slot <= group.count).then_some(&group.content)
+    }
+}
+
+/// Checks that no `setup` of a group reads the credentials of the provider.
+fn check_credentials(group: &kit_graph::Group, provider: &Instance) -> Result<(), SpecError> {
+    let credentials = credentials_of(provider);
+    let machines = group
+        .members()
+        .iter()
+        .map(|member| &member.machine)
+        .chain([&group.machine.properties]);
+    match machines
+        .flat_map(secrets_of_setup)
+        .find(|name| credentials.contains(name))
+    {
+        Some(name) => Err(SpecError {
+            address: group.name.clone(),
+            why: format!(
+                "its setup script reads the secret {name}, which controls the provider; only managers may have it"
+            ),
+        }),
+        None => Ok(()),
     }
 }
 
@@ -566,7 +605,7 @@ fn content_of(
     fingerprints: &Fingerprints,
     address: &str,
 ) -> Result<ContentHash, SpecError> {
-    let properties = fields_requiring_replacement(&instance.properties);
+    let properties = fields_requiring_replacement(instance);
     let fields = serde_json::to_vec(&properties).map_err(|error| SpecError {
         address: address.to_owned(),
         why: format!("cannot hash its fields: {error}"),
@@ -580,11 +619,45 @@ fn content_of(
     ]))
 }
 
-/// Returns the fields that a running machine cannot change. It can change its tags, its load
-/// balancers, the size and speed of its data volume, the subnets of its network, the login and the
-/// power command of a host, and a `setup` that is only for new machines.
-fn fields_requiring_replacement(properties: &Properties) -> Cow<'_, Properties> {
-    let mut properties = Cow::Borrowed(properties);
+/// Returns the names of the secrets in the fields of a provider: the managers' credentials.
+#[must_use]
+pub fn credentials_of(provider: &Instance) -> BTreeSet<&str> {
+    let mut names = BTreeSet::new();
+    kit_graph::secrets_in(&provider.properties, &mut names);
+    names
+}
+
+/// Returns the fields of a machine that differ, and that its schema marks as changing in place.
+pub fn changes_in_place<'a>(from: &'a Instance, to: &'a Instance) -> impl Iterator<Item = &'a str> {
+    changed_fields(&from.properties, &to.properties)
+        .filter(|name| kit_stdlib::changes_in_place(&to.kind, name))
+}
+
+/// True if a resource or a volume of the type `kind`, such as `aws.Volume`, can get other fields
+/// while the cluster uses it. Its schema must mark each changed field, it cannot shrink, and it
+/// stays in its network.
+#[must_use]
+pub fn can_change(kind: &str, from: &Properties, to: &Properties) -> bool {
+    let size = |fields: &Properties| parse_bytes(fields.get("size")?.as_str()?).ok();
+    let network = |fields: &Properties| fields.get("network")?.get("id").cloned();
+    size(from) <= size(to)
+        && network(from) == network(to)
+        && changed_fields(from, to).all(|name| kit_stdlib::changes_in_place(kind, name))
+}
+
+fn changed_fields<'a>(from: &'a Properties, to: &'a Properties) -> impl Iterator<Item = &'a str> {
+    let names: BTreeSet<&String> = from.keys().chain(to.keys()).collect();
+    let changed = names
+        .into_iter()
+        .filter(|name| from.get(name.as_str()) != to.get(name.as_str()));
+    changed.map(String::as_str)
+}
+
+/// Returns the fields that a running machine cannot change. It can change those that its schema
+/// marks, the size and speed of its data volume, the subnets of its network, and a `setup` that is
+/// only for new machines. The hash of a resource has all fields, because it shows each change.
+fn fields_requiring_replacement(instance: &Instance) -> Cow<'_, Properties> {
+    let mut properties = Cow::Borrowed(&instance.properties);
     for subnets in ["subnets", "public_subnets"] {
         if properties
             .get("network")
@@ -594,8 +667,10 @@ fn fields_requiring_replacement(properties: &Properties) -> Cow<'_, Properties> 
             network.remove(subnets);
         }
     }
-    for field in ["host", "load_balancers", "port", "power", "tags", "user"] {
-        if properties.contains_key(field) {
+    for field in instance.properties.keys() {
+        if instance.kind.ends_with(".Machine")
+            && kit_stdlib::changes_in_place(&instance.kind, field)
+        {
             properties.to_mut().remove(field);
         }
     }
@@ -1004,6 +1079,14 @@ mod tests {
         assert!(
             read("plain.Node").is_err_and(|error| error.why.contains("reads the secret token"))
         );
+
+        // The provider's credentials are only for managers.
+        let provider = |secret: &str| Instance {
+            kind: "sim.Provider".to_owned(),
+            properties: [("key".to_owned(), Value::Secret(secret.to_owned()))].into_iter().collect(),
+        };
+        assert!(check_credentials(&group("swarm.Worker"), &provider("other")).is_ok());
+        assert!(check_credentials(&group("swarm.Worker"), &provider("token")).is_err());
     }
 
     #[test]

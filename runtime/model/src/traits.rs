@@ -6,7 +6,6 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use ipnet::IpNet;
-use kit_graph::Instance;
 
 use crate::action::{Call, MachineRequest, Outcome};
 use crate::boot::{BootDocument, BootReport};
@@ -71,9 +70,6 @@ impl fmt::Display for ProviderError {
 
 impl std::error::Error for ProviderError {}
 
-/// Kind of a member's volume in [`Provider::can_change`].
-pub const VOLUME: &str = "Volume";
-
 /// Provider of machines, volumes and networks.
 #[async_trait]
 pub trait Provider: Send + Sync {
@@ -93,12 +89,6 @@ pub trait Provider: Send + Sync {
     /// Returns the words in which messages speak of its machines and volumes.
     fn wording(&self) -> crate::Wording {
         crate::Wording::Machines
-    }
-
-    /// Returns true if a declared resource can change from one configuration to another while the
-    /// cluster uses it. The kind of a member's volume is [`crate::VOLUME`].
-    fn can_change(&self, _from: &Instance, _to: &Instance) -> bool {
-        false
     }
 
     /// Checks that machines of `spec` can be created, without creating one. Returns the first that

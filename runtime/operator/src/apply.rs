@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use kit_controller::{describe_failure, logged, spec_of};
-use kit_graph::{Graph, Instance};
+use kit_graph::Graph;
 use kit_model::{
     Action, Address, Authority, Call, CallError, CallId, ClusterClaim, ClusterState, ClusterUid,
     Commit, Condition, ErrorClass, Generation, Inventory, MachineId, Outcome, Plan, RevisionId,
@@ -159,6 +159,11 @@ impl Operator {
                             boot_error = self
                                 .watch_boots(&revision.spec, &inventory, &mut boots, progress)
                                 .await?;
+                        } else if let Some(problem) = self
+                            .supply_managers(&revision.spec, &inventory, progress)
+                            .await
+                        {
+                            boot_error = Some(problem);
                         } else if Instant::now() >= next_boot_check && !self.has_hosts() {
                             boot_error = self.first_boot_error(&plan).await;
                             next_boot_check = Instant::now() + BOOT_CHECK_EVERY;
@@ -430,10 +435,8 @@ impl Operator {
     ) -> Result<Changed, OperatorError> {
         let reached = self.reach_for(Some(&new.spec)).await?;
         let committed = self.spec_at(&reached, base).await?;
-        let provider = self.connection.provider();
-        let can_change = |from: &Instance, to: &Instance| provider.can_change(from, to);
         let commits = |cluster_state: &ClusterState| {
-            kit_planner::commit_revision(cluster_state, base, &committed, &new.spec, &can_change)
+            kit_planner::commit_revision(cluster_state, base, &committed, &new.spec)
         };
         if reached
             .cluster_state

@@ -4,14 +4,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, OpenOptions};
 use std::io::Write as _;
-use std::path::Path;
 use std::time::Duration;
 
 use kit_model::{Address, Inventory, Machine, MachineId, MachineState, RevisionId, Spec};
 use kit_system::console::{BootState, ConsoleLog};
-use kit_system::own_program::{OWN_PROGRAM, own_sha256};
 use kit_system::ssh::{SshLogin, working_login};
-use kit_system::{OperatorError, codes, private_directory};
+use kit_system::{OperatorError, codes, machine_program, private_directory};
 use tokio::time::Instant;
 
 use crate::launches::SeenTerminations;
@@ -165,8 +163,23 @@ impl Operator {
             .working(inventory, machine)
             .await
             .map_err(|it| it.to_string())?;
-        let sha256 = own_sha256().map_err(|error| format!("{OWN_PROGRAM}: {error}"))?;
-        login.install_kitc(Path::new(OWN_PROGRAM), sha256).await
+        let path = machine_program::path().map_err(|error| error.to_string())?;
+        let sha256 = machine_program::sha256().map_err(|error| error.to_string())?;
+        login.install_kitc(&path, sha256).await
+    }
+
+    /// Sends the running managers what they wait for, if the provider runs commands on them.
+    /// Returns what one of them still lacks.
+    pub(crate) async fn supply_managers(
+        &self,
+        spec: &Spec,
+        inventory: &Inventory,
+        progress: &dyn Progress,
+    ) -> Option<String> {
+        let bootstrap = self.connection.bootstrap()?;
+        bootstrap
+            .supply_managers(spec, inventory, &|line| progress.step(line))
+            .await
     }
 
     /// Records that this computer gives `revision` to the first manager. After an error, a later

@@ -238,13 +238,8 @@ pub(crate) fn changes(
 
 /// Returns the names of the fields that change while the machine keeps running, if there are any.
 fn changes_in_place(committed: &Spec, spec: &Spec, address: &Address) -> Option<String> {
-    let (before, after) = (
-        &committed.machine_of(address)?.properties,
-        &spec.machine_of(address)?.properties,
-    );
-    let fields = ["host", "load_balancers", "port", "power", "tags", "user"]
-        .into_iter()
-        .filter(|name| before.get(*name) != after.get(*name));
+    let fields =
+        kit_model::changes_in_place(committed.machine_of(address)?, spec.machine_of(address)?);
     Some(fields.collect::<Vec<_>>().join(", ")).filter(|fields| !fields.is_empty())
 }
 

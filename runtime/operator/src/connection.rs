@@ -1,5 +1,6 @@
 //! An operator's connection to one cluster: its provider, and the route to its Swarm.
 
+mod credentials;
 mod direct;
 mod manager;
 mod search;
@@ -12,8 +13,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kit_controller::{Context, StateDirectory};
-use kit_model::{Address, Now, Policy, Provider, StateStore as _};
-use kit_provider::{Bootstrap, MachineAccess, OperatorProvider, Registry, Revision};
+use kit_model::{Address, MachineId, Now, Policy, Provider, StateStore as _};
+use kit_provider::{
+    AccessError, Bootstrap, MachineAccess, OperatorProvider, Registry, Revision, Shell,
+};
 use kit_system::clock::{Clock as _, SystemClock};
 use kit_system::ssh::{SshLogin, SshTunnel};
 use kit_system::{OperatorError, codes};
@@ -271,21 +274,32 @@ impl Connection {
         }
     }
 
+    /// Returns the commands with which a person reaches each machine without SSH.
+    ///
+    /// # Errors
+    /// If the provider does not answer.
+    pub async fn shells(&self) -> Result<BTreeMap<MachineId, Shell>, AccessError> {
+        match &self.endpoints {
+            Endpoints::Direct(machines) => machines.shells().await,
+            _ => Ok(BTreeMap::new()),
+        }
+    }
+
     /// Reads the file `name` of `member`'s controller on another machine. None if it does not
     /// exist, or this route does not lead there.
     pub(crate) async fn remote_file(
         &self,
         member: &Address,
         name: &str,
-    ) -> Result<Option<Vec<u8>>, String> {
+    ) -> Result<Option<Vec<u8>>, AccessError> {
         let path = kit_system::machine::controller_file_path(member, name);
         match &self.endpoints {
             Endpoints::Direct(machines) => machines.controller_file(member, name).await,
             Endpoints::ThroughManager(_, tunnel) if self.manager() == Some(member) => {
-                tunnel.file(&path).await
+                Ok(tunnel.file(&path).await?)
             }
             Endpoints::ThroughManager(manager, tunnel) if let Some(ip) = manager.ip_of(member) => {
-                tunnel.file_on(ip, &path).await.map(Some)
+                Ok(Some(tunnel.file_on(ip, &path).await?))
             }
             _ => Ok(None),
         }
@@ -295,7 +309,11 @@ impl Connection {
     ///
     /// # Errors
     /// If this route does not lead there, or `kitc` fails.
-    pub async fn run_kitc(&self, member: &Address, arguments: &[&str]) -> Result<Vec<u8>, String> {
+    pub async fn run_kitc(
+        &self,
+        member: &Address,
+        arguments: &[&str],
+    ) -> Result<Vec<u8>, AccessError> {
         match &self.endpoints {
             Endpoints::Simulated(_) => {
                 Err("kitc cannot run commands on the machines of this cluster from here".into())
@@ -305,10 +323,10 @@ impl Connection {
                 let ip = manager
                     .ip_of(member)
                     .ok_or_else(|| format!("{member} is not a manager"))?;
-                tunnel.run_kitc(ip, arguments).await
+                Ok(tunnel.run_kitc(ip, arguments).await?)
             }
             Endpoints::Direct(machines) => machines.run_kitc(member, arguments).await,
-            Endpoints::ProviderOnly { .. } => self.run_kitc_by_login(member, arguments).await,
+            Endpoints::ProviderOnly { .. } => Ok(self.run_kitc_by_login(member, arguments).await?),
         }
     }
 
@@ -322,7 +340,7 @@ impl Connection {
         member: &Address,
         program: &Path,
         sha256: &str,
-    ) -> Result<(), String> {
+    ) -> Result<(), AccessError> {
         match &self.endpoints {
             Endpoints::Simulated(_) => Err(
                 "the controllers of this cluster run in `kitc apply --watch`; start that again with the new version"
@@ -331,7 +349,7 @@ impl Connection {
             Endpoints::OnManager(_) => Err("a manager cannot reach the others: run this on your own computer".into()),
             Endpoints::ThroughManager(manager, tunnel) => {
                 let other = manager.ip_of(member).filter(|_| self.manager() != Some(member));
-                tunnel.install_kitc(other, program, sha256).await
+                Ok(tunnel.install_kitc(other, program, sha256).await?)
             }
             Endpoints::Direct(machines) => machines.install_kitc(member, program, sha256).await,
             Endpoints::ProviderOnly { .. } => {

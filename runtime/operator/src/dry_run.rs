@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use kit_graph::{Explained, Graph, Instance, OriginKind, Value};
+use kit_graph::{Explained, Graph, OriginKind, Value};
 use kit_model::{
     Address, BootId, ClusterState, ClusterUid, Condition, ControllerIdentity, Inventory, Now, Plan,
     RevisionId, Spec, SwarmView,
@@ -336,8 +336,6 @@ impl Operator {
     ) -> DryRun {
         let mut specs: Specs = view.specs.clone();
         specs.insert(Arc::clone(&new.spec));
-        let provider = self.connection.provider();
-        let can_change = |from: &Instance, to: &Instance| provider.can_change(from, to);
         let scaled = |state: &ClusterState| Revision {
             spec: new.spec.scaled(state),
             ..new.clone()
@@ -350,7 +348,6 @@ impl Operator {
                     &cluster_state.revision,
                     committed,
                     &new.spec,
-                    &can_change,
                 ) {
                     Ok(next) => {
                         let needed = NeededFormat::for_change(

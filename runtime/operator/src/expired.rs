@@ -169,7 +169,8 @@ impl Operator {
         let ip = spec.members.get(member).and_then(|member| member.ip);
         match (&recovery.tunnel, ip) {
             (Some(tunnel), Some(ip)) => tunnel.run_kitc(ip, arguments).await,
-            _ => self.connection.run_kitc(member, arguments).await,
+            _ => (self.connection.run_kitc(member, arguments).await)
+                .map_err(|error| error.to_string()),
         }
     }
 }

@@ -210,11 +210,7 @@ impl Operator {
                 .resources
                 .iter()
                 .find(|in_file| in_file.address == resource.address);
-            if let Some(changed) = in_file.filter(|it| {
-                self.connection
-                    .provider()
-                    .can_change(&resource.instance, &it.instance)
-            }) {
+            if let Some(changed) = in_file.filter(|it| resource.can_become(it)) {
                 resource.clone_from(changed);
             }
         }
@@ -293,6 +289,8 @@ impl Operator {
                         Err(error) if error.code == codes::NOT_FORMED => Some(error.in_one_line()),
                         problem => problem?,
                     };
+                    let boot_problem =
+                        boot_problem.or(self.supply_managers(spec, &inventory, progress).await);
                     if running_since.is_some_and(|since: Instant| since.elapsed() >= LOGIN_TIMEOUT)
                         && electors.is_some()
                         && boot_problem.is_none()

@@ -63,7 +63,9 @@ impl Operator {
             for name in names {
                 let answer =
                     timeout(self.time_limit(), self.connection.remote_file(member, name)).await;
-                match answer.unwrap_or_else(|_| Err(format!("{member} did not answer in time"))) {
+                match answer
+                    .unwrap_or_else(|_| Err(format!("{member} did not answer in time").into()))
+                {
                     // A file that cannot be written is not shown.
                     Ok(Some(bytes)) => {
                         let path = directory.join(name);
@@ -73,7 +75,7 @@ impl Operator {
                             .and_then(|()| fs::write(&path, bytes));
                     }
                     Ok(None) => {}
-                    Err(why) => outcome = Err(why),
+                    Err(why) => outcome = Err(why.to_string()),
                 }
             }
         }

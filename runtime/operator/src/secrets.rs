@@ -1,4 +1,4 @@
-//! Delivery of the secrets that setup scripts read.
+//! Delivery of secrets: those that setup scripts read, and the provider's credentials.
 
 use kit_graph::Secrets;
 use kit_model::Spec;
@@ -24,6 +24,31 @@ impl Operator {
         Ok(())
     }
 
+    /// Checks that the provider accepts the credentials among `secrets`, which are by fingerprint.
+    /// Through a manager, nothing is checked.
+    ///
+    /// # Errors
+    /// If it does not.
+    pub async fn check_credentials(
+        &self,
+        spec: &Spec,
+        secrets: &Secrets,
+    ) -> Result<(), OperatorError> {
+        for name in kit_model::credentials_of(&spec.provider) {
+            let secret = spec.fingerprints.get(name).and_then(|it| secrets.get(it));
+            if let Some((secret, bootstrap)) = secret.zip(self.connection.bootstrap()) {
+                bootstrap.check_credentials(secret).await.map_err(|error| {
+                    let why = format!(
+                        "the managers cannot use the secret {name}: {}",
+                        error.message
+                    );
+                    OperatorError::new(codes::CANNOT_APPLY, why)
+                })?;
+            }
+        }
+        Ok(())
+    }
+
     /// Stores `secrets` in the cluster's Swarm, by fingerprint, before the revision that uses them
     /// is committed.
     ///
@@ -34,6 +59,7 @@ impl Operator {
         if needed.is_empty() {
             return Ok(());
         }
+        self.check_credentials(spec, secrets).await?;
         let known: Vec<String> = needed
             .iter()
             .filter_map(|(_, fingerprint)| fingerprint.cloned())
@@ -62,7 +88,7 @@ fn needed(spec: &Spec) -> Vec<(&str, Option<&String>)> {
 }
 
 fn missing_secret(name: &str) -> OperatorError {
-    let why = format!("a setup script reads the secret {name}, which the cluster does not have");
+    let why = format!("the file uses the secret {name}, which the cluster does not have");
     OperatorError::new(codes::CANNOT_APPLY, why)
         .with_help(format!("add `--secret {name}=@FILE` to the command"))
 }

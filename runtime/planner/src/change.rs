@@ -7,7 +7,7 @@ use std::fmt;
 use kit_graph::{Instance, Properties, Value};
 use kit_model::{
     Address, Approval, ClusterState, Condition, DOCKER_POOL, Generation, GroupSpec, IpNet, Machine,
-    MachineId, RevisionId, Role, Scaling, Spec, Token, VOLUME, VolumeSource, overlap,
+    MachineId, RevisionId, Role, Scaling, Spec, Token, VolumeSource, can_change, overlap,
 };
 
 use crate::plan::order_limit;
@@ -236,7 +236,7 @@ impl Resume {
 }
 
 /// Returns the cluster state with the revision `new`. `base` is the revision of the operator's
-/// plan, and `committed` the current one. `can_change` is [`kit_model::Provider::can_change`].
+/// plan, and `committed` the current one.
 ///
 /// # Errors
 /// When the cluster changed since the plan, nothing would change, or a member would lose its IP
@@ -246,7 +246,6 @@ pub fn commit_revision(
     base: &RevisionId,
     committed: &Spec,
     new: &Spec,
-    can_change: &dyn Fn(&Instance, &Instance) -> bool,
 ) -> Result<ClusterState, ChangeRefused> {
     if state.destroying {
         return Err(ChangeRefused::Destroying);
@@ -271,8 +270,8 @@ pub fn commit_revision(
     {
         same_network(committed, new)?;
     }
-    check_resources(committed, new, can_change)?;
-    same_pairing(committed, new, can_change)?;
+    check_resources(committed, new)?;
+    same_pairing(committed, new)?;
     same_overlay_pool(committed, new)?;
     check_groups(committed, new)?;
     let mut next = state.clone();
@@ -741,11 +740,7 @@ fn same_overlay_pool(committed: &Spec, new: &Spec) -> Result<(), ChangeRefused> 
 /// Refuses changes of resources that the provider does not support. New resources are created
 /// before the commit. Removed ones stay until the cluster is destroyed, because machines may still
 /// use them.
-fn check_resources(
-    committed: &Spec,
-    new: &Spec,
-    can_change: &dyn Fn(&Instance, &Instance) -> bool,
-) -> Result<(), ChangeRefused> {
+fn check_resources(committed: &Spec, new: &Spec) -> Result<(), ChangeRefused> {
     for resource in &new.resources {
         let Some(known) = committed
             .resources
@@ -754,7 +749,7 @@ fn check_resources(
         else {
             continue;
         };
-        if known.content == resource.content || can_change(&known.instance, &resource.instance) {
+        if known.content == resource.content || known.can_become(resource) {
             continue;
         }
         let field = differing(&known.instance.properties, &resource.instance.properties)
@@ -803,15 +798,8 @@ fn check_groups(committed: &Spec, new: &Spec) -> Result<(), ChangeRefused> {
     Ok(())
 }
 
-fn same_pairing(
-    committed: &Spec,
-    new: &Spec,
-    can_change: &dyn Fn(&Instance, &Instance) -> bool,
-) -> Result<(), ChangeRefused> {
-    let volume = |properties: &Properties| Instance {
-        kind: VOLUME.to_owned(),
-        properties: properties.clone(),
-    };
+fn same_pairing(committed: &Spec, new: &Spec) -> Result<(), ChangeRefused> {
+    let volume_kind = new.provider.kind.replace(".Provider", ".Volume");
     let text =
         |ip: Option<std::net::IpAddr>| ip.map_or_else(|| "none".to_owned(), |ip| ip.to_string());
     for member in new.members.values() {
@@ -841,7 +829,7 @@ fn same_pairing(
             let what = match (&known.volume, &member.volume) {
                 (None, None) => None,
                 (Some(was), Some(is)) => differing(was, is)
-                    .filter(|_| !can_change(&volume(was), &volume(is)))
+                    .filter(|_| !can_change(&volume_kind, was, is))
                     .map(|name| format!("the {name} of its volume")),
                 (None, Some(_)) => Some("that it has no volume".to_owned()),
                 (Some(_), None) => Some("that it has a volume".to_owned()),
@@ -851,7 +839,7 @@ fn same_pairing(
                     known.data_volume()?.properties,
                     member.data_volume()?.properties,
                 );
-                let name = differing(was, is).filter(|_| !can_change(&volume(was), &volume(is)))?;
+                let name = differing(was, is).filter(|_| !can_change(&volume_kind, was, is))?;
                 Some(format!("the {name} of its data volume"))
             });
             if let Some(what) = what {
@@ -962,47 +950,39 @@ mod tests {
         old: &Spec,
         new: &Spec,
     ) -> Result<ClusterState, ChangeRefused> {
-        commit_revision(state, base, old, new, &|_, _| false)
+        commit_revision(state, base, old, new)
     }
 
     #[test]
-    fn resources_change_only_as_the_provider_can() {
-        let with = |ports: &[i64]| {
-            let mut spec = three(&format!("{ports:?}"));
-            spec.resources.extend(ports.first().map(|port| {
-                let mut firewall = instance("sim.Firewall");
-                firewall
-                    .properties
-                    .insert("port".to_owned(), Value::Int(*port));
-                kit_model::ResourceSpec {
-                    address: "firewall".into(),
-                    instance: firewall.into(),
-                    content: port.to_string().as_str().into(),
-                    depends_on: Vec::new(),
-                }
-            }));
+    fn resources_change_only_in_fields_that_change_in_place() {
+        let with = |field: &str, value: i64| {
+            let mut spec = three(&format!("{field} {value}"));
+            let mut firewall = instance("aws.SecurityGroup");
+            firewall
+                .properties
+                .insert(field.to_owned(), Value::Int(value));
+            spec.resources.push(kit_model::ResourceSpec {
+                address: "firewall".into(),
+                instance: firewall.into(),
+                content: value.to_string().as_str().into(),
+                depends_on: Vec::new(),
+            });
             spec
         };
-        let (none, ssh, web) = (with(&[]), with(&[22]), with(&[443]));
-        let change = |old: &Spec, new: &Spec, can: bool| {
-            commit_revision(&state_of(old), &old.revision, old, new, &|_, _| can).map(|_| ())
+        let change = |old: &Spec, new: &Spec| {
+            commit_revision(&state_of(old), &old.revision, old, new).map(|_| ())
         };
-        assert_eq!(
-            change(&none, &ssh, false),
-            Ok(()),
-            "created before the commit"
-        );
-        assert_eq!(change(&ssh, &web, true), Ok(()));
+        let none = three("none");
+
+        assert_eq!(change(&with("allow", 22), &with("allow", 443)), Ok(()));
         let refused = ChangeRefused::Resource {
             address: "firewall".into(),
-            field: "port".to_owned(),
+            field: "vpc".to_owned(),
         };
-        assert_eq!(change(&ssh, &web, false), Err(refused));
-        assert_eq!(
-            change(&ssh, &none, false),
-            Ok(()),
-            "it stays until the cluster is destroyed"
-        );
+        assert_eq!(change(&with("vpc", 1), &with("vpc", 2)), Err(refused));
+        // A new resource is created before the commit. An old one stays until `destroy`.
+        assert_eq!(change(&none, &with("vpc", 1)), Ok(()));
+        assert_eq!(change(&with("vpc", 1), &none), Ok(()));
     }
 
     #[test]

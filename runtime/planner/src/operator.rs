@@ -660,6 +660,13 @@ pub fn plan_teardown(spec: &Spec, inventory: &Inventory) -> TeardownPlan {
         };
         add(&mut plan, &machine.ownership.address, next);
     }
+    for machine in &inventory.unfinished {
+        let action = Action::DiscardMachine {
+            machine: machine.id.clone(),
+        };
+        let why = "the cluster is being destroyed".to_owned();
+        add(&mut plan, &machine.address, Ok(Some((action, why))));
+    }
     let mut resources = Vec::new();
     if plan.steps.is_empty() && plan.blocked.is_empty() {
         resources.extend(inventory.resources.iter().map(|live| live.address.clone()));

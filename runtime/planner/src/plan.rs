@@ -5,7 +5,7 @@
 //! | `plan/member.rs` | the next step of one member or slot: its volume, its machine, its node |
 //! | `plan/volume.rs` | the volume of a member |
 //! | `plan/node_settings.rs` | labels and availability of a node |
-//! | `plan/surplus.rs` | a member or slot with several machines |
+//! | `plan/surplus.rs` | a member or slot with several machines, and unfinished machines |
 //! | `plan/disruption.rs` | when a manager may be rebooted, demoted or terminated |
 //! | `plan/wave.rs` | when a node may be drained, and when its services have recovered |
 //! | `plan/drain.rs` | the drain of a node, and services that leave it first |
@@ -482,6 +482,7 @@ impl<'s> Planner<'s> {
         self.autoscale();
         self.update_targets();
         self.take_snapshots();
+        self.discard_unfinished_machines();
         self.restore_services();
         self.finish_updates();
         self.finish_waves();

@@ -1159,7 +1159,8 @@ fn request_key(action: &Action) -> String {
         Action::CreateMachine(request) => format!("{CREATE_MACHINE}{}", request.token),
         Action::StartMachine { machine }
         | Action::RebootMachine { machine }
-        | Action::TerminateMachine { machine } => {
+        | Action::TerminateMachine { machine }
+        | Action::DiscardMachine { machine } => {
             format!("{verb} {machine}")
         }
         Action::AttachVolume { volume, machine } | Action::ForceDetach { volume, machine } => {

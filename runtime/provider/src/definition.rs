@@ -10,7 +10,7 @@ use kit_model::{MetadataSource, Provider, Spec};
 use kit_system::{OperatorError, codes};
 use serde_json::{Map, Value};
 
-use crate::OperatorProvider;
+use crate::{Credentials, OperatorProvider};
 
 type OpenResult<T> = Result<T, OperatorError>;
 
@@ -24,8 +24,11 @@ type Wait = Pin<Box<dyn Future<Output = ()> + Send>>;
 pub struct ProviderDefinition {
     /// Name of its module in `std/`, such as `aws`. Its type in a graph is `NAME.Provider`.
     pub name: &'static str,
+    /// True if the cloud has idempotency tokens, as EC2 does. `kitc simulate` chooses its cloud by
+    /// this.
+    pub has_tokens: bool,
     /// Opens it on a manager of a cluster.
-    pub for_manager: fn(&Cluster) -> OpenResult<Arc<dyn Provider>>,
+    pub for_manager: fn(&Cluster, Credentials) -> OpenResult<Arc<dyn Provider>>,
     /// Opens it on an operator's computer, from the cluster's name and its settings. The settings
     /// are the graph's provider as JSON, or the result of `hosts`. Operators store them, so later
     /// versions must read them.

@@ -2,7 +2,8 @@
 //!
 //! A crate exports one [`ProviderDefinition`]. `kitc` lists them in a [`Registry`], and everything
 //! else asks that registry. Controllers need only the [`kit_model::Provider`] that a definition
-//! opens. An operator's computer also needs [`Bootstrap`], and perhaps [`MachineAccess`].
+//! opens. An operator's computer also needs [`Bootstrap`], and perhaps [`MachineAccess`]. A cloud
+//! implements only [`Cloud`], and gets all three from [`CloudProvider`].
 //!
 //! ```
 //! use kit_provider::Registry;
@@ -12,12 +13,25 @@
 //! assert_eq!(error.message, "this kitc was built without EC2");
 //! ```
 
+mod cloud;
+mod credentials;
 mod definition;
+mod fields;
+mod first_manager;
+pub mod labels;
 mod operator;
 mod registry;
 mod revision;
+pub mod user_data;
 
+pub use cloud::{
+    Cloud, CloudError, CloudMachine, CloudProvider, CloudResource, CloudResult, CloudSnapshots,
+    CloudVolume, Exec, Launch, NewObject, NewVolume, Object, Power,
+};
+pub use credentials::Credentials;
 pub use definition::{ProviderDefinition, invalid_settings};
-pub use operator::{Bootstrap, MachineAccess, OperatorProvider};
+pub use fields::{Bytes, parse_fields};
+pub use first_manager::FirstManager;
+pub use operator::{AccessError, Bootstrap, MachineAccess, OperatorProvider, Shell};
 pub use registry::Registry;
 pub use revision::{Revision, damaged};

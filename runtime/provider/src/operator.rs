@@ -1,15 +1,19 @@
 //! Parts of a provider that only an operator's computer needs.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use kit_graph::Secrets;
-use kit_model::{Address, HostState, MachineRequest, Provider, StepLog};
+use kit_graph::{SecretText, Secrets};
+use kit_model::{
+    Address, HostState, Inventory, MachineId, MachineRequest, Provider, ProviderError, Spec,
+    StepLog,
+};
 use kit_system::OperatorError;
 use kit_system::ssh::SshLogin;
 
-use crate::Revision;
+use crate::{CloudError, Revision};
 
 /// A provider on an operator's computer.
 #[derive(Clone)]
@@ -30,6 +34,12 @@ pub trait Bootstrap: Send + Sync {
     /// Sets all secrets of the cluster, by fingerprint.
     fn set_secrets(&self, secrets: Secrets);
 
+    /// Checks that the provider accepts new credentials of the managers. Wrong ones would stop all
+    /// repairs.
+    async fn check_credentials(&self, _secret: &SecretText) -> Result<(), ProviderError> {
+        Ok(())
+    }
+
     /// Checks that the canonical bytes of a `revision` fit into the request for the first manager.
     ///
     /// # Errors
@@ -47,28 +57,80 @@ pub trait Bootstrap: Send + Sync {
     async fn finish_claim(&self, _revision: &Revision) -> Result<(), OperatorError> {
         Ok(())
     }
+
+    /// Sends the running managers what their user data cannot contain: `kitc` if no other manager
+    /// serves it, and the secrets of a new cluster. Returns what a manager still waits for.
+    async fn supply_managers(
+        &self,
+        _spec: &Spec,
+        _inventory: &Inventory,
+        _step: StepLog<'_>,
+    ) -> Option<String> {
+        None
+    }
 }
 
-/// Access to each machine of one cluster without a manager in between. Errors are messages that end
-/// a sentence about the member.
+/// Commands of an operator's computer for one machine. Each is a program with its first arguments.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Shell {
+    /// Runs the following arguments as root, with standard input.
+    pub exec: Vec<String>,
+    /// The same on a terminal.
+    pub terminal: Vec<String>,
+    /// Prints the machine's log, and takes `-n LINES` and `-f`. None if `journalctl` has it.
+    pub logs: Option<Vec<String>>,
+    /// Variables with which Ansible connects.
+    pub ansible: Vec<(&'static str, String)>,
+}
+
+/// Reason why an operator cannot reach a machine. Its message ends a sentence about the member.
+#[derive(Debug, thiserror::Error)]
+pub enum AccessError {
+    /// The member has no machine that can answer, or its answer is an error.
+    #[error("{0}")]
+    Unavailable(String),
+    /// The cloud does not answer, or a command has failed.
+    #[error(transparent)]
+    Cloud(#[from] CloudError),
+    /// The provider does not answer.
+    #[error(transparent)]
+    Provider(#[from] ProviderError),
+    /// A file or a socket of this computer cannot be used.
+    #[error(transparent)]
+    Io(#[from] std::io::Error),
+}
+
+impl From<String> for AccessError {
+    fn from(why: String) -> Self {
+        Self::Unavailable(why)
+    }
+}
+
+impl From<&str> for AccessError {
+    fn from(why: &str) -> Self {
+        Self::Unavailable(why.to_owned())
+    }
+}
+
+/// Access to each machine of one cluster without a manager in between.
 #[async_trait]
 pub trait MachineAccess: Send + Sync {
     /// Returns whether the machine of `member` runs.
     async fn state(&self, member: &Address) -> HostState;
 
     /// Returns a socket on this computer that leads to the Docker Engine of `member`.
-    async fn engine_socket(&self, member: &Address) -> Result<PathBuf, String>;
+    async fn engine_socket(&self, member: &Address) -> Result<PathBuf, AccessError>;
 
     /// Reads the file `name` of the member's controller. None if it does not exist.
     async fn controller_file(
         &self,
         member: &Address,
         name: &str,
-    ) -> Result<Option<Vec<u8>>, String>;
+    ) -> Result<Option<Vec<u8>>, AccessError>;
 
     /// Runs `kitc` as root, and returns its standard output. The arguments need no quotes in a
     /// shell.
-    async fn run_kitc(&self, member: &Address, arguments: &[&str]) -> Result<Vec<u8>, String>;
+    async fn run_kitc(&self, member: &Address, arguments: &[&str]) -> Result<Vec<u8>, AccessError>;
 
     /// Installs the `kitc` at `program`, with this SHA-256, and waits until the member's controller
     /// runs it.
@@ -77,7 +139,12 @@ pub trait MachineAccess: Send + Sync {
         member: &Address,
         program: &Path,
         sha256: &str,
-    ) -> Result<(), String>;
+    ) -> Result<(), AccessError>;
+
+    /// Returns the commands with which a person reaches each machine without SSH.
+    async fn shells(&self) -> Result<BTreeMap<MachineId, Shell>, AccessError> {
+        Ok(BTreeMap::new())
+    }
 
     /// Returns the operator's login to the machine, if it has an SSH server.
     fn login(&self, _member: &Address) -> Option<SshLogin> {

@@ -6,7 +6,7 @@ use kit_graph::Cluster;
 use kit_model::Provider;
 use kit_system::{OperatorError, codes};
 
-use crate::ProviderDefinition;
+use crate::{Credentials, ProviderDefinition};
 
 /// The real providers that a `kitc` supports. The simulated cloud is none of them: it runs in the
 /// operator's process.
@@ -59,7 +59,11 @@ impl Registry {
     ///
     /// # Errors
     /// If this build does not have the provider, or a setting is invalid.
-    pub fn for_manager(&self, cluster: &Cluster) -> Result<Arc<dyn Provider>, OperatorError> {
-        (self.definition(&cluster.provider.kind)?.for_manager)(cluster)
+    pub fn for_manager(
+        &self,
+        cluster: &Cluster,
+        credentials: Credentials,
+    ) -> Result<Arc<dyn Provider>, OperatorError> {
+        (self.definition(&cluster.provider.kind)?.for_manager)(cluster, credentials)
     }
 }

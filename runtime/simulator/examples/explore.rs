@@ -1,5 +1,6 @@
 //! Runs random schedules on all cores and prints broken invariants:
-//! `explore [RUNS] [FIRST_SEED] [STEP]`. One run also prints its timeline.
+//! `explore [--no-tokens] [RUNS] [FIRST_SEED] [STEP]`. One run also prints its timeline.
+//! `--no-tokens` selects a cloud like Incus, and leaves out the shapes with hosts.
 //!
 //! With the number of shapes as the step between seeds, all runs have the same shape.
 
@@ -32,8 +33,13 @@ fn main() {
     let step = numbers.get(2).copied().unwrap_or(1);
     let kinds: BTreeSet<FaultKind> = FAULTS.iter().map(|info| info.kind).collect();
     let create_simulators = || {
-        let clusters = SimulatedCluster::shapes().expect("clusters").into_iter();
+        let mut clusters = SimulatedCluster::shapes().expect("clusters");
+        if std::env::args().any(|argument| argument == "--no-tokens") {
+            let in_cloud = clusters.into_iter().filter(|cluster| !cluster.has_hosts());
+            clusters = in_cloud.map(SimulatedCluster::without_tokens).collect();
+        }
         clusters
+            .into_iter()
             .map(|cluster| Simulator::new(cluster, Policy::default()))
             .collect::<Vec<_>>()
     };

@@ -52,6 +52,7 @@ pub struct SimulatedCluster {
     substituted: bool,
     /// True if the machines are hosts that Kit cannot create.
     has_hosts: bool,
+    has_tokens: bool,
     /// Members and slots that are checked in each listing.
     watched: Arc<[Address]>,
     /// Services of its Swarm.
@@ -148,6 +149,7 @@ impl SimulatedCluster {
             spec: Arc::new(spec),
             substituted,
             has_hosts,
+            has_tokens: true,
             watched: Arc::from([]),
             stack: Arc::from([]),
         };
@@ -326,6 +328,20 @@ impl SimulatedCluster {
             stack: stack.into(),
             ..self
         }
+    }
+
+    /// Returns the same cluster in a cloud without idempotency tokens; see
+    /// [`kit_sim::SimSettings::remove_tokens`]. It makes no difference for hosts.
+    #[must_use]
+    pub fn without_tokens(self) -> Self {
+        Self {
+            has_tokens: false,
+            ..self
+        }
+    }
+
+    pub(crate) const fn has_tokens(&self) -> bool {
+        self.has_tokens
     }
 
     /// Returns the services of its Swarm.

@@ -154,6 +154,7 @@ pub(crate) struct SentCall {
     pub(crate) at_ms: u64,
     pub(crate) by: Actor,
     pub(crate) call: Call,
+    pub(crate) step: kit_sim::CallStep,
     /// Last observation of the sender.
     pub(crate) view: View,
 }

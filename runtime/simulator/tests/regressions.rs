@@ -75,6 +75,19 @@ fn unlisted_creation_is_not_repeated() {
 }
 
 #[test]
+fn cloud_without_tokens_breaks_nothing() {
+    let mut shapes = SimulatedCluster::shapes().expect("the clusters");
+    shapes.retain(|cluster| !cluster.has_hosts());
+    let kinds = kit_simulator::FAULTS.iter().map(|info| info.kind).collect();
+    for seed in 1..=200 {
+        let cluster = shape_of(seed, &shapes).expect("a cluster").clone();
+        let simulator = Simulator::new(cluster.without_tokens(), Policy::default());
+        let run = simulator.run(seed, &simulator.schedule(seed, &kinds), 0, false);
+        assert_eq!(run.violation, None, "seed {seed}");
+    }
+}
+
+#[test]
 fn same_seed_gives_the_same_run() {
     let simulator = Simulator::new(
         SimulatedCluster::of_size(3, 2).expect("a cluster"),

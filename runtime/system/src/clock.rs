@@ -5,6 +5,12 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use kit_model::{BootId, Now};
 use rustix::time::{ClockId, clock_gettime};
 
+/// The clock that also advances while the machine sleeps, so that leases expire.
+#[cfg(target_os = "linux")]
+const SINCE_BOOT: ClockId = ClockId::Boottime;
+#[cfg(not(target_os = "linux"))]
+const SINCE_BOOT: ClockId = ClockId::Monotonic;
+
 /// Source of the time. Tests replace it.
 pub trait Clock: Send + Sync {
     /// Returns the current time.
@@ -17,8 +23,7 @@ pub struct SystemClock;
 
 impl Clock for SystemClock {
     fn now(&self) -> Now {
-        // `BOOTTIME` also advances while the machine sleeps, so that leases expire.
-        let boot = clock_gettime(ClockId::Boottime);
+        let boot = clock_gettime(SINCE_BOOT);
         let seconds = u64::try_from(boot.tv_sec).unwrap_or(0);
         let milliseconds = u64::try_from(boot.tv_nsec).unwrap_or(0) / 1_000_000;
         let wall = SystemTime::now()

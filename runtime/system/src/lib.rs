@@ -24,6 +24,7 @@ pub mod event_log;
 pub mod file_lock;
 pub mod file_name;
 pub mod machine;
+pub mod machine_program;
 pub mod mounts;
 pub mod own_address;
 pub mod own_program;

@@ -14,6 +14,10 @@ pub const BOOT_DOCUMENT: &str = "/var/lib/kit/boot.json";
 /// Docker's data directory, where the member's volume is mounted.
 pub const ENGINE_STATE: &str = "/var/lib/docker";
 
+/// Directory at which a provider may mount a member's volume. `kitc boot` binds it to its place, so
+/// a Docker that the image starts earlier never sees it.
+pub const PROVIDED_VOLUME: &str = "/var/lib/kit-volume";
+
 /// Directory of a manager for the files of its cluster. It is on the member's volume, so that the
 /// member's next machine has it, too.
 pub const MANAGER_DIRECTORY: &str = "/var/lib/docker/kit";

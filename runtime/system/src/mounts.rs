@@ -19,6 +19,18 @@ pub fn is_mounted(path: &Path) -> io::Result<bool> {
     ))
 }
 
+/// Mounts the directory `source` at `target`, too. Creates `target` if it is missing.
+///
+/// # Errors
+/// If the kernel refuses, and on other systems than Linux.
+pub fn bind(source: &Path, target: &Path) -> io::Result<()> {
+    fs::create_dir_all(target)?;
+    cfg_select! {
+        target_os = "linux" => Ok(rustix::mount::mount_bind(source, target)?),
+        _ => Err(io::Error::other(format!("only Linux can bind {}", source.display()))),
+    }
+}
+
 /// The mount point is the fifth word of a line, with some bytes in octal (proc_pid_mountinfo(5)).
 fn lists(table: &str, path: &Path) -> bool {
     let escaped = path

@@ -2,6 +2,7 @@
 
 use std::fs::File;
 use std::io;
+use std::path::Path;
 use std::sync::OnceLock;
 
 use sha2::{Digest as _, Sha256};
@@ -78,14 +79,14 @@ pub fn own_sha256() -> io::Result<&'static str> {
     if let Some(known) = KNOWN.get() {
         return Ok(known);
     }
-    let mut hash = Sha256::new();
-    io::copy(&mut File::open(OWN_PROGRAM)?, &mut hash)?;
-    let digits = hash
-        .finalize()
-        .iter()
-        .map(|byte| format!("{byte:02x}"))
-        .collect();
+    let digits = sha256_of(Path::new(OWN_PROGRAM))?;
     Ok(KNOWN.get_or_init(|| digits))
+}
+
+pub(crate) fn sha256_of(path: &Path) -> io::Result<String> {
+    let mut hash = Sha256::new();
+    io::copy(&mut File::open(path)?, &mut hash)?;
+    Ok(format!("{:x}", hash.finalize()))
 }
 
 /// True if the file of the running program was replaced, as `kitc upgrade` does.

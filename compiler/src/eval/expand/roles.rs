@@ -113,7 +113,7 @@ impl<'a> Evaluator<'a> {
         {
             return;
         }
-        let before = self.report.count();
+        let before = self.report.error_count();
         self.complete(
             &config.fields,
             config.def,
@@ -139,7 +139,7 @@ impl<'a> Evaluator<'a> {
                 .with_help("give the group members instead")
             });
         }
-        if self.report.count() == before {
+        if self.report.error_count() == before {
             self.counted = Some(config.clone());
         }
     }

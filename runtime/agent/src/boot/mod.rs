@@ -20,7 +20,8 @@ mod steps;
 
 use std::fs;
 use std::future::Future;
-use std::path::PathBuf;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
 use std::pin::pin;
 use std::time::Duration;
 
@@ -34,8 +35,8 @@ use kit_provider::Registry;
 use kit_swarm::{Engine, EngineError, SwarmMembership};
 use kit_system::event_log::EventSink;
 use kit_system::file_lock::FileLock;
-use kit_system::machine::{CONTROLLER_LISTENS, boot_document_at, boot_revision};
-use kit_system::mounts::is_mounted;
+use kit_system::machine::{CONTROLLER_LISTENS, PROVIDED_VOLUME, boot_document_at, boot_revision};
+use kit_system::mounts::{bind, is_mounted};
 use kit_system::{OperatorError, codes, console, own_address};
 pub use last_boot::last_boot_error;
 pub use new_cluster::manager_state;
@@ -475,12 +476,33 @@ impl Machine<'_> {
         Ok(())
     }
 
+    /// Binds [`PROVIDED_VOLUME`] to its place, if the provider has mounted the volume there.
+    async fn bind_provided_volume(&mut self) -> Result<(), OperatorError> {
+        let state = &self.paths.state;
+        let inode = |path: &Path| fs::metadata(path).ok().map(|it| (it.dev(), it.ino()));
+        let provided = Path::new(PROVIDED_VOLUME);
+        if !is_mounted(provided).unwrap_or(false) || inode(provided) == inode(state) {
+            return Ok(());
+        }
+        if self.document.data.is_none() && self.paths.socket.exists() {
+            // A Docker that has made its directory a mount point would unmount the volume later.
+            self.stop_engine().await?;
+        }
+        let what = format!("{PROVIDED_VOLUME} at {}", state.display());
+        bind(provided, state).map_err(|error| {
+            OperatorError::new(codes::NO_VOLUME, format!("cannot mount {what}: {error}"))
+        })?;
+        self.steps.did("boot-volume", format!("mounted {what}"));
+        Ok(())
+    }
+
     /// Mounts and checks the volume, and decides how the machine joins the Swarm. Stops Docker if
     /// it must not run.
     async fn decide_join(
         &mut self,
         runs: &mut bool,
     ) -> Result<(BootReport, Option<VolumeRecord>, SwarmEntry), OperatorError> {
+        self.bind_provided_volume().await?;
         let mut found = self.state_volume.observe()?;
         if let Some(disk) = &self.document.disk.clone() {
             let result = Disk::of(

@@ -7,6 +7,8 @@ use std::time::Duration;
 use std::{fs, io};
 
 use kit_graph::{Graph, Script, Secrets};
+use kit_model::Spec;
+use kit_provider::Credentials;
 use kit_swarm::{ManagerEngine, SwarmMembership};
 use kit_system::machine::boot_revision;
 use kit_system::{OperatorError, atomic_file, codes};
@@ -14,7 +16,7 @@ use tokio::time::{Instant, sleep};
 use zeroize::Zeroizing;
 
 use super::join::{JoinAttempts, JoinOutcome};
-use super::{JOIN_TIMEOUT, Machine, POLL_INTERVAL, RETURN_TIMEOUT};
+use super::{JOIN_TIMEOUT, Machine, POLL_INTERVAL, RETURN_TIMEOUT, USER_DATA};
 use crate::services;
 
 /// All secrets of the cluster by fingerprint, in the directory of the boot document of its first
@@ -144,7 +146,11 @@ impl Machine<'_> {
             .store_secrets(&secrets, &[])
             .await
             .map_err(|error| failed(error.to_string()))?;
-        if let Some(store) = self.providers.for_manager(&graph.cluster)?.secret_store() {
+        if let Some(store) = self
+            .providers
+            .for_manager(&graph.cluster, Credentials::default())?
+            .secret_store()
+        {
             store
                 .forget_secrets(&uid)
                 .await
@@ -175,9 +181,14 @@ impl Machine<'_> {
         if let Some(secrets) = read(&self.sibling(OF_CLUSTER))? {
             return Ok(Some((graph, secrets)));
         }
-        let provider = self.providers.for_manager(&graph.cluster)?;
+        let provider = self
+            .providers
+            .for_manager(&graph.cluster, Credentials::default())?;
         let Some(store) = provider.secret_store() else {
-            return Ok(None);
+            return Ok(self
+                .secrets_from_operator(&graph)
+                .await?
+                .map(|secrets| (graph, secrets)));
         };
         let begun = Instant::now();
         loop {
@@ -191,6 +202,24 @@ impl Machine<'_> {
                 Err(_) => sleep(POLL_INTERVAL).await,
             }
         }
+    }
+
+    /// Waits for the secrets that the operator sends to a machine with user data. None if the
+    /// cluster needs none, or the machine got all its files at once.
+    async fn secrets_from_operator(&self, graph: &Graph) -> Result<Option<Secrets>, OperatorError> {
+        let needs_none = Spec::from_graph(graph).is_ok_and(|spec| spec.secrets().is_empty());
+        if needs_none || !self.sibling(USER_DATA).exists() {
+            return Ok(None);
+        }
+        let begun = Instant::now();
+        while begun.elapsed() < RETURN_TIMEOUT {
+            if let Some(secrets) = read(&self.sibling(OF_CLUSTER))? {
+                return Ok(Some(secrets));
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+        let why = "the operator has not sent the secrets of the cluster";
+        Err(OperatorError::new(codes::SETUP_FAILED, why).with_help("run `kitc apply` again"))
     }
 
     /// Waits until Docker is a manager that answers.

@@ -1,6 +1,7 @@
 //! Services of this machine: Docker and the controller. Systemd runs them, or `kitc` itself if it
 //! is the first process of the machine.
 
+#[cfg(target_os = "linux")]
 mod as_privileged;
 mod processes;
 mod restarting;

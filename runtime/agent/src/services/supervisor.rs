@@ -15,9 +15,9 @@ use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::Mutex;
 use tokio::time::timeout;
 
+use super::ENGINE;
 use super::restarting::{RestartUntil, ServiceEvents, SupervisedService};
 use super::supervised::{Answer, Request, read_line, write_line};
-use super::{ENGINE, as_privileged};
 
 /// Name of the boot as a service. It ends once it succeeded.
 const BOOT: &str = "boot";
@@ -55,7 +55,8 @@ pub async fn supervise(
         events,
     } = supervision;
     let reporter = ServiceEvents { events, address };
-    for why in as_privileged::make_writable() {
+    #[cfg(target_os = "linux")]
+    for why in super::as_privileged::make_writable() {
         reporter.warn("service-ground", why);
     }
     let listener = listen(&socket).map_err(|error| {

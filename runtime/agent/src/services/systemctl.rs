@@ -6,8 +6,7 @@ use std::{fs, io};
 use async_trait::async_trait;
 use kit_swarm::{EngineService, ServiceCommands, run_command};
 use kit_system::atomic_file;
-use kit_system::mounts::is_mounted;
-use rustix::mount::mount_bind;
+use kit_system::mounts::{bind, is_mounted};
 
 use super::{Service, Services, Storage};
 
@@ -225,8 +224,7 @@ impl Services for Systemctl {
         if has_unit {
             self.run("stop", &[CONTAINERD]).await?;
         }
-        let created = fs::create_dir_all(on_volume).and_then(|()| fs::create_dir_all(data));
-        let moved = created.and_then(|()| mount_bind(on_volume, data).map_err(io::Error::from));
+        let moved = fs::create_dir_all(on_volume).and_then(|()| bind(on_volume, data));
         // Containerd is started even after an error, because other programs may need it.
         if has_unit {
             self.run("start", &[CONTAINERD]).await?;

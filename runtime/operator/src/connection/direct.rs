@@ -65,7 +65,12 @@ impl MemberMachine {
         let uid = claim
             .ok_or_else(|| format!("cluster {} does not exist", self.cluster))?
             .uid;
-        let engine = Engine::at(machines.engine_socket(&self.member).await?);
+        let engine = Engine::at(
+            machines
+                .engine_socket(&self.member)
+                .await
+                .map_err(|error| error.to_string())?,
+        );
         ManagerEngine::without_service(engine, uid).map_err(|error| error.to_string())
     }
 }

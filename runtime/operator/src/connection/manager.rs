@@ -15,7 +15,7 @@ use kit_model::{
     Inventory, LeaderDetector, Leadership, Outcome, Provider, ProviderError, Spec, StateStore as _,
     StoreError,
 };
-use kit_provider::{Registry, Revision, damaged};
+use kit_provider::{Credentials, Registry, Revision, damaged};
 use kit_swarm::{Engine, EngineService, ManagerEngine};
 use kit_system::clock::SystemClock;
 use kit_system::event_log::EventSink;
@@ -23,7 +23,7 @@ use kit_system::machine::BOOT_DOCUMENT;
 use kit_system::ssh::SshTunnel;
 use kit_system::{OperatorError, codes, file_name};
 
-use super::{Connection, Endpoints};
+use super::{Connection, Endpoints, credentials};
 use crate::clusters::operator_provider;
 
 /// Timeout of the first request to Docker.
@@ -34,6 +34,8 @@ pub(super) struct Manager {
     pub(super) member: Address,
     pub(super) engine: Arc<ManagerEngine>,
     host: Arc<dyn Host>,
+    /// Those of the provider, if this machine is the manager.
+    pub(super) credentials: Credentials,
     /// All managers of the cluster by IP address.
     pub(super) peers: BTreeMap<IpAddr, Address>,
 }
@@ -146,15 +148,25 @@ impl Connection {
                     .collect(),
             );
         }
+        let credentials = Credentials::default();
+        if tunnel.is_none() {
+            // Without them, the provider's error says so.
+            credentials.set(
+                credentials::from_swarm(&manager, &graph)
+                    .await
+                    .unwrap_or_default(),
+            );
+        }
         let manager = Manager {
             member,
+            credentials: credentials.clone(),
             engine: Arc::new(manager),
             host,
             peers: managers,
         };
         let (provider, directory, endpoints) = match tunnel {
             None => (
-                providers.for_manager(&graph.cluster),
+                providers.for_manager(&graph.cluster, credentials),
                 directory.to_owned(),
                 Endpoints::OnManager(manager),
             ),
@@ -218,8 +230,10 @@ impl Connection {
                 }
             },
         };
+        let credentials = credentials::from_copy(&directory);
         let manager = Manager {
             member: boot.address,
+            credentials: credentials.clone(),
             engine: Arc::new(manager),
             host: Arc::new(machine.clone()),
             peers: BTreeMap::new(),
@@ -227,7 +241,7 @@ impl Connection {
         let connection = Self {
             cluster: graph.cluster.name.clone(),
             directory,
-            provider: providers.for_manager(&graph.cluster)?,
+            provider: providers.for_manager(&graph.cluster, credentials)?,
             bootstrap: None,
             endpoints: Endpoints::OnManager(manager),
         };

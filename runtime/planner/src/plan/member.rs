@@ -204,8 +204,17 @@ impl<'s> Planner<'s> {
         self.create_machine(it, operation)
     }
 
+    /// Returns the time for which an earlier request may still give the member a running machine.
     pub(super) fn confirmation_wait_ms(&self, it: &MemberContext<'s>) -> u64 {
         let input = self.input;
+        let inventory = input.inventory;
+        let mut unfinished = inventory.unfinished.iter();
+        if inventory.creates_in_steps
+            && inventory.complete
+            && !unfinished.any(|machine| machine.address == it.address)
+        {
+            return 0;
+        }
         input.timer(
             input.policy.settle_ms,
             input

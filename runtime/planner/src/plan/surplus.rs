@@ -4,7 +4,7 @@
 use std::cmp::Reverse;
 
 use kit_model::{
-    Availability, Condition, Machine, MachineState, Node, NodeState, OperationKind, Volume,
+    Action, Availability, Condition, Machine, MachineState, Node, NodeState, OperationKind, Volume,
 };
 
 use super::{MemberContext, Planner, RESERVED_OPERATIONS, StepResult};
@@ -51,6 +51,26 @@ impl<'s> Planner<'s> {
         }
         self.start_repair(&it.address)?;
         self.mark_and_terminate(it, surplus, &format!("machine {} replaced it", survivor.id))
+    }
+
+    /// Discards the unfinished machines of members without an operation. An operation finishes its
+    /// own one, and its creation discards the others.
+    pub(super) fn discard_unfinished_machines(&mut self) {
+        let input = self.input;
+        for machine in &input.inventory.unfinished {
+            let address = &machine.address;
+            let is_idle = input.state.intent(address).is_none()
+                && self.next_state.state().intent(address).is_none()
+                && !self.steps.iter().any(|step| step.address == *address);
+            if is_idle {
+                let action = Action::DiscardMachine {
+                    machine: machine.id.clone(),
+                };
+                let why = format!("machine {} never started, and is not needed", machine.id);
+                // No member waits for this, so a pause between two attempts is no condition.
+                let _ = self.add_step(address, action, why);
+            }
+        }
     }
 
     /// Returns the machine that stays: the one with the volume, with a ready node, and with the

@@ -668,6 +668,13 @@ impl TestCluster {
                     formed: false,
                 });
             }
+            "unfinished" => self
+                .inventory
+                .unfinished
+                .push(kit_model::UnfinishedMachine {
+                    id: words[1].into(),
+                    address: address(2),
+                }),
             "unmanaged" => self.inventory.unmanaged.push(UnmanagedResource {
                 ip: words[1]
                     .parse()
@@ -678,6 +685,7 @@ impl TestCluster {
                 "self-reported" => self.inventory.self_reported = true,
                 "weak" => self.inventory.strong = false,
                 "partial" => self.inventory.complete = false,
+                "steps" => self.inventory.creates_in_steps = true,
                 other => panic!("unknown listing {other}"),
             },
             "me" => self.me.member = address(1),
@@ -926,13 +934,8 @@ impl TestCluster {
                     &self.specs[self.state.revision.as_str()],
                     &self.specs[words[1]],
                 );
-                let next = kit_planner::commit_revision(
-                    &self.state,
-                    &committed.revision,
-                    committed,
-                    new,
-                    &|_, _| true,
-                );
+                let next =
+                    kit_planner::commit_revision(&self.state, &committed.revision, committed, new);
                 self.state = next.expect("an allowed change");
             }
             "swarm-service" => self.add_swarm_service(&words[1..]),
@@ -1403,7 +1406,8 @@ fn action(action: &Action) -> String {
         }
         Action::StartMachine { machine }
         | Action::RebootMachine { machine }
-        | Action::TerminateMachine { machine } => {
+        | Action::TerminateMachine { machine }
+        | Action::DiscardMachine { machine } => {
             format!("{verb} {machine}")
         }
         Action::AttachVolume { volume, machine } => format!("{verb} {volume} to {machine}"),

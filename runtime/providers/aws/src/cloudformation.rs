@@ -11,14 +11,15 @@ use kit_model::{
 };
 use serde_json::{Map, Value, json};
 
+use crate::machines::MAX_USER_DATA_BYTES;
 use crate::machines::has_root_disk;
 use crate::references::{list, of_network, security_groups};
 use crate::resources::ESP;
 use crate::stack_parameters::StackParameter;
 use crate::subnets::{Declared, declared};
 use crate::tags::{self, ResourceTag};
-use crate::userdata::{MAX_BYTES, Program, UserData};
 use crate::{cluster_claim, policy, volumes};
+use kit_provider::user_data::{Program, UserData};
 
 /// Placeholder in the user data for the serial number of the first manager's disk, which only
 /// CloudFormation knows. It is as long as a real one.
@@ -183,7 +184,7 @@ impl Stack<'_> {
             .iter()
             .map(|part: &Value| part.as_str().map_or(MAX_VALUE_BYTES, str::len))
             .sum::<usize>()
-            > MAX_BYTES
+            > MAX_USER_DATA_BYTES
         {
             return Err(too_large());
         }
@@ -504,7 +505,9 @@ impl Stack<'_> {
             setup: setup.as_ref(),
             revision: Some(&revision),
         };
-        let script = String::from_utf8(data.render()?).map_err(|error| error.to_string())?;
+        let script = data
+            .render(MAX_USER_DATA_BYTES)
+            .map_err(|error| error.to_string())?;
         let ownership = OwnershipTags {
             uid: self.uid.clone(),
             address: request.address.clone(),

@@ -5,19 +5,22 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use kit_graph::{Cluster, Instance, Secrets};
 use kit_model::{MachineRequest, Provider, StepLog};
-use kit_provider::{Bootstrap, OperatorProvider, ProviderDefinition, Revision, invalid_settings};
+use kit_provider::{
+    Bootstrap, Credentials, OperatorProvider, ProviderDefinition, Revision, invalid_settings,
+};
 use kit_system::machine::{JOIN_PORT, PROGRAM_PATH};
 use kit_system::own_program::own_sha256;
-use kit_system::{OperatorError, codes};
+use kit_system::{OperatorError, codes, machine_program};
 
 use crate::instance::rebalance_recommendation;
 use crate::metadata::AwsSource;
 use crate::provider::{AwsProvider, PROVIDER};
-use crate::userdata::Program;
+use kit_provider::user_data::Program;
 
 /// The provider of `std/aws`.
 pub const DEFINITION: ProviderDefinition = ProviderDefinition {
     name: "aws",
+    has_tokens: true,
     for_manager,
     for_operator,
     hosts: None,
@@ -25,11 +28,11 @@ pub const DEFINITION: ProviderDefinition = ProviderDefinition {
     rebalance_recommendation: Some(|interval| Box::pin(rebalance_recommendation(interval))),
 };
 
-/// Returns the running `kitc` with the URL that its release is served from. None for a build that
+/// Returns the `kitc` for machines with the URL that its release is served from. None for a build that
 /// is no release.
 #[must_use]
 pub fn release() -> Option<Program> {
-    Program::new(option_env!("KIT_RELEASE_URL")?, own_sha256().ok()?).ok()
+    Program::new(machine_program::url()?, machine_program::sha256().ok()?).ok()
 }
 
 fn open(cluster: &str, provider: &Instance) -> Result<AwsProvider, OperatorError> {
@@ -38,7 +41,10 @@ fn open(cluster: &str, provider: &Instance) -> Result<AwsProvider, OperatorError
         .with_release(release()))
 }
 
-fn for_manager(cluster: &Cluster) -> Result<Arc<dyn Provider>, OperatorError> {
+fn for_manager(
+    cluster: &Cluster,
+    _credentials: Credentials,
+) -> Result<Arc<dyn Provider>, OperatorError> {
     let provider = open(&cluster.name, &cluster.provider)?;
     Ok(Arc::new(match own_sha256() {
         Ok(sha256) => provider.with_kitc(JOIN_PORT, format!("{PROGRAM_PATH}{sha256}")),

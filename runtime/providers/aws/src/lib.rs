@@ -30,15 +30,14 @@ mod stacks;
 mod subnets;
 mod tags;
 mod trace;
-pub mod userdata;
 mod volumes;
 
 pub use adoption::Adoptions;
 pub use cloudformation::Stack;
 pub use definition::{DEFINITION, release};
 pub use errors::{CODES, ErrorMeaning, Source, meaning_of};
+pub use kit_provider::user_data::Program;
 pub use metadata::AwsSource;
 pub use policy::{of_administrator, of_importer, of_managers, of_operator};
 pub use provider::{AwsProvider, PROVIDER};
 pub use stack_parameters::StackParameter;
-pub use userdata::Program;

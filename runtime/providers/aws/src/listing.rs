@@ -108,6 +108,8 @@ impl Connection {
         // Of two duplicates the first one counts. The operator who created the other deletes it.
         live.dedup_by(|later, first| later.address == first.address);
         Ok(Inventory {
+            unfinished: Vec::new(),
+            creates_in_steps: false,
             machines,
             volumes: of(false).collect(),
             retired: of(true).collect(),

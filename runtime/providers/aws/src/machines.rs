@@ -30,8 +30,11 @@ use crate::provider::{done, send_request};
 use crate::references::{Attempt, IdCache, int, of_network, text};
 use crate::subnets::{Subnet, rotate};
 use crate::tags::{self, ResourceTag};
-use crate::userdata::{Program, UserData};
 use crate::volumes::{self, MemberVolume};
+use kit_provider::user_data::{Program, UserData};
+
+/// Maximum size of user data on EC2, before base64 encoding.
+pub(crate) const MAX_USER_DATA_BYTES: usize = 16 << 10;
 
 /// The resource type of machines.
 const MACHINE: &str = "aws.Machine";
@@ -106,8 +109,9 @@ pub(crate) fn check_user_data_size(
         setup,
         revision,
     }
-    .render()
-    .map(|_| ())
+    .render(MAX_USER_DATA_BYTES)
+    .map(drop)
+    .map_err(|error| error.to_string())
 }
 
 /// Returns the boot document with the fields that the provider adds.
@@ -620,8 +624,9 @@ impl InstanceLaunch<'_> {
             setup,
             revision: self.revision,
         }
-        .render()
-        .map_err(|why| refused(ErrorClass::Fatal, "UserDataTooLong", why))
+        .render(MAX_USER_DATA_BYTES)
+        .map(String::into_bytes)
+        .map_err(|error| refused(ErrorClass::Fatal, "UserDataTooLong", error.to_string()))
     }
 
     /// Returns the URLs of the managers' `kitc`. Empty for the first machine, and for one that an

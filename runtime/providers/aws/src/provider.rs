@@ -17,9 +17,9 @@ use aws_smithy_runtime_api::client::result::ConnectorError;
 use aws_smithy_runtime_api::client::runtime_components::RuntimeComponents;
 use kit_graph::{Instance, Secrets, Value};
 use kit_model::{
-    Action, Address, Admission, BootDocument, Call, ClusterClaim, ClusterUid, Console, ErrorClass,
-    GuardedCall, Inventory, MachineId, MachineRequest, Outcome, Permissions, Provider,
-    ProviderError, RevisionId, SecretStore, Snapshot, Snapshots, Spec, VolumeId,
+    Action, Address, Admission, Call, ClusterClaim, ClusterUid, Console, ErrorClass, GuardedCall,
+    Inventory, MachineId, MachineRequest, Outcome, Permissions, Provider, ProviderError,
+    RevisionId, SecretStore, Snapshot, Snapshots, Spec, VolumeId,
 };
 use kit_system::clock::{Clock as _, SystemClock};
 use parking_lot::Mutex;
@@ -30,8 +30,9 @@ use crate::connection::Connection;
 use crate::errors::{self, Failure, failed, refused};
 use crate::policy::{boundary_of, types_in};
 use crate::references::IdCache;
-use crate::userdata::Program;
 use crate::{account, machines, resources, snapshots, tags, volumes};
+use kit_provider::FirstManager;
+use kit_provider::user_data::Program;
 
 /// The provider type of this crate.
 pub const PROVIDER: &str = "aws.Provider";
@@ -51,10 +52,7 @@ pub struct AwsProvider {
     known: IdCache,
     /// The last claim that IAM returned, and when.
     cluster_claim: Mutex<Option<(String, ClusterClaim, Instant)>>,
-    /// The first revision, for the machine that initializes the Swarm.
-    revision: Mutex<Option<(RevisionId, Arc<[u8]>)>>,
-    /// All secrets of the cluster, for the same machine.
-    secrets: Mutex<Secrets>,
+    first_manager: FirstManager,
     /// Instance types of the first revision. The zone of a new subnet must offer them.
     instance_types: Mutex<BTreeSet<String>>,
     /// Port and path of `kitc` on the managers.
@@ -91,8 +89,7 @@ impl AwsProvider {
             connection: OnceCell::new(),
             known: IdCache::default(),
             cluster_claim: Mutex::new(None),
-            revision: Mutex::new(None),
-            secrets: Mutex::default(),
+            first_manager: FirstManager::default(),
             instance_types: Mutex::default(),
             kitc: None,
             release: None,
@@ -115,13 +112,13 @@ impl AwsProvider {
 
     /// Sets the first revision, which the first manager writes into the Swarm.
     pub fn set_first_revision(&self, revision: RevisionId, bytes: Arc<[u8]>) {
-        *self.revision.lock() = Some((revision, bytes));
+        self.first_manager.set_revision(revision, bytes);
     }
 
     /// Sets all secrets of the cluster, by fingerprint, for the first manager. See
     /// [`AwsProvider::ensure_manager_role`].
     pub fn set_first_secrets(&self, secrets: Secrets) {
-        *self.secrets.lock() = secrets;
+        self.first_manager.set_secrets(secrets);
     }
 
     /// Checks that `revision` fits into the user data of the first manager's machine.
@@ -225,11 +222,9 @@ impl AwsProvider {
     pub async fn ensure_manager_role(&self, spec: &Spec) -> Result<(), ProviderError> {
         let connection = self.connection().await;
         connection.ensure_manager_role(spec).await?;
-        let secrets = self.secrets.lock().clone();
-        if secrets.is_empty() {
-            Ok(())
-        } else {
-            connection.put_secrets(&self.cluster, &secrets).await
+        match self.first_manager.secrets() {
+            Some(secrets) => connection.put_secrets(&self.cluster, &secrets).await,
+            None => Ok(()),
         }
     }
 
@@ -251,14 +246,6 @@ impl AwsProvider {
         self.connection
             .get_or_init(|| Connection::to(&self.region))
             .await
-    }
-
-    fn revision_for(&self, boot: &BootDocument) -> Option<Arc<[u8]>> {
-        let first = self.revision.lock();
-        first
-            .as_ref()
-            .filter(|(revision, _)| boot.seed && *revision == boot.revision)
-            .map(|(_, bytes)| Arc::clone(bytes))
     }
 
     async fn execute(
@@ -333,7 +320,7 @@ impl AwsProvider {
                 taking.take(*since_wall_ms, *keep as usize, call).await
             }
             Action::CreateMachine(request) => {
-                let revision = self.revision_for(&request.boot);
+                let revision = self.first_manager.revision_for(&request.boot);
                 let revision = revision.as_deref();
                 let authority = provider_call.authority;
                 let (kitc, release) = (self.kitc.as_ref(), self.release.as_ref());
@@ -353,6 +340,8 @@ impl AwsProvider {
             Action::StartMachine { machine } => connection.start(machine, call).await,
             Action::RebootMachine { machine } => connection.reboot(machine, call).await,
             Action::TerminateMachine { machine } => connection.terminate(machine, call).await,
+            // EC2 creates a machine with one request, so none is ever unfinished.
+            Action::DiscardMachine { .. } => Ok(()),
             Action::AttachVolume { volume, machine } => {
                 connection
                     .attach(&provider_call.address, volume, machine, call)
@@ -491,10 +480,6 @@ impl Provider for AwsProvider {
 
     fn console(&self) -> Option<&dyn Console> {
         Some(self)
-    }
-
-    fn can_change(&self, from: &Instance, to: &Instance) -> bool {
-        resources::can_change(from, to)
     }
 
     fn snapshots(&self) -> Option<&dyn Snapshots> {

@@ -9,10 +9,8 @@ use aws_sdk_ec2::types::{
     AvailabilityMode, IpPermission, IpRange, Ipv6Range, NatGatewayState, ResourceType, Tag,
     UserIdGroupPair,
 };
-use kit_graph::{Instance, Value, parse_bytes};
-use kit_model::{
-    Address, ClusterUid, ContentHash, ErrorClass, GuardedCall, Outcome, Token, VOLUME,
-};
+use kit_graph::{Instance, Value};
+use kit_model::{Address, ClusterUid, ContentHash, ErrorClass, GuardedCall, Outcome, Token};
 
 use crate::connection::Connection;
 use crate::errors::{Failure, refused};
@@ -35,32 +33,6 @@ pub(crate) struct ResourceCreation<'a> {
     pub(crate) token: &'a Token,
     /// Instance types that the zone of a new subnet should offer.
     pub(crate) instance_types: &'a BTreeSet<String>,
-}
-
-/// Fields that can change while a resource is in use.
-const CHANGEABLE: [(&str, &[&str]); 4] = [
-    (LOAD_BALANCER, &["from", "listeners", "network", "subnets"]),
-    ("aws.RouteTable", &["subnets"]),
-    ("aws.SecurityGroup", &["allow", "inside"]),
-    (
-        VOLUME,
-        &["iops", "mount", "size", "snapshots", "throughput", "type"],
-    ),
-];
-
-/// True if a resource can change from one configuration to another while the cluster uses it.
-pub(crate) fn can_change(from: &Instance, to: &Instance) -> bool {
-    let fields = CHANGEABLE
-        .iter()
-        .find(|(kind, _)| *kind == from.kind)
-        .map_or(&[][..], |(_, fields)| fields);
-    let mut names = from.properties.keys().chain(to.properties.keys());
-    let size = |of: &Instance| text(&of.properties, "size").and_then(|size| parse_bytes(size).ok());
-    from.kind == to.kind
-        && of_network(&from.properties, "id") == of_network(&to.properties, "id")
-        // EC2 cannot shrink a volume.
-        && size(from) <= size(to)
-        && names.all(|name| fields.contains(&name.as_str()) || from.properties.get(name) == to.properties.get(name))
 }
 
 impl ResourceCreation<'_> {

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use aws_sdk_ec2::types::{ResourceType, Tag, TagSpecification};
 use kit_graph::{Properties, Value};
-use kit_model::{Address, ClusterUid, ContentHash, Generation, OwnershipTags, Token};
+use kit_model::{Address, ClusterUid, ContentHash, OwnershipTags, Token};
 
 /// The cluster's name, for people and for the conditions of IAM policies.
 pub(crate) const CLUSTER: &str = "kit:cluster";
@@ -135,17 +135,7 @@ pub(crate) fn by_name(tags: &[Tag]) -> Tags {
 /// Reads the ownership tags of a resource of `uid`. None if it belongs to another cluster, or a tag
 /// is missing or invalid.
 pub(crate) fn ownership(tags: &Tags, uid: &ClusterUid) -> Option<OwnershipTags> {
-    let text = |name: &str| tags.get(name).map(String::as_str);
-    if text(UID) != Some(uid.as_str()) {
-        return None;
-    }
-    Some(OwnershipTags {
-        uid: uid.clone(),
-        address: Address::from(text(ADDRESS)?),
-        generation: Generation(text(GENERATION)?.parse().ok()?),
-        content: ContentHash::from(text(CONTENT)?),
-        token: Token::from(text(TOKEN)?),
-    })
+    kit_provider::labels::ownership(tags, "kit:", uid)
 }
 
 /// Separator in the tag of a resource. It occurs in no ID, hash or address.
@@ -195,7 +185,7 @@ mod tests {
         let ownership_written = OwnershipTags {
             uid: "u".into(),
             address: "managers.m1".into(),
-            generation: Generation(7),
+            generation: kit_model::Generation(7),
             content: "c".into(),
             token: "t".into(),
         };

@@ -4,8 +4,9 @@ use bollard::models::{
     ContainerCreateBody, HostConfigLogConfig, ImageConfig, RestartPolicy, RestartPolicyNameEnum,
 };
 
+use kit_system::own_program::KITC;
+
 use crate::engine::{Engine, EngineError};
-use crate::seed;
 
 /// Time in seconds for a container's processes to end when it is stopped. Its Docker Engine gives
 /// its own containers 15 s.
@@ -24,7 +25,7 @@ pub(crate) enum BootMethod {
     /// The image runs the user data.
     Itself,
     /// `kitc` is the first process and supervises Docker, which it starts with this command.
-    Kept(Vec<String>),
+    Supervised(Vec<String>),
 }
 
 impl BootMethod {
@@ -37,7 +38,7 @@ impl BootMethod {
         let entrypoint = config
             .and_then(|config| config.entrypoint.clone())
             .unwrap_or_default();
-        Self::Kept(
+        Self::Supervised(
             entrypoint
                 .into_iter()
                 .chain(["dockerd".to_owned()])
@@ -47,12 +48,10 @@ impl BootMethod {
 
     /// Configures a container for this boot method.
     pub(crate) fn arrange(self, body: &mut ContainerCreateBody) {
-        let Self::Kept(engine) = self else { return };
-        body.entrypoint = Some(
-            [seed::KITC, "boot", "--supervise"]
-                .map(str::to_owned)
-                .to_vec(),
-        );
+        let Self::Supervised(engine) = self else {
+            return;
+        };
+        body.entrypoint = Some([KITC, "boot", "--supervise"].map(str::to_owned).to_vec());
         body.cmd = Some(engine);
         // The image's values are for its own first process.
         body.user = Some("0:0".to_owned());
@@ -77,7 +76,7 @@ impl BootMethod {
 
 impl Engine {
     /// Returns the boot method of an image, or none if the image does not exist.
-    pub(crate) async fn booting(&self, image: &str) -> Result<Option<BootMethod>, EngineError> {
+    pub(crate) async fn boot_method(&self, image: &str) -> Result<Option<BootMethod>, EngineError> {
         match self
             .connect()
             .await?
@@ -110,7 +109,7 @@ mod tests {
             entrypoint: words(&["dockerd-entrypoint.sh"]),
             ..ImageConfig::default()
         };
-        let kept = BootMethod::Kept(vec![
+        let kept = BootMethod::Supervised(vec![
             "dockerd-entrypoint.sh".to_owned(),
             "dockerd".to_owned(),
         ]);
@@ -121,7 +120,7 @@ mod tests {
         assert_eq!(BootMethod::of(Some(&config)), BootMethod::Itself);
         assert_eq!(
             BootMethod::of(None),
-            BootMethod::Kept(vec!["dockerd".to_owned()])
+            BootMethod::Supervised(vec!["dockerd".to_owned()])
         );
     }
 }

@@ -1,105 +1,116 @@
-//! Execution of commands on the machine of a member.
+//! Commands in a machine's container, as `docker exec` runs them.
 
+use async_trait::async_trait;
 use bollard::container::LogOutput;
 use bollard::exec::{CreateExecOptions, StartExecResults};
 use futures_util::StreamExt as _;
-use kit_model::Address;
-use tokio::io::AsyncWriteExt as _;
+use kit_provider::{CloudError, CloudMachine, CloudResult, Exec, Shell};
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _};
 
-use crate::engine::EngineError;
-use crate::provider::{DockerProvider, MachineStatus};
+use crate::engine::Engine;
 
-/// Maximum size of the kept output, in bytes.
-const MAX_OUTPUT_BYTES: usize = 1 << 20;
+/// Error output beyond this size is dropped.
+const MAX_ERROR_BYTES: usize = 1024;
 
-impl DockerProvider {
-    /// Runs a command as root on the machine of `member`, with `input` as its standard input, and
-    /// returns its output.
-    ///
-    /// # Errors
-    /// If the machine does not run, Docker does not answer, or the command fails; the reason.
-    pub async fn run(
+#[async_trait]
+impl Exec for Engine {
+    async fn run(
         &self,
-        cluster: &str,
-        member: &Address,
+        machine: &CloudMachine,
         command: &[&str],
-        input: Option<std::fs::File>,
-    ) -> Result<Vec<u8>, String> {
-        match self.try_run(cluster, member, command, input).await {
-            Ok(done) => done,
-            Err(error) => Err(error.into_provider().message),
-        }
-    }
-
-    async fn try_run(
-        &self,
-        cluster: &str,
-        member: &Address,
-        command: &[&str],
-        input: Option<std::fs::File>,
-    ) -> Result<Result<Vec<u8>, String>, EngineError> {
-        let machine = match self.machine_status(cluster, member).await? {
-            MachineStatus::Running { machine, .. } => machine,
-            MachineStatus::Frozen => return Ok(Err("its container is paused".to_owned())),
-            MachineStatus::Down(why) => return Ok(Err(why)),
-        };
-        let engine = self.engine();
+        input: &mut (dyn AsyncRead + Send + Unpin),
+        output: &mut (dyn AsyncWrite + Send + Unpin),
+    ) -> CloudResult {
         let options = CreateExecOptions {
+            attach_stdin: Some(true),
             attach_stdout: Some(true),
             attach_stderr: Some(true),
-            attach_stdin: Some(input.is_some()),
             cmd: Some(command.to_vec()),
             ..CreateExecOptions::default()
         };
-        let exec = engine
+        let failed = |error| self.error(error);
+        let exec = self
             .connect()
             .await?
-            .create_exec(machine.as_str(), options)
+            .create_exec(machine.id.as_str(), options)
             .await
-            .map_err(|error| engine.error(error))?;
-        let started = engine
+            .map_err(failed)?;
+        let started = self
             .connect()
             .await?
             .start_exec(&exec.id, None)
             .await
-            .map_err(|error| engine.error(error))?;
-        let (mut printed, mut error_output) = (Vec::new(), Vec::new());
-        if let StartExecResults::Attached {
-            mut output,
+            .map_err(failed)?;
+        let StartExecResults::Attached {
+            output: mut pieces,
             input: mut stdin,
         } = started
-        {
-            if let Some(file) = input {
-                // The command reads all before it prints. If it ends early, its exit code has the
-                // reason.
-                let _ = tokio::io::copy(&mut tokio::fs::File::from_std(file), &mut stdin).await;
-                let _ = stdin.shutdown().await;
-            }
-            while let Some(piece) = output.next().await {
-                let (buffer, piece) = match piece.map_err(|error| engine.error(error))? {
-                    LogOutput::StdErr { message } => (&mut error_output, message),
-                    other => (&mut printed, other.into_bytes()),
-                };
-                if buffer.len() < MAX_OUTPUT_BYTES {
-                    buffer.extend_from_slice(&piece);
+        else {
+            return Err(CloudError::Unknown(
+                "Docker did not attach to the command".into(),
+            ));
+        };
+        let send = async {
+            // If the command ends early, its exit code has the reason.
+            let _ = tokio::io::copy(input, &mut stdin).await;
+            let _ = stdin.shutdown().await;
+            std::future::pending().await
+        };
+        let mut errors = Vec::new();
+        let receive = async {
+            while let Some(piece) = pieces.next().await {
+                match piece.map_err(failed)? {
+                    LogOutput::StdErr { message } if errors.len() < MAX_ERROR_BYTES => {
+                        errors.extend_from_slice(&message)
+                    }
+                    LogOutput::StdErr { .. } => {}
+                    piece => output
+                        .write_all(piece.as_ref())
+                        .await
+                        .map_err(CloudError::unknown)?,
                 }
             }
-        }
-        let ended = engine
+            CloudResult::Ok(())
+        };
+        tokio::select! {
+            result = send => result,
+            result = receive => result,
+        }?;
+        let ended = self
             .connect()
             .await?
             .inspect_exec(&exec.id)
             .await
-            .map_err(|error| engine.error(error))?;
-        if ended.exit_code == Some(0) {
-            return Ok(Ok(printed));
+            .map_err(failed)?;
+        match ended.exit_code {
+            Some(0) => Ok(()),
+            _ => Err(CloudError::command_failed(&errors)),
         }
-        let reply = String::from_utf8_lossy(&error_output);
-        let last = reply
-            .lines()
-            .map(str::trim)
-            .find(|line| !line.is_empty())
-            .unwrap_or("the command failed without an error message");
-        Ok(Err(last.to_owned()))
+    }
+
+    fn shell(&self, machine: &CloudMachine) -> Shell {
+        let (engine, id) = (
+            format!("unix://{}", self.socket().display()),
+            machine.id.as_str(),
+        );
+        let docker = |words: &[&str]| {
+            [&["docker", "--host", &engine], words]
+                .concat()
+                .into_iter()
+                .map(str::to_owned)
+                .collect()
+        };
+        // Ansible splits its arguments as a shell does.
+        let host = shlex::try_quote(&engine).unwrap_or_default();
+        Shell {
+            exec: docker(&["exec", "-i", id]),
+            terminal: docker(&["exec", "-it", id]),
+            logs: Some(docker(&["logs", id])),
+            ansible: vec![
+                ("ansible_host", id.to_owned()),
+                ("ansible_connection", "community.docker.docker".to_owned()),
+                ("ansible_docker_extra_args", format!("--host={host}")),
+            ],
+        }
     }
 }

@@ -1,26 +1,17 @@
 //! Client of the Docker Engine: requests with a timeout, and errors for the operator.
 
+use std::collections::HashMap;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use bollard::errors::Error;
-use bollard::models::{ContainerInspectResponse, ContainerSummary, Network, Volume};
-use bollard::query_parameters::{
-    InspectContainerOptions, ListContainersOptionsBuilder, ListNetworksOptionsBuilder,
-    ListVolumesOptionsBuilder,
-};
 use bollard::{API_DEFAULT_VERSION, Docker};
-use kit_model::{
-    CallError, ClusterUid, DockerApiVersion, ErrorClass, MachineId, Outcome, ProviderError,
-};
-
-use crate::labels;
+use kit_model::{ClusterUid, DockerApiVersion, ErrorClass};
+use kit_provider::{CloudError, labels};
+use parking_lot::Mutex;
 
 /// Timeout of one request. Docker waits ten seconds for the processes of a container that it stops.
 const REQUEST_SECONDS: u64 = 25;
-
-/// Length of a container's short ID, as in `docker ps`.
-const ID_CHARACTERS: usize = 12;
 
 /// Client of a Docker Engine.
 #[derive(Debug, Clone)]
@@ -31,14 +22,17 @@ pub(crate) struct Engine {
 }
 
 /// Error of a request.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub(crate) enum EngineError {
     /// Nothing listens at the socket, or no API version was agreed on, so the request had no
     /// effect.
+    #[error("{0}")]
     Unreachable(String),
     /// Docker answered with this HTTP status and message.
+    #[error("Docker answered with status {0}: {1}")]
     Answered(u16, String),
     /// No answer, or an unreadable one. The request may have had an effect.
+    #[error("{0}")]
     Silent(String),
 }
 
@@ -57,7 +51,7 @@ impl Engine {
     /// Returns a connection for one request. It opens with the request. Before the first one, asks
     /// Docker for the versions of its API.
     pub(crate) async fn connect(&self) -> Result<Docker, EngineError> {
-        let known = *self.known_version();
+        let known = *self.api_version.lock();
         if known.is_some() {
             return self.connect_with_version(known);
         }
@@ -79,14 +73,8 @@ impl Engine {
                 self.socket.display()
             )));
         }
-        *self.known_version() = version;
+        *self.api_version.lock() = version;
         self.connect_with_version(version)
-    }
-
-    fn known_version(&self) -> MutexGuard<'_, Option<DockerApiVersion>> {
-        self.api_version
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
     }
 
     fn connect_with_version(
@@ -127,7 +115,7 @@ impl Engine {
                 message,
             } if DockerApiVersion::is_refusal(status_code, &message) => {
                 // The request had no effect, and the next one negotiates again.
-                *self.known_version() = None;
+                *self.api_version.lock() = None;
                 EngineError::Unreachable(format!(
                     "Docker at {socket} has changed its API versions: {message}"
                 ))
@@ -147,68 +135,15 @@ impl Engine {
             )),
         }
     }
+}
 
-    /// Returns all containers. Those outside the cluster may use a member's IP address.
-    pub(crate) async fn containers(&self) -> Result<Vec<ContainerSummary>, EngineError> {
-        let options = ListContainersOptionsBuilder::new().all(true).build();
-        self.connect()
-            .await?
-            .list_containers(Some(options))
-            .await
-            .map_err(|error| self.error(error))
-    }
-
-    /// Returns the volumes with the cluster's label, including records.
-    pub(crate) async fn volumes(&self, uid: &ClusterUid) -> Result<Vec<Volume>, EngineError> {
-        let filters = labels::filter(labels::UID, uid.as_str());
-        let options = ListVolumesOptionsBuilder::new().filters(&filters).build();
-        let answer = self
-            .connect()
-            .await?
-            .list_volumes(Some(options))
-            .await
-            .map_err(|error| self.error(error))?;
-        Ok(answer.volumes.unwrap_or_default())
-    }
-
-    /// Returns the networks with the cluster's label.
-    pub(crate) async fn networks(&self, uid: &ClusterUid) -> Result<Vec<Network>, EngineError> {
-        let filters = labels::filter(labels::UID, uid.as_str());
-        let options = ListNetworksOptionsBuilder::new().filters(&filters).build();
-        self.connect()
-            .await?
-            .list_networks(Some(options))
-            .await
-            .map_err(|error| self.error(error))
-    }
-
-    /// Returns the volume with this name.
-    pub(crate) async fn volume(&self, name: &str) -> Result<Option<Volume>, EngineError> {
-        found(
-            self.connect()
-                .await?
-                .inspect_volume(name)
-                .await
-                .map_err(|error| self.error(error)),
-        )
-    }
-
-    /// Returns the container with this name or ID.
-    pub(crate) async fn container(
-        &self,
-        name: &str,
-    ) -> Result<Option<ContainerInspectResponse>, EngineError> {
-        let answer = self
-            .connect()
-            .await?
-            .inspect_container(name, None::<InspectContainerOptions>)
-            .await;
-        found(answer.map_err(|error| self.error(error)))
-    }
+/// Returns the filter for everything of a cluster.
+pub(crate) fn of_cluster(uid: &ClusterUid) -> HashMap<&'static str, Vec<String>> {
+    [("label", vec![format!("{}={uid}", labels::UID)])].into()
 }
 
 /// Converts the error 404 to none.
-fn found<T>(answer: Result<T, EngineError>) -> Result<Option<T>, EngineError> {
+pub(crate) fn found<T>(answer: Result<T, EngineError>) -> Result<Option<T>, EngineError> {
     match answer {
         Ok(found) => Ok(Some(found)),
         Err(EngineError::Answered(404, _)) => Ok(None),
@@ -225,70 +160,19 @@ fn root_of(error: &dyn std::error::Error) -> String {
     cause.to_string()
 }
 
-/// Returns the short ID of a container.
-pub(crate) fn machine_id(id: Option<&str>) -> MachineId {
-    let id = id.unwrap_or_default();
-    MachineId::from(id.get(..ID_CHARACTERS).unwrap_or(id))
-}
-
-impl EngineError {
-    /// True if an IP address is in use. Only the message of the error shows that.
-    pub(crate) fn is_address_in_use(&self) -> bool {
-        matches!(self, Self::Answered(_, message) if message.to_ascii_lowercase().contains("address already in use"))
-    }
-
-    /// Converts to the error of a request that only reads.
-    pub(crate) fn into_provider(self) -> ProviderError {
-        match self {
-            Self::Unreachable(message) => failed("Docker", message),
-            Self::Answered(status, message) => failed(
-                "EngineRefused",
-                format!("Docker answered with status {status}: {message}"),
-            ),
-            Self::Silent(message) => failed("EngineSilent", message),
-        }
-    }
-
-    /// Converts to the outcome of a call.
-    pub(crate) fn into_outcome(self) -> Outcome {
-        match self {
-            Self::Unreachable(message) => {
-                Outcome::Refused(refusal(ErrorClass::NotYet, "Docker", message))
-            }
-            Self::Answered(429 | 503, message) => {
-                Outcome::Refused(refusal(ErrorClass::Throttled, "EngineBusy", message))
-            }
-            Self::Answered(409, message) => {
-                Outcome::Refused(refusal(ErrorClass::Conflict, "Conflict", message))
-            }
-            Self::Answered(status @ 400..=499, message) => Outcome::Refused(refusal(
-                ErrorClass::Fatal,
-                "EngineRefused",
-                format!("Docker answered with status {status}: {message}"),
-            )),
+impl From<EngineError> for CloudError {
+    fn from(error: EngineError) -> Self {
+        let (class, code) = match error {
+            EngineError::Unreachable(_) => return Self::Unreachable(error.into()),
+            EngineError::Answered(404, message) => return Self::NotFound(message),
+            EngineError::Answered(429 | 503, _) => (ErrorClass::Throttled, "EngineBusy"),
+            EngineError::Answered(409, _) => (ErrorClass::Conflict, "Conflict"),
+            EngineError::Answered(400..=499, _) => (ErrorClass::Fatal, "EngineRefused"),
             // Docker failed during the request, which may have had an effect.
-            Self::Answered(status, message) => {
-                Outcome::Unknown(format!("Docker failed with status {status}: {message}"))
-            }
-            Self::Silent(message) => Outcome::Unknown(message),
-        }
+            EngineError::Answered(..) | EngineError::Silent(_) => return Self::unknown(error),
+        };
+        Self::refused(class, code, error.to_string())
     }
-}
-
-pub(crate) fn failed(code: &str, message: impl Into<String>) -> ProviderError {
-    ProviderError::new(code, message)
-}
-
-pub(crate) fn refusal(class: ErrorClass, code: &str, message: impl Into<String>) -> CallError {
-    CallError {
-        class,
-        code: code.to_owned(),
-        message: message.into(),
-    }
-}
-
-pub(crate) fn refused(class: ErrorClass, code: &str, message: impl Into<String>) -> Outcome {
-    Outcome::Refused(refusal(class, code, message))
 }
 
 #[cfg(test)]
@@ -297,6 +181,9 @@ mod tests {
     use std::os::unix::net::UnixListener;
 
     use super::*;
+
+    const VOLUME: &str =
+        r#"{"Name":"a","Driver":"local","Mountpoint":"/a","Labels":{},"Scope":"local","Options":{}}"#;
 
     #[tokio::test]
     async fn request_line_has_the_negotiated_version() {
@@ -316,15 +203,15 @@ mod tests {
             head.remove(0)
         };
         let docker =
-            std::thread::spawn(move || [r#"{"ApiVersion":"1.45"}"#, "{}", "{}"].map(answer));
-        engine.container("a").await.unwrap();
-        engine.container("b").await.unwrap();
+            std::thread::spawn(move || [r#"{"ApiVersion":"1.45"}"#, VOLUME, VOLUME].map(answer));
+        engine.claim("a").await.unwrap();
+        engine.claim("b").await.unwrap();
         assert_eq!(
             docker.join().unwrap(),
             [
                 "GET /version HTTP/1.1",
-                "GET /v1.45/containers/a/json HTTP/1.1",
-                "GET /v1.45/containers/b/json HTTP/1.1"
+                "GET /v1.45/volumes/kit-anchor-a HTTP/1.1",
+                "GET /v1.45/volumes/kit-anchor-b HTTP/1.1"
             ]
         );
     }

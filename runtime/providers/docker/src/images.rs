@@ -1,15 +1,17 @@
 //! Images of machines. The operator pulls missing ones, which takes minutes. A controller never
 //! does.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bollard::errors::Error;
 use bollard::query_parameters::CreateImageOptionsBuilder;
 use futures_util::StreamExt as _;
+use kit_model::{Spec, StepLog};
+use kit_system::{OperatorError, codes};
 use tokio::time::timeout;
 
 use crate::engine::{Engine, EngineError};
-use crate::provider::DockerProvider;
 
 /// Timeout without any progress while Docker pulls an image.
 const SILENCE: Duration = Duration::from_secs(120);
@@ -17,64 +19,64 @@ const SILENCE: Duration = Duration::from_secs(120);
 /// Timeout for pulling an image: a large one over a slow connection.
 const TIME_LIMIT: Duration = Duration::from_secs(3600);
 
-impl DockerProvider {
-    /// Returns true if Docker has this image.
-    ///
-    /// # Errors
-    /// If Docker does not answer; the reason.
-    pub async fn has_image(&self, image: &str) -> Result<bool, String> {
-        self.engine()
-            .has_image(image)
-            .await
-            .map_err(|error| error.into_provider().message)
-    }
-
-    /// Pulls an image without credentials.
-    ///
-    /// # Errors
-    /// If Docker cannot pull it; the reason.
-    pub async fn fetch_image(&self, image: &str) -> Result<(), String> {
-        match timeout(TIME_LIMIT, self.engine().fetch_image(image)).await {
-            Ok(done) => done,
-            Err(_) => Err(format!(
-                "not finished within {} min",
-                TIME_LIMIT.as_secs() / 60
-            )),
-        }
-    }
-}
-
 impl Engine {
-    async fn has_image(&self, image: &str) -> Result<bool, EngineError> {
-        match self
-            .connect()
-            .await?
-            .inspect_image(image)
-            .await
-            .map_err(|error| self.error(error))
-        {
-            Ok(_) => Ok(true),
-            Err(EngineError::Answered(404, _)) => Ok(false),
-            Err(error) => Err(error),
+    /// Pulls the images of `spec` that Docker does not have, without credentials.
+    pub(crate) async fn pull_images(
+        &self,
+        spec: &Spec,
+        step: StepLog<'_>,
+    ) -> Result<(), OperatorError> {
+        let images: BTreeSet<&str> = spec
+            .machines()
+            .filter_map(|machine| machine.properties.get("image")?.as_str())
+            .collect();
+        for image in images {
+            let silent =
+                |error: EngineError| OperatorError::new(codes::PROVIDER_SILENT, error.to_string());
+            if self.boot_method(image).await.map_err(silent)?.is_some() {
+                continue;
+            }
+            step(&format!("pulling image {image}"));
+            let too_slow = || {
+                EngineError::Silent(format!(
+                    "not finished within {} min",
+                    TIME_LIMIT.as_secs() / 60
+                ))
+            };
+            let pulled = timeout(TIME_LIMIT, self.pull(image))
+                .await
+                .unwrap_or_else(|_| Err(too_slow()));
+            pulled.map_err(|error| {
+                let message = format!("Docker has no image {image} and cannot pull it");
+                let help = format!("run `docker pull {image}`, after `docker login` if the registry needs an account");
+                OperatorError::new(codes::NO_IMAGE, message).with_causes(vec![error.to_string()]).with_help(help)
+            })?;
         }
+        Ok(())
     }
 
-    async fn fetch_image(&self, image: &str) -> Result<(), String> {
-        let words = |error: EngineError| error.into_provider().message;
+    async fn pull(&self, image: &str) -> Result<(), EngineError> {
         let (name, tag) = parts_of(image);
         let options = CreateImageOptionsBuilder::new()
             .from_image(name)
             .tag(tag)
             .build();
-        let connection = self.connect().await.map_err(words)?.with_timeout(SILENCE);
+        let connection = self.connect().await?.with_timeout(SILENCE);
         let mut parts = connection.create_image(Some(options), None, None);
         loop {
             match timeout(SILENCE, parts.next()).await {
                 Ok(None) => return Ok(()),
                 Ok(Some(Ok(_))) => {}
-                Ok(Some(Err(Error::DockerStreamError { error }))) => return Err(error),
-                Ok(Some(Err(error))) => return Err(words(self.error(error))),
-                Err(_) => return Err(format!("no progress for {} s", SILENCE.as_secs())),
+                Ok(Some(Err(Error::DockerStreamError { error }))) => {
+                    return Err(EngineError::Silent(error));
+                }
+                Ok(Some(Err(error))) => return Err(self.error(error)),
+                Err(_) => {
+                    return Err(EngineError::Silent(format!(
+                        "no progress for {} s",
+                        SILENCE.as_secs()
+                    )));
+                }
             }
         }
     }

@@ -1,7 +1,7 @@
 //! Names of containers, volumes and networks. They depend only on the cluster and the address, so
 //! all controllers use the same ones.
 
-use kit_model::{Address, ClusterUid, ContentHash, Generation, MachineId, VolumeId};
+use kit_model::{Address, ClusterUid, ContentHash, Generation};
 
 /// Length of the cluster's ID in names: unique, and still readable.
 const UID_CHARACTERS: usize = 12;
@@ -15,17 +15,12 @@ pub(crate) fn cluster_claim(cluster: &str) -> String {
     format!("kit-anchor-{}", plain(cluster))
 }
 
-/// Returns the name of the container of a member.
-pub(crate) fn machine(uid: &ClusterUid, address: &Address) -> String {
-    resource_name(uid, address)
-}
-
-/// Returns the name of a new container. A slot has no lock, so that its successor can run next to
+/// Returns the name of a container. That of a member is a lock. A slot has none, so that its successor can run next to
 /// the former machine.
-pub(crate) fn new_machine(uid: &ClusterUid, address: &Address, generation: Generation) -> String {
+pub(crate) fn machine(uid: &ClusterUid, address: &Address, generation: Generation) -> String {
     match address.slot() {
         Some(_) => format!("{}-g{generation}", resource_name(uid, address)),
-        None => machine(uid, address),
+        None => resource_name(uid, address),
     }
 }
 
@@ -39,38 +34,9 @@ pub(crate) fn volume(uid: &ClusterUid, address: &Address, generation: Generation
     format!("{}-v{generation}", resource_name(uid, address))
 }
 
-/// Returns the name of the record that `volume` has had the state of a node.
-pub(crate) fn formed(volume: &VolumeId) -> String {
-    format!("{volume}-formed")
-}
-
-/// Returns the name of the record that `volume` is retired.
-pub(crate) fn retired(volume: &VolumeId) -> String {
-    format!("{volume}-retired")
-}
-
-/// Returns the name of the record that `machine` was terminated.
-pub(crate) fn ended(uid: &ClusterUid, machine: &MachineId) -> String {
-    format!("kit-{}-ended-{machine}", short(uid))
-}
-
-/// Returns the host name of the machine of `address`.
-pub(crate) fn host(address: &Address) -> String {
-    /// Maximum length of a host name in Linux.
-    const MAX_HOST_BYTES: usize = 63;
-    let mut name: String = address
-        .as_str()
-        .chars()
-        .map(|letter| {
-            if letter.is_ascii_alphanumeric() {
-                letter.to_ascii_lowercase()
-            } else {
-                '-'
-            }
-        })
-        .collect();
-    name.truncate(MAX_HOST_BYTES);
-    name.trim_matches('-').to_owned()
+/// Returns the name of the record of this kind about a volume.
+pub(crate) fn record(volume: &str, kind: &str) -> String {
+    format!("{volume}-{kind}")
 }
 
 fn resource_name(uid: &ClusterUid, address: &Address) -> String {
@@ -107,17 +73,16 @@ mod tests {
     fn names_are_readable_and_unique() {
         let uid = ClusterUid::from("1b4e28ba-2fa1-11d2-883f-0016d3cca427");
         assert_eq!(
-            machine(&uid, &"managers.m1".into()),
+            machine(&uid, &"managers.m1".into(), Generation(1)),
             "kit-1b4e28ba2fa1-managers.m1"
         );
         assert_eq!(
             volume(&uid, &"managers.m1".into(), Generation(3)),
             "kit-1b4e28ba2fa1-managers.m1-v3"
         );
-        assert_eq!(host(&"a.managers.M1".into()), "a-managers-m1");
         let odd = [
-            machine(&uid, &"nets.a b".into()),
-            machine(&uid, &"nets.a/b".into()),
+            machine(&uid, &"nets.a b".into(), Generation(1)),
+            machine(&uid, &"nets.a/b".into(), Generation(1)),
         ];
         assert_ne!(odd[0], odd[1]);
         let long = Address::new("x".repeat(5000));
@@ -133,6 +98,5 @@ mod tests {
                 "{name}"
             );
         }
-        assert!(host(&long).len() <= 63);
     }
 }

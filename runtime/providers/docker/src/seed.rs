@@ -6,8 +6,9 @@ use std::io;
 use std::path::Path;
 
 use futures_util::stream::{self, Stream, StreamExt as _};
-use kit_graph::Secrets;
+use kit_graph::{Script, Secrets, Value};
 use kit_model::BootDocument;
+use kit_system::own_program::KITC;
 use tokio::fs::File;
 use tokio::io::AsyncReadExt as _;
 
@@ -17,8 +18,6 @@ const BLOCK_BYTES: u64 = 512;
 /// Size of the buffer for copying the program.
 const PIECE_BYTES: usize = 256 * 1024;
 
-/// Path of `kitc` on a machine.
-pub const KITC: &str = "/usr/local/bin/kitc";
 /// File that marks a copied `kitc`. It is copied before the program: if it exists and the machine
 /// never ran, the program may be incomplete.
 pub(crate) const KITC_COPIED: &str = "/var/lib/kit/kitc-given";
@@ -47,8 +46,7 @@ pub(crate) struct SeedFiles<'a> {
     pub(crate) revision: Option<&'a [u8]>,
     /// All secrets of the cluster, for the same machine.
     pub(crate) secrets: Option<&'a Secrets>,
-    /// The setup script as JSON.
-    pub(crate) setup: Option<&'a str>,
+    pub(crate) setup: Option<&'a Script>,
     /// The `kitc` program to copy, if the image has none.
     pub(crate) kitc: Option<&'a Path>,
 }
@@ -113,7 +111,9 @@ fn small_files(boot: &BootDocument, seed_files: SeedFiles<'_>) -> io::Result<Vec
     let revision = seed_files.revision.map(|bytes| (REVISION, 0o600, bytes));
     let setup = seed_files
         .setup
-        .map(|script| (SETUP, 0o600, script.as_bytes()));
+        .map(|script| serde_json::to_vec(&Value::Script(Box::new(script.clone()))))
+        .transpose()?;
+    let setup = setup.as_deref().map(|bytes| (SETUP, 0o600, bytes));
     let secrets = seed_files.secrets.map(Secrets::to_json);
     let secrets = secrets
         .as_deref()
@@ -197,7 +197,10 @@ mod tests {
             revision: Some(b"the graph"),
             kitc: Some(&path),
             secrets: Some(&secrets),
-            setup: Some("{}"),
+            setup: Some(&Script {
+                text: "true".to_owned(),
+                variables: [].into_iter().collect(),
+            }),
         };
         let bytes = bytes_of(&boot, seed_files).await;
         assert_eq!(bytes, bytes_of(&boot, seed_files).await);
@@ -227,7 +230,7 @@ mod tests {
         assert_eq!(content_of(REVISION), b"the graph");
         assert!(String::from_utf8_lossy(content_of(USER_DATA)).contains(BOOT_DOCUMENT));
         assert_eq!(*content_of(KITC), program);
-        assert_eq!(content_of(SETUP), b"{}");
+        assert!(String::from_utf8_lossy(content_of(SETUP)).contains("true"));
         assert_eq!(Secrets::from_json(content_of(SECRETS)).unwrap(), secrets);
         assert!(
             found

@@ -1,253 +1,173 @@
-//! Members' volumes as named Docker volumes. A container gets its volumes when it is created, so a
-//! volume is attached with its machine, and free once that is terminated.
+//! Members' volumes as named Docker volumes, and records.
+//!
+//! Labels of Docker never change. So the claim and each flag is a record: an empty volume whose
+//! unique name and labels store one fact.
 
-use bollard::models::{ContainerSummary, ContainerSummaryStateEnum, Volume as EngineVolume};
-use kit_graph::Properties;
-use kit_model::{
-    Address, ClusterUid, ContentHash, ErrorClass, Generation, GuardedCall, MachineId, Outcome,
-    OwnershipTags, ProviderError, Token, VolumeId,
-};
+use bollard::models::{Volume, VolumeCreateRequest};
+use bollard::query_parameters::{ListVolumesOptionsBuilder, RemoveVolumeOptions};
+use kit_model::{ClusterUid, ErrorClass, VolumeId};
+use kit_provider::labels::{self, FORMED, Labels, RETIRED, UID, UNFINISHED};
+use kit_provider::{CloudError, CloudResult, CloudVolume, NewObject};
 
-use crate::engine::{Engine, EngineError, failed, machine_id, refused};
-use crate::records::{self, FORMED, RETIRED};
-use crate::{labels, names};
+use crate::engine::{Engine, found, of_cluster};
+use crate::names;
 
-/// Outcome if the cluster has no such volume.
-pub(crate) fn no_such(volume: &VolumeId) -> Outcome {
-    refused(
-        ErrorClass::Fatal,
-        "NoSuchVolume",
-        format!("the cluster has no volume {volume}"),
-    )
+/// Label of a record with its kind: `anchor` for the claim, or a flag without its prefix. Earlier
+/// versions also wrote `ended` for each terminated machine.
+const RECORD: &str = "kit.record";
+/// Label of a record with the volume that it describes.
+const OF: &str = "kit.of";
+
+/// Returns the kind of the record of a flag.
+fn kind_of(flag: &str) -> &str {
+    flag.trim_start_matches(labels::PREFIX)
 }
 
-/// Returns the container that uses a volume: a machine of the cluster, even if it is stopped, or
-/// else any running container.
-pub(crate) fn holder(
-    containers: &[ContainerSummary],
-    uid: &ClusterUid,
-    volume: &str,
-) -> Option<MachineId> {
-    let mounts = |container: &&ContainerSummary| {
-        container
-            .mounts
-            .iter()
-            .flatten()
-            .any(|mount| mount.name.as_deref() == Some(volume))
-    };
-    let ours = |container: &&ContainerSummary| {
-        container
-            .labels
-            .as_ref()
-            .is_some_and(|labels| labels::ownership(labels, uid).is_some())
-    };
-    let runs = |container: &&ContainerSummary| {
-        !matches!(
-            container.state,
-            Some(
-                ContainerSummaryStateEnum::EXITED
-                    | ContainerSummaryStateEnum::CREATED
-                    | ContainerSummaryStateEnum::DEAD
-            )
-        )
-    };
-    let holding = || containers.iter().filter(mounts);
-    let holder = holding().find(ours).or_else(|| holding().find(runs))?;
-    Some(machine_id(holder.id.as_deref()))
+fn has_record(volumes: &[Volume], volume: &str, flag: &str) -> bool {
+    let name = names::record(volume, kind_of(flag));
+    volumes
+        .iter()
+        .any(|record| record.name == name && record.labels.contains_key(RECORD))
 }
 
 impl Engine {
-    pub(crate) async fn create_volume(
-        &self,
-        uid: &ClusterUid,
-        address: &Address,
-        generation: Generation,
-        properties: &Properties,
-        token: &Token,
-        call: &mut GuardedCall<'_>,
-    ) -> Result<(), Outcome> {
-        let fields = serde_json::to_vec(properties).unwrap_or_default();
-        let ownership = OwnershipTags {
-            uid: uid.clone(),
-            address: address.clone(),
-            generation,
-            content: ContentHash::of(&[&fields]),
-            token: token.clone(),
-        };
-        let request = ContentHash::of(&[
-            address.as_str().as_bytes(),
-            &generation.0.to_be_bytes(),
-            &fields,
-        ]);
-        let name = names::volume(uid, address, generation);
-        let volumes = self.volumes(uid).await.map_err(EngineError::into_outcome)?;
-        let same_token = |volume: &&EngineVolume| {
-            records::kind(volume).is_none()
-                && volume
-                    .labels
-                    .get(labels::TOKEN)
-                    .is_some_and(|label| label == token.as_str())
-        };
-        if let Some(label) = volumes.iter().find(same_token) {
-            return check_same_request(label, &request);
-        }
-        if records::has_record(&volumes, FORMED, &name) {
-            // A new volume with the same name would look like the one that had the state.
-            return Err(refused(
-                ErrorClass::Fatal,
-                "StateLost",
-                format!(
-                    "volume {name} with the state of {address} is gone; `kitc resume --replace-volume {address}` creates an empty one"
-                ),
-            ));
-        }
-        call.check_lease()?;
-        let label = self
-            .volume_once(&name, labels::of_ownership(&ownership, &request))
+    pub(crate) async fn claim(&self, cluster: &str) -> CloudResult<Option<Labels>> {
+        let record = self
+            .connect()
+            .await?
+            .inspect_volume(&names::cluster_claim(cluster))
+            .await;
+        let record = found(record.map_err(|error| self.error(error)))?;
+        Ok(record.map(|record| record.labels.into_iter().collect()))
+    }
+
+    pub(crate) async fn create_claim(&self, cluster: &str, labels: &Labels) -> CloudResult {
+        let mut labels = labels.clone();
+        labels.insert(RECORD.to_owned(), "anchor".to_owned());
+        self.create_volume(names::cluster_claim(cluster), labels)
             .await
-            .map_err(EngineError::into_outcome)?;
-        check_same_request(&label, &request)
     }
 
-    pub(crate) async fn attach(
-        &self,
-        uid: &ClusterUid,
-        volume: &VolumeId,
-        machine: &MachineId,
-    ) -> Result<(), Outcome> {
-        let holder = self.holder_of(uid, volume).await?;
-        match holder {
-            Some(holder) if holder == *machine => Ok(()),
-            Some(holder) => Err(refused(
-                ErrorClass::Conflict,
-                "VolumeInUse",
-                format!("volume {volume} is in use by container {holder}"),
-            )),
-            None => Err(refused(
-                ErrorClass::Fatal,
-                "MadeWithout",
-                format!(
-                    "container {machine} was created without volume {volume}, which Docker cannot attach later; it must be replaced"
-                ),
-            )),
-        }
-    }
-
-    /// Always refused: the volume of a terminated machine is free, and that of any other must not
-    /// be detached.
-    pub(crate) async fn force_detach(
-        &self,
-        uid: &ClusterUid,
-        volume: &VolumeId,
-        machine: &MachineId,
-    ) -> Result<(), Outcome> {
-        let why = match self.holder_of(uid, volume).await? {
-            Some(holder) if holder == *machine => {
-                format!("container {machine} uses volume {volume} and is not terminated yet")
+    /// Removes the records of what no longer exists, and then the claim.
+    pub(crate) async fn remove_claim(&self, cluster: &str, uid: &ClusterUid) -> CloudResult {
+        let volumes = self.volumes(uid).await?;
+        for record in &volumes {
+            if record
+                .labels
+                .get(OF)
+                .is_some_and(|of| volumes.iter().all(|volume| volume.name != *of))
+            {
+                self.remove_volume(&record.name).await?;
             }
-            _ => format!("container {machine} does not use volume {volume}"),
-        };
-        Err(refused(ErrorClass::NotYet, "VolumeState", why))
-    }
-
-    async fn holder_of(
-        &self,
-        uid: &ClusterUid,
-        volume: &VolumeId,
-    ) -> Result<Option<MachineId>, Outcome> {
-        let existing = self
-            .volume(volume.as_str())
-            .await
-            .map_err(EngineError::into_outcome)?;
-        if existing.is_none_or(|existing| {
-            labels::ownership(&existing.labels, uid).is_none() || records::kind(&existing).is_some()
-        }) {
-            return Err(no_such(volume));
         }
-        let containers = self.containers().await.map_err(EngineError::into_outcome)?;
-        Ok(holder(&containers, uid, volume.as_str()))
+        self.remove_volume(&names::cluster_claim(cluster)).await
     }
 
-    /// Gives a retired volume back to its member.
-    pub(crate) async fn return_volume(
+    pub(crate) async fn member_volumes(&self, uid: &ClusterUid) -> CloudResult<Vec<CloudVolume>> {
+        let volumes = self.volumes(uid).await?;
+        let with_flags = |volume: &Volume| {
+            let flags = [FORMED, RETIRED].map(|flag| {
+                (
+                    flag.to_owned(),
+                    has_record(&volumes, &volume.name, flag).to_string(),
+                )
+            });
+            CloudVolume {
+                id: volume.name.as_str().into(),
+                labels: volume.labels.clone().into_iter().chain(flags).collect(),
+                bytes: None,
+                zone: None,
+                created: None,
+                snapshots: Vec::new(),
+            }
+        };
+        let with_data = volumes
+            .iter()
+            .filter(|volume| !volume.labels.contains_key(RECORD));
+        Ok(with_data.map(with_flags).collect())
+    }
+
+    pub(crate) async fn create_member_volume(&self, new: &NewObject) -> CloudResult {
+        let (uid, address) = (&new.ownership.uid, &new.ownership.address);
+        let name = names::volume(uid, address, new.ownership.generation);
+        let volumes = self.volumes(uid).await?;
+        if has_record(&volumes, &name, FORMED) && volumes.iter().all(|it| it.name != name) {
+            // A new volume with the same name would look like the one that had the state.
+            let why = format!(
+                "volume {name} with the state of {address} is gone; `kitc resume --replace-volume {address}` creates an empty one"
+            );
+            return Err(CloudError::refused(ErrorClass::Fatal, "StateLost", why));
+        }
+        let mut labels = new.labels.clone();
+        labels.remove(UNFINISHED);
+        self.create_volume(name, labels).await
+    }
+
+    pub(crate) async fn set_flag(
         &self,
-        uid: &ClusterUid,
-        volume: &VolumeId,
-        call: &mut GuardedCall<'_>,
-    ) -> Result<(), Outcome> {
-        // Fails unless the volume belongs to the cluster.
-        self.holder_of(uid, volume).await?;
-        call.check_lease()?;
-        self.remove_volume_named(&names::retired(volume))
-            .await
-            .map_err(EngineError::into_outcome)
+        volume: &CloudVolume,
+        flag: &str,
+        is_set: bool,
+    ) -> CloudResult {
+        let name = names::record(volume.id.as_str(), kind_of(flag));
+        if !is_set {
+            return self.remove_volume(&name).await;
+        }
+        let mut labels = volume.labels.clone();
+        labels.retain(|name, _| name == UID);
+        labels.insert(RECORD.to_owned(), kind_of(flag).to_owned());
+        labels.insert(OF.to_owned(), volume.id.to_string());
+        self.create_volume(name, labels).await
     }
 
     /// Removes a volume with its data, and then its records.
-    pub(crate) async fn remove_volume(
-        &self,
-        uid: &ClusterUid,
-        volume: &VolumeId,
-    ) -> Result<(), ProviderError> {
-        let existing = self
-            .volume(volume.as_str())
-            .await
-            .map_err(EngineError::into_provider)?;
-        let noted = self
-            .volumes(uid)
-            .await
-            .map_err(EngineError::into_provider)?;
-        match existing {
-            Some(existing)
-                if labels::ownership(&existing.labels, uid).is_some()
-                    && records::kind(&existing).is_none() =>
-            {
-                match self.remove_volume_named(volume.as_str()).await {
-                    Err(EngineError::Answered(409, message)) => {
-                        return Err(failed(
-                            "VolumeInUse",
-                            format!("volume {volume} is in use: {message}"),
-                        ));
-                    }
-                    done => done.map_err(EngineError::into_provider)?,
-                }
-            }
-            // An interrupted removal continues here.
-            None if [FORMED, RETIRED]
-                .iter()
-                .any(|record| records::has_record(&noted, record, volume.as_str())) => {}
-            _ => {
-                return Err(failed(
-                    "NoSuchVolume",
-                    format!("the cluster has no volume {volume}"),
-                ));
-            }
-        }
-        for record in [names::formed(volume), names::retired(volume)] {
-            self.remove_volume_named(&record)
-                .await
-                .map_err(EngineError::into_provider)?;
+    pub(crate) async fn remove_member_volume(&self, volume: &VolumeId) -> CloudResult {
+        self.remove_volume(volume.as_str()).await?;
+        for flag in [FORMED, RETIRED] {
+            self.remove_volume(&names::record(volume.as_str(), kind_of(flag)))
+                .await?;
         }
         Ok(())
     }
-}
 
-/// Checks that an existing volume was created by the same request.
-fn check_same_request(existing: &EngineVolume, request: &ContentHash) -> Result<(), Outcome> {
-    match existing.labels.get(labels::REQUEST) {
-        Some(same) if same == request.as_str() => Ok(()),
-        Some(_) if existing.labels.contains_key(labels::TOKEN) => Err(refused(
-            ErrorClass::Fatal,
-            "TokenReused",
-            format!(
-                "volume {} was already created from another request",
-                existing.name
-            ),
-        )),
-        _ => Err(refused(
-            ErrorClass::Conflict,
-            "NameInUse",
-            format!("volume {} exists, but Kit did not create it", existing.name),
-        )),
+    /// Returns the volumes of a cluster, including records.
+    async fn volumes(&self, uid: &ClusterUid) -> CloudResult<Vec<Volume>> {
+        let options = ListVolumesOptionsBuilder::new()
+            .filters(&of_cluster(uid))
+            .build();
+        let answer = self.connect().await?.list_volumes(Some(options)).await;
+        Ok(answer
+            .map_err(|error| self.error(error))?
+            .volumes
+            .unwrap_or_default())
+    }
+
+    /// Creates a volume. For a name in use, Docker returns the existing one instead of an error.
+    async fn create_volume(&self, name: String, labels: Labels) -> CloudResult {
+        let request = VolumeCreateRequest {
+            name: Some(name),
+            driver: Some("local".to_owned()),
+            labels: Some(labels.clone().into_iter().collect()),
+            ..VolumeCreateRequest::default()
+        };
+        let volume = self.connect().await?.create_volume(request).await;
+        let volume = volume.map_err(|error| self.error(error))?;
+        if Labels::from_iter(volume.labels) == labels {
+            return Ok(());
+        }
+        let why = format!(
+            "volume {} exists, but this request did not create it",
+            volume.name
+        );
+        Err(CloudError::refused(ErrorClass::Conflict, "NameInUse", why))
+    }
+
+    async fn remove_volume(&self, name: &str) -> CloudResult {
+        let removed = self
+            .connect()
+            .await?
+            .remove_volume(name, None::<RemoveVolumeOptions>)
+            .await;
+        Ok(found(removed.map_err(|error| self.error(error))).map(drop)?)
     }
 }

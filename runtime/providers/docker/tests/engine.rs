@@ -3,16 +3,17 @@
 mod world;
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
-use kit_docker::{BOOT_DOCUMENT, EngineProxy, KITC, MACHINE_SOCKET, REVISION, USER_DATA};
+use kit_docker::{BOOT_DOCUMENT, MACHINE_SOCKET, USER_DATA};
 use kit_graph::Value;
 use kit_model::{
     Action, Authority, BootDocument, Call, CallId, ErrorClass, Generation, MachineId,
-    MachineRequest, MachineState, Outcome, Provider as _, Token, VolumeId, VolumeState,
+    MachineRequest, MachineState, Outcome, Token, VolumeId, VolumeState,
 };
-use world::{World, create_network, engine, image, instance, provider_at};
+use kit_provider::CloudProvider;
+use kit_system::own_program::KITC;
+use world::{World, cloud_at, create_network, engine, image, instance, provider_of};
 
 fn create(request: MachineRequest) -> Action {
     Action::CreateMachine(Arc::new(request))
@@ -66,15 +67,14 @@ fn manager(world: &World, address: &str, generation: u64, ip: u8) -> MachineRequ
 #[tokio::test]
 async fn missing_engine_socket_is_in_the_error() {
     let directory = std::env::temp_dir();
-    let provider = provider_at(&format!(
-        "unix://{}/kit-no-engine.sock",
+    let provider = provider_of(cloud_at(&format!(
+        "{}/kit-no-engine.sock",
         directory.display()
-    ));
+    )));
     let error = provider
         .cluster_claim("demo")
         .await
         .expect_err("no such socket");
-    assert_eq!(error.code, "Docker");
     assert!(
         error.message.contains("kit-no-engine.sock: no such socket"),
         "{}",
@@ -102,8 +102,7 @@ async fn new_machine_has_its_boot_files() {
     let directory = tempfile::tempdir().expect("a directory");
     let kitc = directory.path().join("kitc");
     std::fs::write(&kitc, "#!/bin/sh\necho \"kitc $*\" > /var/lib/kit/ran\n").expect("written");
-    let given = provider_at(&world.host).with_kitc(&kitc);
-    given.set_first_revision("sha256:1".into(), b"the graph".as_slice().into());
+    let provider = provider_of(cloud_at(&world.host).with_kitc(&kitc));
     let call = Call {
         id: CallId(1),
         address: "managers.m1".into(),
@@ -112,7 +111,7 @@ async fn new_machine_has_its_boot_files() {
         action: create(request.clone()),
     };
     assert_eq!(
-        given.send(&world.uid, &call, &|| Ok(())).await,
+        provider.send(&world.uid, &call, &|| Ok(())).await,
         Outcome::Done
     );
     let machine = world.list().await.machines.remove(0);
@@ -123,10 +122,9 @@ async fn new_machine_has_its_boot_files() {
         serde_json::from_str::<BootDocument>(&document).expect("JSON"),
         request.boot
     );
-    assert_eq!(on(&["cat", REVISION]).as_deref(), Some("the graph"));
     assert_eq!(
-        on(&["stat", "-c", "%a %U", USER_DATA, REVISION]).as_deref(),
-        Some("700 root\n600 root")
+        on(&["stat", "-c", "%a %U", USER_DATA]).as_deref(),
+        Some("700 root")
     );
     assert_eq!(on(&["hostname"]).as_deref(), Some("managers-m1"));
     // A manager can use the Docker Engine, and the container starts although the host lacks
@@ -174,7 +172,7 @@ async fn incomplete_kitc_is_copied_again() {
     let directory = tempfile::tempdir().expect("a directory");
     let kitc = directory.path().join("kitc");
     std::fs::write(&kitc, "#!/bin/sh\necho whole > /var/lib/kit/ran\n").expect("written");
-    let given = provider_at(&world.host).with_kitc(&kitc);
+    let provider = provider_of(cloud_at(&world.host).with_kitc(&kitc));
     let call = Call {
         id: CallId(1),
         address: "managers.m1".into(),
@@ -188,23 +186,17 @@ async fn incomplete_kitc_is_copied_again() {
         0 | 1 => Ok(()),
         _ => Err("it is late".to_owned()),
     };
-    let cut = given.send(&world.uid, &call, &not_to_start).await;
-    assert!(matches!(cut, Outcome::Unknown(_)), "{cut:?}");
-    let machine = world.list().await.machines.remove(0);
+    let cut = provider.send(&world.uid, &call, &not_to_start).await;
+    assert!(matches!(cut, Outcome::NotSent(_)), "{cut:?}");
+    let machine = world.list().await.unfinished.remove(0);
     let id = machine.id.as_str();
     std::fs::write(directory.path().join("part"), "#!/bin/sh\nexit 1\n").expect("written");
     let part = directory.path().join("part").display().to_string();
     world
         .docker(&["cp", &part, &format!("{id}:{KITC}")])
         .expect("copied");
-    let start = Call {
-        action: Action::StartMachine {
-            machine: machine.id.clone(),
-        },
-        ..call
-    };
     assert_eq!(
-        given.send(&world.uid, &start, &|| Ok(())).await,
+        provider.send(&world.uid, &call, &|| Ok(())).await,
         Outcome::Done
     );
     let on = |command: &[&str]| world.docker(&[&["exec", id], command].concat());
@@ -223,10 +215,10 @@ async fn worker_has_free_ip_and_no_engine_socket() {
     let mut workers: Vec<_> = workers.collect();
     let (third, second, first) = (workers.pop(), workers.pop(), workers.pop());
     let (Some(first), Some(second), Some(third)) = (first, second, third) else {
-        unreachable!("three were made")
+        unreachable!("three slots")
     };
-    let made = tokio::join!(first, second, third);
-    assert_eq!(made, (Outcome::Done, Outcome::Done, Outcome::Done));
+    let result = tokio::join!(first, second, third);
+    assert_eq!(result, (Outcome::Done, Outcome::Done, Outcome::Done));
     let machines = world.list().await.machines;
     let mut ips: Vec<_> = machines.iter().filter_map(|machine| machine.ip).collect();
     ips.sort_unstable();
@@ -258,7 +250,7 @@ async fn image_without_user_data_runs_kitc_first() {
     let directory = tempfile::tempdir().expect("a directory");
     let kitc = directory.path().join("kitc");
     std::fs::write(&kitc, "#!/bin/sh\necho \"$0 $*\"\nexec sleep 1000\n").expect("written");
-    let given = provider_at(&world.host).with_kitc(&kitc);
+    let provider = provider_of(cloud_at(&world.host).with_kitc(&kitc));
     let machine = [
         ("image", plain.as_str().into()),
         ("network", Value::Ref("net".to_owned())),
@@ -271,7 +263,7 @@ async fn image_without_user_data_runs_kitc_first() {
         not_after_boot_ms: u64::MAX,
         action: create(request),
     };
-    let made = given.send(&world.uid, &call, &|| Ok(())).await;
+    let result = provider.send(&world.uid, &call, &|| Ok(())).await;
     let machine = world.list().await.machines.pop();
     let id = machine
         .as_ref()
@@ -283,7 +275,7 @@ async fn image_without_user_data_runs_kitc_first() {
     // Remove the containers before the image.
     let _ = world.docker(&["rm", "-fv", &id, &base]);
     let _ = world.docker(&["rmi", &plain]);
-    assert_eq!(made, Outcome::Done);
+    assert_eq!(result, Outcome::Done);
     assert_eq!(
         machine.map(|machine| machine.state),
         Some(MachineState::Running)
@@ -441,65 +433,6 @@ async fn concurrent_requests_create_one_machine() {
     assert_eq!(world.list().await.machines.len(), 1);
 }
 
-#[tokio::test]
-async fn interrupted_creation_is_completed() {
-    let Some(world) = engine().await else { return };
-    for (member, number) in [("managers.m1", 1), ("managers.m2", 2)] {
-        let request = manager(&world, member, 1, number);
-        let call = Call {
-            id: CallId(1),
-            address: member.into(),
-            authority: Authority::Operator,
-            not_after_boot_ms: u64::MAX,
-            action: create(request.clone()),
-        };
-        // The lease ends after the container is created.
-        let asked = AtomicU32::new(0);
-        let gate = || {
-            if asked.fetch_add(1, Ordering::SeqCst) == 0 {
-                Ok(())
-            } else {
-                Err("it is over".to_owned())
-            }
-        };
-        let outcome = world.provider.send(&world.uid, &call, &gate).await;
-        assert!(
-            matches!(&outcome, Outcome::Unknown(why) if why.contains("it is over")),
-            "{outcome:?}"
-        );
-        let made = world
-            .list()
-            .await
-            .machines
-            .into_iter()
-            .find(|made| made.ownership.address == request.address);
-        let made = made.expect("a container");
-        assert_eq!(made.state, MachineState::Stopped);
-        let next = match number {
-            1 => create(request),
-            _ => Action::StartMachine {
-                machine: made.id.clone(),
-            },
-        };
-        assert_eq!(world.call(next).await, Outcome::Done);
-        let running = world
-            .list()
-            .await
-            .machines
-            .into_iter()
-            .find(|machine| machine.id == made.id);
-        assert_eq!(
-            running.map(|machine| machine.state),
-            Some(MachineState::Running)
-        );
-        assert!(
-            world
-                .docker(&["exec", made.id.as_str(), "test", "-s", BOOT_DOCUMENT])
-                .is_some()
-        );
-    }
-}
-
 /// Pauses a machine. Repeats this, because the kernel can refuse while processes are being started.
 async fn freeze(world: &World, id: &MachineId) {
     for _ in 0..20 {
@@ -588,7 +521,7 @@ async fn killed_machine_restarts_with_its_volume() {
         Outcome::Done
     );
     let ended = world.list().await;
-    assert_eq!(ended.machines[0].state, MachineState::Terminated);
+    assert_eq!(ended.machines, []);
     assert_eq!(ended.volumes[0].state, VolumeState::Available);
 }
 
@@ -656,9 +589,9 @@ async fn lost_volume_is_not_recreated() {
         world.call(create_volume(&world, "managers.m1", 7)).await,
         Outcome::Done
     );
-    let made = world.list().await.volumes.remove(0);
+    let result = world.list().await.volumes.remove(0);
     assert_eq!(
-        (made.ownership.generation, made.formed),
+        (result.ownership.generation, result.formed),
         (Generation(7), false)
     );
 }
@@ -787,17 +720,10 @@ async fn engine_proxy_connects_to_machine() {
         .claim_cluster(&world.cluster, world.uid.clone())
         .await
         .expect("an anchor");
-    let directory = tempfile::tempdir().expect("a directory");
-    let provider = Arc::new(provider_at(&world.host));
-    let proxy = EngineProxy::open(
-        &provider,
-        &world.cluster,
-        &"managers.m1".into(),
-        directory.path(),
-        1,
-    )
-    .expect("a socket");
-    let through = format!("unix://{}", proxy.socket().display());
+    let operator = CloudProvider::for_operator(&world.cluster, cloud_at(&world.host));
+    let proxy = operator.machines.expect("access to machines");
+    let socket = proxy.engine_socket(&"managers.m1".into()).await;
+    let through = format!("unix://{}", socket.expect("a socket").display());
     assert_eq!(
         world::docker(&through, &["version"]),
         None,

@@ -93,20 +93,9 @@ async fn interrupted_calls_can_be_repeated() {
         request.boot.has_volume = true;
         let create = Action::CreateMachine(Arc::new(world.sealed(request)));
         cut(&world, create.clone(), number * LATER_MS).await;
-        finished(&world, create.clone()).await;
-        let mut live = live(&world).await;
+        finished(&world, create).await;
+        let live = live(&world).await;
         assert_eq!(live.len(), 1, "{live:#?}");
-        if live[0].state == MachineState::Stopped {
-            // An interrupted start can leave a stopped machine, which Kit starts like any other.
-            finished(
-                &world,
-                Action::StartMachine {
-                    machine: live[0].id.clone(),
-                },
-            )
-            .await;
-            live = self::live(&world).await;
-        }
         assert_eq!(
             (live[0].state, live[0].ownership.generation),
             (MachineState::Running, Generation(number))
@@ -116,9 +105,6 @@ async fn interrupted_calls_can_be_repeated() {
         };
         cut(&world, terminate.clone(), number * LATER_MS / 2).await;
         finished(&world, terminate).await;
-        gone(&world).await;
-        // A late duplicate of the request creates nothing.
-        assert_eq!(world.call(create).await, Outcome::Done);
         gone(&world).await;
     }
     never_two_at_once(&events.log());

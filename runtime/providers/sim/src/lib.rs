@@ -13,7 +13,7 @@ mod records;
 mod settings;
 mod swarm;
 
-pub use cloud::{CloudFault, CloudFaultError, ServiceDisk, SimCloud, SimNode, Violation};
+pub use cloud::{CallStep, CloudFault, CloudFaultError, ServiceDisk, SimCloud, SimNode, Violation};
 pub use metadata::SimSource;
 pub use random::Random;
 pub use records::{Disk, Engine, Sender, SimMachine, SimVolume, SimVolumeState};

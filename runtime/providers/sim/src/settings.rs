@@ -71,6 +71,9 @@ pub struct SimSettings {
     pub strong_listings: bool,
     /// Lifetime of idempotency tokens. On EC2, at least a day.
     pub token_ms: u64,
+    /// True for a cloud without idempotency tokens; see [`Self::remove_tokens`].
+    #[serde(default)]
+    pub creates_in_steps: bool,
     /// Time from the loss of the leader to the next election. Measured on Docker Engines: 10 to 20
     /// s.
     pub election: Span,
@@ -125,6 +128,7 @@ impl Default for SimSettings {
             listing_lag_ms: 0,
             strong_listings: true,
             token_ms: 86_400_000,
+            creates_in_steps: false,
             election: Span::new(11_000, 20_000),
             re_election: Span::new(2_000, 5_000),
             claim: Span::new(11_000, 20_000),
@@ -189,6 +193,13 @@ impl SimSettings {
                 u32::try_from(capacity).map_err(|_| "capacity is out of range".to_owned())?;
         }
         Ok(settings)
+    }
+
+    /// Makes this a cloud like Docker or Incus: it has unique names instead of idempotency tokens,
+    /// a creation takes several requests, deleted machines vanish, and listings never lag.
+    pub const fn remove_tokens(&mut self) {
+        (self.creates_in_steps, self.strong_listings) = (true, true);
+        (self.token_ms, self.forget_ms, self.listing_lag_ms) = (0, 0, 0);
     }
 
     /// Returns the default settings with all times divided by 100, for tests on a real clock.

@@ -11,7 +11,8 @@ use std::path::Path;
 use futures_util::future::join_all;
 use kit_graph::{Secrets, Value};
 use kit_model::{Address, ClusterUid, Generation, HostProblem, Spec, StepLog, Token};
-use kit_system::own_program::{INSTALL, KITC, OWN_PROGRAM, own_sha256};
+use kit_system::machine_program;
+use kit_system::own_program::{INSTALL, KITC};
 use kit_system::process::{is_plain, output_of};
 use kit_system::random::random_uid;
 use kit_system::ssh::{AS_ROOT, SshLogin};
@@ -364,10 +365,11 @@ impl SshProvider {
                 .await
                 .map_err(|why| format!("cannot install Docker: {why}"))?;
         }
-        let sha256 = own_sha256().map_err(|error| format!("{OWN_PROGRAM}: {error}"))?;
+        let sha256 = machine_program::sha256().map_err(|error| error.to_string())?;
         if facts.one("kitc") != sha256 {
             step(&format!("{address}: install kitc on {}", host.ip));
-            install_kitc(login, Path::new(OWN_PROGRAM), sha256, false).await?;
+            let path = machine_program::path().map_err(|error| error.to_string())?;
+            install_kitc(login, &path, sha256, false).await?;
         }
         if let Some(machine) = host.removed_machine() {
             for change in [Change::Terminate(machine), Change::Leave] {

@@ -9,7 +9,10 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use kit_graph::{Cluster, Graph, Secrets};
 use kit_model::{Address, BootId, HostState, Provider, Spec, StepLog};
-use kit_provider::{Bootstrap, MachineAccess, OperatorProvider, ProviderDefinition, Revision};
+use kit_provider::{
+    AccessError, Bootstrap, Credentials, MachineAccess, OperatorProvider, ProviderDefinition,
+    Revision,
+};
 use kit_system::machine::BOOT_DOCUMENT;
 use kit_system::own_program::KITC;
 use kit_system::ssh::{SshLogin, SshTunnel};
@@ -25,6 +28,7 @@ use crate::provider::{SshProvider, targets_of};
 /// The provider of `std/ssh`.
 pub const DEFINITION: ProviderDefinition = ProviderDefinition {
     name: "ssh",
+    has_tokens: true,
     for_manager,
     for_operator,
     hosts: Some(hosts),
@@ -43,7 +47,10 @@ fn hosts(spec: &Spec) -> Result<Map<String, Value>, OperatorError> {
         .collect())
 }
 
-fn for_manager(_cluster: &Cluster) -> Result<Arc<dyn Provider>, OperatorError> {
+fn for_manager(
+    _cluster: &Cluster,
+    _credentials: Credentials,
+) -> Result<Arc<dyn Provider>, OperatorError> {
     Ok(Arc::new(
         SshProvider::on_manager(Path::new(BOOT_DOCUMENT)).map_err(unreadable)?,
     ))
@@ -153,10 +160,10 @@ impl MachineAccess for SshMachines {
             })
     }
 
-    async fn engine_socket(&self, member: &Address) -> Result<PathBuf, String> {
+    async fn engine_socket(&self, member: &Address) -> Result<PathBuf, AccessError> {
         let ip = self.provider.ip_of(member)?;
         if !self.is_manager(ip) {
-            return Err("it is not a manager".to_owned());
+            return Err("it is not a manager".into());
         }
         if let Some(tunnel) = self.tunnels.lock().get(&ip) {
             return Ok(tunnel.socket().to_owned());
@@ -179,7 +186,7 @@ impl MachineAccess for SshMachines {
         &self,
         member: &Address,
         name: &str,
-    ) -> Result<Option<Vec<u8>>, String> {
+    ) -> Result<Option<Vec<u8>>, AccessError> {
         let connection = self.provider.connection(self.provider.ip_of(member)?)?;
         let text: Option<String> = connection
             .read(Request::ReadFile {
@@ -189,11 +196,11 @@ impl MachineAccess for SshMachines {
         Ok(text.map(String::into_bytes))
     }
 
-    async fn run_kitc(&self, member: &Address, arguments: &[&str]) -> Result<Vec<u8>, String> {
+    async fn run_kitc(&self, member: &Address, arguments: &[&str]) -> Result<Vec<u8>, AccessError> {
         let login = self.provider.login(self.running_ip(member).await?)?;
-        login
+        Ok(login
             .run_as_root(&format!("{KITC} {}", arguments.join(" ")), Stdio::null())
-            .await
+            .await?)
     }
 
     async fn install_kitc(
@@ -201,15 +208,15 @@ impl MachineAccess for SshMachines {
         member: &Address,
         program: &Path,
         sha256: &str,
-    ) -> Result<(), String> {
+    ) -> Result<(), AccessError> {
         let ip = self.provider.ip_of(member)?;
-        install_kitc(
+        Ok(install_kitc(
             &self.provider.login(ip)?,
             program,
             sha256,
             self.is_manager(ip),
         )
-        .await
+        .await?)
     }
 
     fn login(&self, member: &Address) -> Option<SshLogin> {

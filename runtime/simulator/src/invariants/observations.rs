@@ -222,6 +222,7 @@ pub(super) fn i17(input: &CheckInput<'_>) -> Result<(), String> {
 }
 
 pub(super) fn i19(input: &CheckInput<'_>) -> Result<(), String> {
+    reported(input, "I19")?;
     let Event::Executed {
         sent,
         outcome: Outcome::Done,

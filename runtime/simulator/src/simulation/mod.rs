@@ -268,6 +268,9 @@ impl Simulation {
         if self.hosts.is_some() {
             use_host_settings(&mut settings);
         }
+        if self.cloud.settings().creates_in_steps {
+            settings.remove_tokens();
+        }
         self.cloud.set_settings(settings);
     }
 
@@ -557,6 +560,8 @@ fn settings_of(cluster: &SimulatedCluster) -> SimSettings {
     let mut settings = SimSettings::from_provider(&cluster.spec().provider).unwrap_or_default();
     if cluster.has_hosts() {
         use_host_settings(&mut settings);
+    } else if !cluster.has_tokens() {
+        settings.remove_tokens();
     }
     settings.ticket_ms = cluster.spec().ticket_lifetime_ms(settings.ticket_ms);
     settings

@@ -230,6 +230,7 @@ impl Simulation {
             let sent = Box::new(SentCall {
                 at_ms: self.at_ms,
                 by: Actor::Operator(purpose),
+                step: self.cloud.next_step(&call.action, self.at_ms),
                 call,
                 view,
             });
@@ -349,8 +350,7 @@ impl Simulation {
                 self.history
                     .specs
                     .insert(new.revision.clone(), Arc::clone(&new));
-                let next = commit_revision(state, &state.revision, &committed, &new, &|_, _| false)
-                    .ok()?;
+                let next = commit_revision(state, &state.revision, &committed, &new).ok()?;
                 let what = match state.guard.stopped.is_some() && edition.image == 0 {
                     true => {
                         "goes back to the first image, because the update has stopped".to_owned()
@@ -362,8 +362,7 @@ impl Simulation {
             Change::Rollback => {
                 let revision = rollback_target(state, None).ok()?;
                 let new = self.history.specs.get(&revision).cloned()?;
-                let next = commit_revision(state, &state.revision, &committed, &new, &|_, _| false)
-                    .ok()?;
+                let next = commit_revision(state, &state.revision, &committed, &new).ok()?;
                 Some((next, Some(new), "commits the previous revision".to_owned()))
             }
             Change::Pause if state.paused.is_none() => Some((

@@ -8,7 +8,7 @@ use kit_model::{
     Inventory, Leadership, Now, Observation, Outcome, Spec, StateVersion, StoreError,
 };
 use kit_planner::service_reports;
-use kit_sim::{CloudFault, Sender};
+use kit_sim::{CallStep, CloudFault, Sender};
 
 use super::controller::{ListedNodes, PendingFault, Running};
 use super::{Part, Simulation, Task};
@@ -36,6 +36,14 @@ const SLOWEST_SIGN_MS: u64 = 12_000;
 const PARTIAL_PERCENT: u64 = 70;
 /// Time until the result of a write without an answer is unknown.
 const WRITE_TIMEOUT_MS: u64 = 10_000;
+
+/// Usual time to create a machine that does not run yet. Measured on Incus: 3 to 6 s.
+const CREATION_MS: u64 = 3_000;
+/// Longest time for it: more than a lease.
+const SLOWEST_CREATION_MS: u64 = 15_000;
+/// Factor of the delay of a creation without a token. It has no signature that expires after 5
+/// minutes.
+const NO_EXPIRY_FACTOR: u64 = 4;
 
 impl Simulation {
     /// Executes an effect of a controller.
@@ -427,10 +435,11 @@ impl Simulation {
             member: member.clone(),
             machine: controller.machine.clone(),
         };
-        let sent = SentCall {
+        let mut sent = SentCall {
             at_ms,
             by,
             call,
+            step: CallStep::Whole,
             view: running.view(),
         };
         self.note_sent(&sent);
@@ -454,11 +463,15 @@ impl Simulation {
         let latency_ms = if is_for_swarm { LOCAL_MS } else { PROVIDER_MS };
         let mut arrive_ms = at_ms + self.random.latency(latency_ms / 2);
         let mut lost = None;
+        sent.step = self.cloud.next_step(&sent.call.action, at_ms);
+        // Otherwise no fault would hit the last request of a creation.
+        let is_spared = sent.step == CallStep::Create && self.random.percent(50);
         let is_send_fault = |fault: &PendingFault| {
-            !matches!(
-                fault,
-                PendingFault::CrashOnCommit | PendingFault::LoseCommit
-            )
+            !is_spared
+                && !matches!(
+                    fault,
+                    PendingFault::CrashOnCommit | PendingFault::LoseCommit
+                )
         };
         match self
             .controllers
@@ -471,7 +484,10 @@ impl Simulation {
             }
             Some(PendingFault::LoseReply) => lost = Some(timeout_ms),
             Some(PendingFault::DelayCall { for_ms }) => {
-                arrive_ms += for_ms;
+                arrive_ms += match sent.step {
+                    CallStep::Whole => for_ms,
+                    _ => for_ms * NO_EXPIRY_FACTOR,
+                };
                 lost = Some(timeout_ms);
             }
             Some(PendingFault::LoseCall) => {
@@ -576,7 +592,11 @@ impl Simulation {
         };
         let on_host = self
             .execute_on_host(&from, &sent.call)
-            .or_else(|| self.change_service(&from, &sent.call.action));
+            .or_else(|| self.change_service(&from, &sent.call.action))
+            .or_else(|| {
+                self.cloud
+                    .execute_step(&self.uid, &sent.call.action, &sent.step, at_ms)
+            });
         let outcome =
             on_host.unwrap_or_else(|| self.cloud.execute(&from, &self.uid, &sent.call, at_ms));
         if lost.is_some() {
@@ -594,6 +614,9 @@ impl Simulation {
             true
         };
         if lost.is_none() && has_sender && at_ms < sent.at_ms + self.policy.call_timeout_ms {
+            if sent.step == CallStep::Create && outcome == Outcome::Done {
+                return self.continue_creation(sent, process);
+            }
             // Only a request whose answer arrives need not be repeated.
             self.note_repeat(&sent.call, &outcome);
         }
@@ -635,6 +658,28 @@ impl Simulation {
                 outcome,
             },
         );
+    }
+
+    /// Lets the sender of an unfinished creation send its next request. A controller checks its
+    /// lease again.
+    fn continue_creation(&mut self, mut sent: SentCall, process: u64) {
+        let at_ms = self.at_ms + self.random.slow_latency(CREATION_MS, SLOWEST_CREATION_MS);
+        let Actor::Controller { member, .. } = sent.by.clone() else {
+            sent.step = self.cloud.next_step(&sent.call.action, self.at_ms);
+            sent.at_ms = at_ms;
+            self.requests_in_flight += 1;
+            let task = Task::Execute {
+                sent: Box::new(sent),
+                process,
+                timeout_ms: None,
+            };
+            return self.schedule(at_ms, task);
+        };
+        let controller = self.controllers.get_mut(&member);
+        if let Some(running) = controller.and_then(|it| it.running.as_mut()) {
+            running.calls.push_front(sent.call);
+            self.schedule(at_ms, Task::Send { member, process });
+        }
     }
 
     /// Gives the result of a request to its controller, which then sends the next one.

@@ -672,6 +672,9 @@ impl Simulation {
         {
             return Some(format!("{address} is not healthy"));
         }
+        if let Some(machine) = self.cloud.unfinished_machines().next() {
+            return Some(format!("{} has an unfinished machine", machine.address));
+        }
         if self.cloud.has_pending_role_change() {
             return Some("a promotion or demotion has not taken effect".to_owned());
         }

@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+#[cfg(target_os = "linux")]
 use rustix::fs::inotify::{self, CreateFlags, WatchFlags};
 use tokio::net::unix::pipe;
 use tokio::time::{sleep, timeout};
@@ -13,6 +14,10 @@ pub(super) const SEARCH_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Watched directories, of which some may not exist yet.
 pub(super) struct Watch {
+    #[cfg_attr(
+        not(target_os = "linux"),
+        expect(dead_code, reason = "only Linux has inotify")
+    )]
     paths: Vec<PathBuf>,
     /// The inotify events. None if inotify is unavailable: then only the interval applies.
     events: Option<pipe::Receiver>,
@@ -21,6 +26,9 @@ pub(super) struct Watch {
 
 impl Watch {
     pub(super) fn of(paths: &[&Path], at_least_every: Duration) -> Self {
+        #[cfg(not(target_os = "linux"))]
+        let events = None;
+        #[cfg(target_os = "linux")]
         let events = inotify::init(CreateFlags::NONBLOCK | CreateFlags::CLOEXEC).ok();
         // An inotify descriptor can be read like a pipe. The checked conversion would refuse it.
         let events = events.and_then(|events| pipe::Receiver::from_owned_fd_unchecked(events).ok());
@@ -34,12 +42,16 @@ impl Watch {
     /// Watches the directories that exist. Must be called before each search, so that no change is
     /// missed.
     pub(super) fn begin(&self) {
-        let Some(events) = &self.events else { return };
-        let flags =
-            WatchFlags::CREATE | WatchFlags::MOVED_TO | WatchFlags::ATTRIB | WatchFlags::ONLYDIR;
-        for path in &self.paths {
-            // A missing directory is created in a watched one.
-            let _ = inotify::add_watch(events, path, flags);
+        #[cfg(target_os = "linux")]
+        if let Some(events) = &self.events {
+            let flags = WatchFlags::CREATE
+                | WatchFlags::MOVED_TO
+                | WatchFlags::ATTRIB
+                | WatchFlags::ONLYDIR;
+            for path in &self.paths {
+                // A missing directory is created in a watched one.
+                let _ = inotify::add_watch(events, path, flags);
+            }
         }
     }
 

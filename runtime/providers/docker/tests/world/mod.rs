@@ -14,12 +14,13 @@ use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
 
-use kit_docker::DockerProvider;
+use kit_docker::DockerCloud;
 use kit_graph::{Instance, Properties, Value};
 use kit_model::{
     Action, Address, Authority, BootDocument, Call, CallId, ClusterUid, ContentHash, Generation,
-    Inventory, MachineRequest, Outcome, Provider as _, Token,
+    Inventory, MachineRequest, Outcome, Provider, Token,
 };
+use kit_provider::CloudProvider;
 
 /// Default image of machines: that of the lab.
 const IMAGE: &str = "kit-lab/node";
@@ -31,7 +32,7 @@ const REQUIRED: &str = "KIT_LAB_REQUIRED";
 static NETWORKS: AtomicU8 = AtomicU8::new(0);
 
 pub struct World {
-    pub provider: DockerProvider,
+    pub provider: Arc<dyn Provider>,
     pub uid: ClusterUid,
     pub cluster: String,
     pub host: String,
@@ -86,12 +87,12 @@ pub fn instance(kind: &str, fields: &[(&str, Value)]) -> Arc<Instance> {
     })
 }
 
-pub fn provider_at(host: &str) -> DockerProvider {
-    DockerProvider::on_host(
-        &instance("docker.Provider", &[("host", host.into())]),
-        || unreachable!("the host is given"),
-    )
-    .expect("a socket")
+pub fn cloud_at(host: &str) -> DockerCloud {
+    DockerCloud::at(host.trim_start_matches("unix://").into())
+}
+
+pub fn provider_of(cloud: DockerCloud) -> Arc<dyn Provider> {
+    CloudProvider::for_operator("test", cloud).provider
 }
 
 /// Creates a cluster with a network. If there is no Docker Engine with the image, reports that and
@@ -114,7 +115,7 @@ pub async fn engine() -> Option<World> {
     let number = NETWORKS.fetch_add(1, Ordering::SeqCst);
     let name = format!("{}{number:03}", std::process::id());
     let world = World {
-        provider: provider_at(&host),
+        provider: provider_of(cloud_at(&host)),
         uid: ClusterUid::new(format!("t{name}")),
         cluster: format!("t{name}"),
         host,

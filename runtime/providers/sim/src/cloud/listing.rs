@@ -134,6 +134,7 @@ impl SimCloud {
         });
         Ok(Inventory {
             machines,
+            unfinished: self.unfinished_machines().collect(),
             volumes: volumes(false),
             retired: volumes(true),
             resources,
@@ -141,6 +142,7 @@ impl SimCloud {
             complete,
             unclear: Vec::new(),
             strong: self.settings.strong_listings,
+            creates_in_steps: self.settings.creates_in_steps,
             self_reported: false,
             ending: BTreeSet::new(),
             load_balancers: BTreeMap::new(),

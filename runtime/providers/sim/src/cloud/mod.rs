@@ -6,17 +6,19 @@ mod listing;
 mod machines;
 mod requests;
 mod services;
+mod steps;
 mod truth;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::IpAddr;
 
-use kit_model::{Address, ClusterClaim, Token};
+use kit_model::{Address, ClusterClaim, Generation, Token};
 use serde::{Deserialize, Serialize};
 
 pub(crate) use faults::EXPIRED;
 pub use faults::{CloudFault, CloudFaultError};
 pub use services::ServiceDisk;
+pub use steps::CallStep;
 pub use truth::{SimNode, Violation};
 
 use crate::random::Random;
@@ -26,6 +28,7 @@ use crate::records::{
 use crate::settings::SimSettings;
 use crate::swarm::Swarm;
 use faults::CloudFaults;
+use steps::Unfinished;
 use truth::History;
 
 /// Simulated cloud with one cluster and its Swarm.
@@ -49,6 +52,11 @@ pub struct SimCloud {
     /// Listed machines by address, the newest last.
     by_address: BTreeMap<Address, Vec<Key>>,
     live_machines: u32,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    unfinished: BTreeMap<Key, Unfinished>,
+    /// Newest generation that has run at each address, if creations take several requests.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    generations: BTreeMap<Address, Generation>,
     pub(crate) volumes: BTreeMap<Key, SimVolume>,
     #[serde(default)]
     snapshots: BTreeMap<Key, SimSnapshot>,
@@ -106,6 +114,8 @@ impl SimCloud {
             machines: BTreeMap::new(),
             by_address: BTreeMap::new(),
             live_machines: 0,
+            unfinished: BTreeMap::new(),
+            generations: BTreeMap::new(),
             volumes: BTreeMap::new(),
             snapshots: BTreeMap::new(),
             resources: BTreeMap::new(),

@@ -60,7 +60,7 @@ impl SimCloud {
         }
     }
 
-    fn cloud_call(&mut self, uid: &ClusterUid, action: &Action) -> Result<(), CallError> {
+    pub(super) fn check_rate_limit(&self) -> Result<(), CallError> {
         if self.now_ms < self.faults.throttled_until_ms {
             return Err(refusal(
                 ErrorClass::Throttled,
@@ -68,6 +68,15 @@ impl SimCloud {
                 "too many requests".to_owned(),
             ));
         }
+        Ok(())
+    }
+
+    pub(super) fn cloud_call(
+        &mut self,
+        uid: &ClusterUid,
+        action: &Action,
+    ) -> Result<(), CallError> {
+        self.check_rate_limit()?;
         match action {
             Action::CreateResource {
                 address,
@@ -181,6 +190,10 @@ impl SimCloud {
                         Ok(())
                     }
                 }
+            }
+            Action::DiscardMachine { machine } => {
+                self.discard_machine(machine);
+                Ok(())
             }
             Action::AttachVolume { volume, machine } => self.attach_volume(uid, volume, machine),
             Action::ForceDetach { volume, machine } => self.force_detach(uid, volume, machine),

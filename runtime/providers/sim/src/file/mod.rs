@@ -388,7 +388,10 @@ fn wall_ms() -> u64 {
 }
 
 fn boot_clock_ms() -> u64 {
+    #[cfg(target_os = "linux")]
     let time = rustix::time::clock_gettime(rustix::time::ClockId::Boottime);
+    #[cfg(not(target_os = "linux"))]
+    let time = rustix::time::clock_gettime(rustix::time::ClockId::Monotonic);
     let seconds = u64::try_from(time.tv_sec).unwrap_or(0);
     let milliseconds = u64::try_from(time.tv_nsec / 1_000_000).unwrap_or(0);
     seconds.saturating_mul(1000).saturating_add(milliseconds)

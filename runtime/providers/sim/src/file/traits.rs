@@ -5,12 +5,11 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use kit_graph::Instance;
 use kit_model::{
     Address, Admission, BootDocument, BootId, BootReport, Call, ClusterClaim, ClusterState,
     ClusterUid, CommitResult, Inventory, LeaderDetector, Leadership, Membership, Outcome, Provider,
     ProviderError, RevisionId, Snapshot, Snapshots, StateStore, StateVersion, StoreError,
-    SwarmControl, SwarmView, VOLUME, Versioned, VolumeId,
+    SwarmControl, SwarmView, Versioned, VolumeId,
 };
 
 use super::{SimFile, SimFileError};
@@ -154,15 +153,6 @@ impl Provider for SimProvider {
         self.request(|cloud, now_ms| cloud.remove_volume(uid, volume, now_ms))
     }
 
-    /// Only the snapshots of a volume can change.
-    fn can_change(&self, from: &Instance, to: &Instance) -> bool {
-        let mut names = from.properties.keys().chain(to.properties.keys());
-        from.kind == VOLUME
-            && names.all(|name| {
-                name == "snapshots" || from.properties.get(name) == to.properties.get(name)
-            })
-    }
-
     fn snapshots(&self) -> Option<&dyn Snapshots> {
         Some(self)
     }
@@ -289,10 +279,6 @@ impl Provider for SimMember {
         volume: &VolumeId,
     ) -> Result<(), ProviderError> {
         self.provider.remove_volume(uid, volume).await
-    }
-
-    fn can_change(&self, from: &Instance, to: &Instance) -> bool {
-        self.provider.can_change(from, to)
     }
 
     fn snapshots(&self) -> Option<&dyn Snapshots> {

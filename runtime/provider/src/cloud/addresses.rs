@@ -1,16 +1,15 @@
 //! IP addresses of machines without a fixed one.
 //!
-//! Docker assigns addresses in order, so it could assign that of a member whose machine is being
+//! A cloud could assign that of a member whose machine is being
 //! replaced. Kit chooses them instead: from the end of the subnet, because fixed addresses are
 //! usually at its beginning.
 
 use std::collections::BTreeSet;
-use std::net::{IpAddr, Ipv4Addr};
-use std::sync::{Mutex, PoisonError};
+use std::net::IpAddr;
 
 use ipnet::Ipv4Net;
 
-use crate::networks::gateway;
+use parking_lot::Mutex;
 
 /// IP addresses that running calls have chosen.
 #[derive(Debug, Default)]
@@ -30,11 +29,12 @@ impl ReservedIps {
         subnet: Ipv4Net,
         taken: &BTreeSet<IpAddr>,
     ) -> Option<IpReservation<'_>> {
-        let mut chosen = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let (first, last) = (u32::from(gateway(subnet)), u32::from(subnet.broadcast()));
-        let ip = (first.saturating_add(1)..last)
+        let mut chosen = self.0.lock();
+        let mut hosts = subnet.hosts();
+        let _gateway = hosts.next();
+        let ip = hosts
             .rev()
-            .map(|number| IpAddr::V4(Ipv4Addr::from(number)))
+            .map(IpAddr::V4)
             .find(|ip| !taken.contains(ip) && !chosen.contains(ip))?;
         chosen.insert(ip);
         Some(IpReservation { ip, chosen: self })
@@ -43,11 +43,7 @@ impl ReservedIps {
 
 impl Drop for IpReservation<'_> {
     fn drop(&mut self) {
-        self.chosen
-            .0
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .remove(&self.ip);
+        self.chosen.0.lock().remove(&self.ip);
     }
 }
 

@@ -46,7 +46,8 @@ kit_keep() {
 # Prints the login for operators: the user that has sudo from cloud-init, and the host key.
 kit_login() {
   # EC2 keeps only 64 KiB of output, and the kernel prints several lines for each container.
-  [ ! -c "$KIT_CONSOLE" ] || dmesg -n 4
+  # A container shares the kernel with its host.
+  [ ! -c "$KIT_CONSOLE" ] || [ -e /run/systemd/container ] || dmesg -n 4
   while read -r kit_user kit_rule; do
     case $kit_rule in
       *NOPASSWD:ALL)
@@ -133,6 +134,10 @@ kit_fetch() {
     kit_to=$1
     shift
     kit_within "$kit_most" wget "$@" -O "$kit_to" "$KIT_URL" 2>"$KIT_DIR/fetch.log"
+  elif kit_has python3; then
+    # cloud-init is written in Python.
+    kit_within "$kit_most" python3 -c 'import socket, sys, urllib.request as web; socket.setdefaulttimeout(10); web.urlretrieve(*sys.argv[1:])' \
+      "$KIT_URL" "$1" 2>"$KIT_DIR/fetch.log"
   else
     kit_die "cannot fetch kitc: this image has neither curl nor wget"
   fi

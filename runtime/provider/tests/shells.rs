@@ -20,9 +20,13 @@ use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::Duration;
 
-use kit_aws::userdata::{MAX_BYTES, Program, UserData};
 use kit_graph::{Properties, Script, Value, sha256_hex};
 use kit_model::{BootDocument, Generation};
+
+use kit_provider::user_data::{Program, UserData};
+
+/// The limit of EC2.
+const MAX_BYTES: usize = 16 << 10;
 
 /// Fake `kitc` that records its arguments and exits with a given status.
 const KITC: &str = "#!/bin/sh\necho \"$0 $*\" >>\"${0%/*}/../ran\"\nexit $(cat \"${0%/*}/../status\" 2>/dev/null || echo 0)\n";
@@ -219,7 +223,7 @@ impl Machine {
 
     /// Runs the user data script in the machine's directories.
     fn boot(&self, data: &UserData<'_>) -> Output {
-        let script = String::from_utf8(data.render().unwrap()).unwrap();
+        let script = data.render(MAX_BYTES).unwrap();
         assert!(script.len() <= MAX_BYTES);
         let root = self.root.path().display();
         let path = "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin:/opt/bin\n";
@@ -828,8 +832,8 @@ fn large_files_are_compressed_or_refused() {
             revision: Some(revision.as_bytes()),
         };
         assert_eq!(
-            data.render().unwrap(),
-            data.render().unwrap(),
+            data.render(MAX_BYTES).unwrap(),
+            data.render(MAX_BYTES).unwrap(),
             "deterministic"
         );
         machine.assert_booted(&machine.boot(&data), KITC);
@@ -850,8 +854,9 @@ fn large_files_are_compressed_or_refused() {
             revision: Some(noise.as_bytes()),
             ..data
         }
-        .render()
-        .unwrap_err();
+        .render(MAX_BYTES)
+        .unwrap_err()
+        .to_string();
         assert!(
             why.contains("the maximum is 16384; boot.json: ")
                 && why.contains("142000 uncompressed"),

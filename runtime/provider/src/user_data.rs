@@ -1,4 +1,4 @@
-//! User data of EC2 instances: a fixed script that installs `kitc`, and the machine's
+//! User data of machines with cloud-init: a fixed script that installs `kitc`, and the machine's
 //! configuration.
 //!
 //! The output is deterministic: the same input gives the same bytes on every controller.
@@ -16,9 +16,6 @@ use kit_model::BootDocument;
 
 pub use program::Program;
 
-/// Maximum size of user data: the limit of EC2, before base64 encoding.
-pub const MAX_BYTES: usize = 16 << 10;
-
 /// Line length of base64 text that every `base64` program accepts.
 const LINE: usize = 76;
 
@@ -29,7 +26,7 @@ const HEAD: &str = "#!/bin/sh
 # Written by Kit: see /var/lib/kit/boot.json
 ";
 
-const PRELUDE: &str = include_str!("userdata/prelude.sh");
+const PRELUDE: &str = include_str!("user_data/prelude.sh");
 
 /// Contents of a machine's user data.
 #[derive(Debug, Clone, Copy)]
@@ -48,19 +45,37 @@ pub struct UserData<'a> {
     pub revision: Option<&'a [u8]>,
 }
 
+/// Reason why a machine has no user data.
+#[derive(Debug, thiserror::Error)]
+pub enum UserDataError {
+    /// The script exceeds the limit of the cloud.
+    #[error("the user data of the machine has {bytes} bytes; the maximum is {max_bytes}{sizes}")]
+    TooLarge {
+        /// Size of the smallest script.
+        bytes: usize,
+        /// The limit.
+        max_bytes: usize,
+        /// The size of each file, as the end of the message.
+        sizes: String,
+    },
+    /// A file cannot be written as JSON.
+    #[error(transparent)]
+    Json(#[from] serde_json::Error),
+}
+
 impl UserData<'_> {
     /// Renders the script. Files are included as plain text. If the script is then larger than
-    /// [`MAX_BYTES`], they are compressed; if it is still too large, the revision's provenance is
+    /// `max_bytes`, they are compressed; if it is still too large, the revision's provenance is
     /// omitted, which does not change its hash.
     ///
     /// # Errors
     /// If it is too large even then, with the sizes of its files.
-    pub fn render(&self) -> Result<Vec<u8>, String> {
-        let document = serde_json::to_vec(self.boot).map_err(|error| error.to_string())?;
+    pub fn render(&self, max_bytes: usize) -> Result<String, UserDataError> {
+        let document = serde_json::to_vec(self.boot)?;
         let setup = self
             .setup
             .map(|setup| serde_json::to_vec(&Value::Script(Box::new(setup.clone()))));
-        let setup = setup.transpose().map_err(|error| error.to_string())?;
+        let setup = setup.transpose()?;
         let files = |revision| {
             let files = [
                 ("boot.json", Some(document.as_slice())),
@@ -75,15 +90,15 @@ impl UserData<'_> {
         let complete = files(self.revision);
         for encode in [plain, compressed] {
             let script = self.script(&complete, encode);
-            if script.len() <= MAX_BYTES {
-                return Ok(script.into_bytes());
+            if script.len() <= max_bytes {
+                return Ok(script);
             }
         }
         let bare = self.revision.and_then(without_provenance);
         let smallest = bare.as_deref().map_or(complete, |bare| files(Some(bare)));
         let script = self.script(&smallest, compressed);
-        if script.len() <= MAX_BYTES {
-            return Ok(script.into_bytes());
+        if script.len() <= max_bytes {
+            return Ok(script);
         }
         let mut sizes = String::new();
         for (name, bytes) in &smallest {
@@ -94,10 +109,11 @@ impl UserData<'_> {
                 bytes.len()
             );
         }
-        Err(format!(
-            "the user data of the machine has {} bytes; the maximum is {MAX_BYTES}{sizes}",
-            script.len()
-        ))
+        Err(UserDataError::TooLarge {
+            bytes: script.len(),
+            max_bytes,
+            sizes,
+        })
     }
 
     fn script(&self, files: &[(&str, &[u8])], encode: fn(&str, &[u8]) -> String) -> String {
@@ -242,14 +258,10 @@ mod tests {
             setup: None,
             revision: Some(&revision),
         }
-        .render()
+        .render(16 << 10)
         .unwrap();
         let bare = without_provenance(&revision).unwrap();
-        assert!(
-            String::from_utf8(script)
-                .unwrap()
-                .contains(&compressed("revision.json", &bare))
-        );
+        assert!(script.contains(&compressed("revision.json", &bare)));
         assert_eq!(
             Graph::from_bytes(&bare).unwrap().hash,
             graph.hash,

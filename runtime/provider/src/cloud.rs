@@ -1,0 +1,286 @@
+//! The interface of a cloud. An implementation only translates API calls, and [`CloudProvider`]
+//! makes a [`kit_model::Provider`] of it.
+//!
+//! The cloud needs unique names and strongly consistent listings. It needs no idempotency tokens,
+//! may forget deleted machines at once, and may accept an IP address or a volume twice.
+
+mod access;
+mod addresses;
+mod bootstrap;
+mod error;
+mod listing;
+mod machines;
+mod provider;
+mod volumes;
+
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::SystemTime;
+
+use async_trait::async_trait;
+use ipnet::Ipv4Net;
+use kit_graph::{Instance, Properties, Script, SecretText, Secrets};
+use kit_model::{
+    BootDocument, ClusterUid, MachineId, MachineState, OwnershipTags, ResourceId, SnapshotId, Spec,
+    StepLog, VolumeId,
+};
+use kit_system::OperatorError;
+use tokio::io::{AsyncRead, AsyncWrite};
+
+pub use self::error::CloudError;
+pub use self::provider::CloudProvider;
+use crate::Shell;
+use crate::labels::Labels;
+
+/// Result of a request to a cloud.
+pub type CloudResult<T = ()> = Result<T, CloudError>;
+
+/// The API of a cloud. Each method that changes something sends one such request, and does not
+/// retry it. The caller checks the lease before, limits the time, and reads the result back.
+#[async_trait]
+pub trait Cloud: Send + Sync {
+    /// Returns the labels of the object that claims a cluster's name, if it exists.
+    async fn claim(&self, cluster: &str) -> CloudResult<Option<Labels>>;
+
+    /// Creates that object. The cloud must keep its name unique, and must not replace it.
+    async fn create_claim(&self, cluster: &str, labels: &Labels) -> CloudResult;
+
+    /// Lists all machines, also stopped ones and those of other owners: they may use a member's IP
+    /// address or volume.
+    async fn machines(&self) -> CloudResult<Vec<CloudMachine>>;
+
+    /// Lists at least the volumes with the label [`crate::labels::UID`] of this cluster.
+    async fn volumes(&self, uid: &ClusterUid) -> CloudResult<Vec<CloudVolume>>;
+
+    /// Lists at least the declared resources of this cluster, such as its network.
+    async fn resources(&self, uid: &ClusterUid) -> CloudResult<Vec<CloudResource>>;
+
+    /// Creates a declared resource.
+    async fn create_resource(&self, new: &NewObject, resource: &Instance) -> CloudResult;
+
+    /// Creates a volume that is attached to no machine.
+    async fn create_volume(&self, volume: &NewVolume<'_>) -> CloudResult;
+
+    /// Sets or clears a flag of [`crate::labels`]. Listings show a set one as the value `true`.
+    async fn set_flag(&self, volume: &CloudVolume, flag: &str, is_set: bool) -> CloudResult;
+
+    /// Creates a machine that does not run, and blocks neither its IP address nor its volume.
+    async fn create_machine(&self, launch: &Launch<'_>) -> CloudResult;
+
+    /// Gives a machine that has never run all that it still needs. May be repeated.
+    async fn prepare_machine(&self, machine: &CloudMachine, launch: &Launch<'_>) -> CloudResult;
+
+    /// Starts, stops or reboots a machine. The request must name something that no later machine
+    /// has.
+    async fn power(&self, machine: &CloudMachine, power: Power) -> CloudResult;
+
+    /// Deletes an object. It must refuse a machine that runs.
+    async fn delete(&self, object: Object<'_>) -> CloudResult;
+
+    /// Returns the maximum length of a label's value, if the cloud restricts values as Kubernetes
+    /// does. At least 36.
+    fn max_label_length(&self) -> Option<usize> {
+        None
+    }
+
+    /// Returns the serial number under which a machine sees its volume. None if the cloud mounts
+    /// the volume: at [`kit_system::machine::PROVIDED_VOLUME`], or at [`Launch::mount_point`] if
+    /// its images start no Docker before `kitc boot`.
+    fn disk_serial(&self, _machine: &Instance, _volume: &CloudVolume) -> Option<String> {
+        None
+    }
+
+    /// Changes the fields of a volume that its schema marks as changing in place.
+    async fn change_volume(&self, _volume: &CloudVolume, _fields: &Properties) -> CloudResult {
+        Err(CloudError::unsupported("changes of volumes"))
+    }
+
+    /// Returns the snapshots of volumes, if the cloud takes them.
+    fn snapshots(&self) -> Option<&dyn CloudSnapshots> {
+        None
+    }
+
+    /// Returns the way to run commands on machines, if the cloud has one besides SSH.
+    fn exec(&self) -> Option<&dyn Exec> {
+        None
+    }
+
+    /// True if [`Self::prepare_machine`] writes all boot files and `kitc`. Otherwise the machine
+    /// gets [`Launch::user_data`], and the rest from the managers or through [`Self::exec`].
+    fn writes_boot_files(&self) -> bool {
+        false
+    }
+
+    /// Checks that a machine with these fields can be created. Changes nothing.
+    async fn check_machine(&self, _machine: &Instance) -> CloudResult {
+        Ok(())
+    }
+
+    /// Checks that the cloud accepts new credentials of the managers, before they are committed.
+    async fn check_credentials(&self, _secret: &SecretText) -> CloudResult {
+        Ok(())
+    }
+
+    /// Returns warnings for the plan of `spec`. Changes nothing.
+    async fn warnings(&self, _spec: &Spec) -> Vec<String> {
+        Vec::new()
+    }
+
+    /// Does slow work on an operator's computer before a cluster is created, such as a download.
+    async fn prepare(&self, _spec: &Spec, _step: StepLog<'_>) -> Result<(), OperatorError> {
+        Ok(())
+    }
+}
+
+/// Snapshots of volumes. [`CloudVolume::snapshots`] lists them.
+#[async_trait]
+pub trait CloudSnapshots: Send + Sync {
+    /// Takes a snapshot of a volume in use.
+    async fn take_snapshot(&self, volume: &CloudVolume) -> CloudResult;
+
+    /// Deletes a snapshot.
+    async fn delete_snapshot(&self, volume: &CloudVolume, snapshot: &SnapshotId) -> CloudResult;
+}
+
+/// Execution of commands through the cloud's API.
+#[async_trait]
+pub trait Exec: Send + Sync {
+    /// Runs a command as root, until its output ends. The end of `input` closes its standard input.
+    /// An exit code other than 0 is [`CloudError::CommandFailed`].
+    async fn run(
+        &self,
+        machine: &CloudMachine,
+        command: &[&str],
+        input: &mut (dyn AsyncRead + Send + Unpin),
+        output: &mut (dyn AsyncWrite + Send + Unpin),
+    ) -> CloudResult;
+
+    /// Returns the commands with which a person reaches the machine.
+    fn shell(&self, machine: &CloudMachine) -> Shell;
+}
+
+/// A listed machine.
+#[derive(Debug, Clone)]
+pub struct CloudMachine {
+    /// An ID that no other machine ever has, not even one with the same name.
+    pub id: MachineId,
+    /// Its name in the cloud.
+    pub name: String,
+    /// Its kind for messages, such as `container`.
+    pub noun: &'static str,
+    /// Its labels. Those of other programs are ignored.
+    pub labels: Labels,
+    /// Its state. One that has never run is stopped.
+    pub state: MachineState,
+    /// False until its first start.
+    pub has_run: bool,
+    /// The IP addresses that no other machine can use while this one is in its state.
+    pub ips: Vec<IpAddr>,
+    /// The volumes that it uses when it runs.
+    pub volumes: Vec<VolumeId>,
+    /// Time of its creation.
+    pub created: Option<SystemTime>,
+}
+
+/// A listed volume.
+#[derive(Debug, Clone)]
+pub struct CloudVolume {
+    /// Its ID or name.
+    pub id: VolumeId,
+    /// Its labels and flags.
+    pub labels: Labels,
+    /// Its size, if the cloud knows one.
+    pub bytes: Option<u64>,
+    /// The place where it exists, if machines elsewhere cannot use it.
+    pub zone: Option<String>,
+    /// Time of its creation. Snapshots need it.
+    pub created: Option<SystemTime>,
+    /// Its complete snapshots with their times, in any order.
+    pub snapshots: Vec<(SnapshotId, SystemTime)>,
+}
+
+/// A listed resource.
+#[derive(Debug, Clone)]
+pub struct CloudResource {
+    /// The name by which other requests refer to it.
+    pub name: ResourceId,
+    /// The value of its runtime field `id`.
+    pub id: String,
+    /// Its labels.
+    pub labels: Labels,
+    /// For a network: the addresses for machines.
+    pub subnet: Option<Ipv4Net>,
+}
+
+/// Identity of an object that is being created.
+#[derive(Debug, Clone)]
+pub struct NewObject {
+    /// A name that only this request has: at most 63 lower-case letters, digits and hyphens.
+    pub name: String,
+    /// Its owner.
+    pub ownership: OwnershipTags,
+    /// Its labels. The request that creates it must set them.
+    pub labels: Labels,
+}
+
+/// Request for a volume.
+#[derive(Debug, Clone)]
+pub struct NewVolume<'a> {
+    /// Its identity.
+    pub object: NewObject,
+    /// Its fields in the file.
+    pub fields: &'a Properties,
+    /// The machine of its member.
+    pub machine: &'a Instance,
+    /// The snapshot with its first content. Flags of that snapshot's volume must not be copied.
+    pub snapshot: Option<&'a SnapshotId>,
+}
+
+/// Request for a machine.
+#[derive(Debug, Clone)]
+pub struct Launch<'a> {
+    /// Its identity.
+    pub object: NewObject,
+    /// Its fields in the file.
+    pub fields: &'a Properties,
+    /// The resource in its field `network`.
+    pub network: &'a CloudResource,
+    /// Its private IP address, which is in that network.
+    pub ip: IpAddr,
+    /// The volume of its member.
+    pub volume: Option<&'a CloudVolume>,
+    /// Its boot document.
+    pub boot: BootDocument,
+    /// Its `setup`, with the values of runtime fields. Secrets are only named.
+    pub setup: Option<&'a Script>,
+    /// For the first manager: the revision.
+    pub revision: Option<Arc<[u8]>>,
+    /// For the first manager: all secrets of the cluster. They never go into user data.
+    pub secrets: Option<Secrets>,
+    /// URLs at which the managers serve `kitc`.
+    program_urls: Vec<String>,
+}
+
+/// Change of a machine's power.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Power {
+    /// Starts a stopped machine.
+    Start,
+    /// Turns a machine off at once, before its deletion.
+    Off,
+    /// Restarts a machine that may not answer.
+    Reboot,
+}
+
+/// An object to delete.
+#[derive(Debug, Clone, Copy)]
+pub enum Object<'a> {
+    /// The claim of this cluster name, with the cluster's ID.
+    Claim(&'a str, &'a ClusterUid),
+    /// A declared resource.
+    Resource(&'a CloudResource),
+    /// A volume with its data. Only operators delete one.
+    Volume(&'a CloudVolume),
+    /// A machine. Its member's volume stays.
+    Machine(&'a CloudMachine),
+}

@@ -1,0 +1,208 @@
+//! An operator's access to machines, through the commands that a cloud runs on them.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use kit_model::{Address, BootId, HostState, MachineId, MachineState, Provider as _};
+use kit_system::machine::controller_file_path;
+use kit_system::own_program::{INSTALL, KITC};
+use kit_system::private_directory;
+use parking_lot::Mutex;
+use tempfile::TempDir;
+use tokio::io::{AsyncRead, AsyncWriteExt as _};
+use tokio::net::{UnixListener, UnixStream};
+use tokio::task::JoinSet;
+
+use super::{CloudError, CloudMachine, CloudProvider, CloudResult, Exec};
+use crate::{AccessError, MachineAccess, Shell};
+
+/// Command that connects its standard input and output to the machine's Docker Engine.
+/// `docker -H ssh://…` runs it, too.
+const DIAL_ENGINE: [&str; 3] = ["docker", "system", "dial-stdio"];
+
+/// Maximum size of a command's output: twice that of a controller's event log.
+const MAX_OUTPUT_BYTES: usize = 4 << 20;
+
+/// The machines of one cluster.
+pub(super) struct CloudAccess {
+    machines: Machines,
+    /// The directory of each socket that leads to a Docker Engine, and the task that serves it.
+    proxies: Mutex<BTreeMap<Address, (TempDir, JoinSet<()>)>>,
+}
+
+#[derive(Clone)]
+struct Machines {
+    cluster: String,
+    provider: Arc<CloudProvider>,
+}
+
+impl CloudAccess {
+    pub(super) fn new(cluster: &str, provider: Arc<CloudProvider>) -> Self {
+        let cluster = cluster.to_owned();
+        Self {
+            machines: Machines { cluster, provider },
+            proxies: Mutex::default(),
+        }
+    }
+
+    async fn run(
+        &self,
+        member: &Address,
+        command: &[&str],
+        input: impl AsyncRead + Send + Unpin,
+    ) -> Result<Vec<u8>, AccessError> {
+        let machine = self.machines.running(member).await?;
+        Ok(self.machines.provider.run(&machine, command, input).await?)
+    }
+}
+
+impl CloudProvider {
+    fn exec(&self) -> CloudResult<&dyn Exec> {
+        self.cloud
+            .exec()
+            .ok_or_else(|| CloudError::unsupported("commands on machines"))
+    }
+
+    /// Runs a command as root, and returns its output.
+    pub(super) async fn run(
+        &self,
+        machine: &CloudMachine,
+        command: &[&str],
+        mut input: impl AsyncRead + Send + Unpin,
+    ) -> CloudResult<Vec<u8>> {
+        // A slice does not grow, so a machine cannot fill this computer's memory.
+        let mut output = std::io::Cursor::new(vec![0; MAX_OUTPUT_BYTES].into_boxed_slice());
+        self.exec()?
+            .run(machine, command, &mut input, &mut output)
+            .await?;
+        let length = usize::try_from(output.position()).unwrap_or_default();
+        Ok(output.get_ref()[..length].to_vec())
+    }
+}
+
+impl Machines {
+    /// Returns the newest machine of a member, if it runs.
+    async fn running(&self, member: &Address) -> Result<CloudMachine, AccessError> {
+        let claim = self.provider.cluster_claim(&self.cluster).await?;
+        let claim = claim.ok_or_else(|| format!("cluster {} does not exist", self.cluster))?;
+        let generation = |machine: &CloudMachine| {
+            let owner = machine
+                .owner(&claim.uid)
+                .filter(|it| it.address == *member && machine.has_run);
+            Some(owner?.generation)
+        };
+        let machines = self.provider.machines().await?.into_iter();
+        match machines
+            .filter(|it| generation(it).is_some())
+            .max_by_key(generation)
+        {
+            Some(machine) if machine.state == MachineState::Running => Ok(machine),
+            Some(machine) => Err(format!("{} {} is not running", machine.noun, machine.id).into()),
+            None => Err("machine not found".into()),
+        }
+    }
+
+    /// Connects each client to the Docker Engine of the member's current machine.
+    async fn serve(self, member: Address, listener: UnixListener) {
+        let mut connections = JoinSet::new();
+        while let Ok((client, _)) = listener.accept().await {
+            while connections.try_join_next().is_some() {}
+            connections.spawn(self.clone().connect(member.clone(), client));
+        }
+    }
+
+    async fn connect(self, member: Address, mut client: UnixStream) {
+        let (mut requests, mut answers) = client.split();
+        let result = async {
+            let machine = self.running(&member).await?;
+            let connection =
+                self.provider
+                    .exec()?
+                    .run(&machine, &DIAL_ENGINE, &mut requests, &mut answers);
+            Ok::<_, AccessError>(connection.await?)
+        };
+        if let Err(error) = result.await {
+            let message = format!("cannot connect to Docker inside the machine: {error}");
+            let body = serde_json::json!({ "message": message }).to_string();
+            let head = "HTTP/1.1 503 Service Unavailable\r\nContent-Type: application/json\r\nConnection: close";
+            let answer = format!("{head}\r\nContent-Length: {}\r\n\r\n{body}", body.len());
+            // The client may be gone.
+            let _ = answers.write_all(answer.as_bytes()).await;
+        }
+    }
+}
+
+#[async_trait]
+impl MachineAccess for CloudAccess {
+    async fn state(&self, member: &Address) -> HostState {
+        match self.machines.running(member).await {
+            Ok(machine) => HostState::Running(BootId::from(machine.id.as_str())),
+            Err(error) => HostState::Down(error.to_string()),
+        }
+    }
+
+    async fn engine_socket(&self, member: &Address) -> Result<PathBuf, AccessError> {
+        let socket = |directory: &TempDir| directory.path().join("docker.sock");
+        let mut proxies = self.proxies.lock();
+        // A task ends with its event loop.
+        if let Some((directory, task)) = proxies.get_mut(member)
+            && task.try_join_next().is_none()
+        {
+            return Ok(socket(directory));
+        }
+        let directory = private_directory::temporary()?;
+        let (path, mut task) = (socket(&directory), JoinSet::new());
+        task.spawn(
+            self.machines
+                .clone()
+                .serve(member.clone(), UnixListener::bind(&path)?),
+        );
+        proxies.insert(member.clone(), (directory, task));
+        Ok(path)
+    }
+
+    async fn controller_file(
+        &self,
+        member: &Address,
+        name: &str,
+    ) -> Result<Option<Vec<u8>>, AccessError> {
+        let Ok(machine) = self.machines.running(member).await else {
+            return Ok(None);
+        };
+        let path = controller_file_path(member, name);
+        let command = ["sh", "-c", "[ ! -e \"$1\" ] || cat \"$1\"", "sh", &path];
+        let bytes = self
+            .machines
+            .provider
+            .run(&machine, &command, tokio::io::empty())
+            .await?;
+        Ok(Some(bytes).filter(|bytes| !bytes.is_empty()))
+    }
+
+    async fn run_kitc(&self, member: &Address, arguments: &[&str]) -> Result<Vec<u8>, AccessError> {
+        self.run(member, &[&[KITC], arguments].concat(), tokio::io::empty())
+            .await
+    }
+
+    async fn install_kitc(
+        &self,
+        member: &Address,
+        program: &Path,
+        sha256: &str,
+    ) -> Result<(), AccessError> {
+        let input = tokio::fs::File::open(program).await?;
+        self.run(member, &["sh", "-c", INSTALL, "sh", KITC, sha256], input)
+            .await
+            .map(drop)
+    }
+
+    async fn shells(&self) -> Result<BTreeMap<MachineId, Shell>, AccessError> {
+        let (provider, mut shells) = (&self.machines.provider, BTreeMap::new());
+        for machine in provider.machines().await? {
+            shells.insert(machine.id.clone(), provider.exec()?.shell(&machine));
+        }
+        Ok(shells)
+    }
+}

@@ -1,0 +1,121 @@
+//! The part of a cluster's creation and recovery that no manager can do.
+
+use async_trait::async_trait;
+use kit_graph::{SecretText, Secrets};
+use kit_model::{Inventory, Machine, MachineState, ProviderError, Spec, StepLog};
+use kit_system::own_program::{INSTALL, KITC};
+use kit_system::{OperatorError, codes, machine_program};
+
+use super::provider::read;
+use super::{CloudError, CloudProvider};
+use crate::{AccessError, Bootstrap, Revision};
+
+/// Prints `waits` if the user data has begun, and waits for the `kitc` of an operator.
+const WAITS: &str =
+    "[ ! -e /usr/local/bin/kitc ] && grep -qx \"KIT_MANAGERS=''\" /var/lib/kit/start && echo waits";
+
+/// Writes the secrets of the first manager, unless its Swarm has them.
+const WRITE_SECRETS: &str = "umask 077 && cd /var/lib/kit && cat >secrets.part && if [ -e secrets.done ]; then rm secrets.part; else mv secrets.part secrets.json; fi";
+
+impl CloudProvider {
+    /// Sends a manager what its user data cannot contain. Returns false if it must be tried again.
+    async fn supply(
+        &self,
+        machine: &Machine,
+        secrets: Option<Secrets>,
+        step: StepLog<'_>,
+    ) -> Result<bool, AccessError> {
+        let Some(listed) = self.machine(&machine.ownership.uid, &machine.id).await? else {
+            return Ok(false);
+        };
+        let script = format!("[ -e /var/lib/kit/boot.json ] && echo begun && {WAITS}; true");
+        let state = self
+            .run(&listed, &["sh", "-c", &script], tokio::io::empty())
+            .await?;
+        if state.is_empty() {
+            return Ok(false);
+        }
+        if let Some(secrets) = secrets {
+            self.run(
+                &listed,
+                &["sh", "-c", WRITE_SECRETS],
+                secrets.to_json().as_slice(),
+            )
+            .await?;
+        }
+        if state.ends_with(b"waits\n") {
+            let command = [
+                "sh",
+                "-c",
+                INSTALL,
+                "sh",
+                KITC,
+                machine_program::sha256()?,
+                "no-controller",
+            ];
+            let program = tokio::fs::File::open(machine_program::path()?).await?;
+            self.run(&listed, &command, program).await?;
+            step(&format!("{}: sent kitc", machine.ownership.address));
+        }
+        Ok(true)
+    }
+}
+
+#[async_trait]
+impl Bootstrap for CloudProvider {
+    fn set_secrets(&self, secrets: Secrets) {
+        self.first_manager.set_secrets(secrets);
+    }
+
+    async fn check_credentials(&self, secret: &SecretText) -> Result<(), ProviderError> {
+        read("check credentials", self.cloud.check_credentials(secret))
+            .await
+            .map_err(CloudError::into)
+    }
+
+    async fn prepare(&self, revision: &Revision, step: StepLog<'_>) -> Result<(), OperatorError> {
+        self.first_manager
+            .set_revision(revision.spec.revision.clone(), revision.bytes.clone());
+        machine_program::path()
+            .map_err(|error| OperatorError::new(codes::CANNOT_APPLY, error.to_string()))?;
+        self.cloud.prepare(&revision.spec, step).await
+    }
+
+    async fn supply_managers(
+        &self,
+        spec: &Spec,
+        inventory: &Inventory,
+        step: StepLog<'_>,
+    ) -> Option<String> {
+        if self.cloud.writes_boot_files() {
+            return None;
+        }
+        let mut problem = None;
+        let managers = spec.manager_group().into_iter().flat_map(|it| &it.members);
+        for machine in managers.flat_map(|address| inventory.machines_of(address)) {
+            if machine.state != MachineState::Running || self.supplied.lock().contains(&machine.id)
+            {
+                continue;
+            }
+            let address = &machine.ownership.address;
+            let is_first = spec.seed().is_some_and(|seed| seed.address == *address);
+            match self
+                .supply(
+                    machine,
+                    self.first_manager.secrets().filter(|_| is_first),
+                    step,
+                )
+                .await
+            {
+                Ok(true) => drop(self.supplied.lock().insert(machine.id.clone())),
+                Ok(false) => {
+                    problem = Some(format!(
+                        "{address}: cloud-init has not run its user data yet"
+                    ))
+                }
+                Err(error) => problem = Some(format!("{address}: cannot send kitc: {error}")),
+            }
+        }
+        problem
+    }
+}

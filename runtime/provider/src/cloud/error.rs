@@ -1,0 +1,99 @@
+//! Errors of requests to a cloud.
+
+use kit_model::{CallError, ErrorClass, Outcome, ProviderError};
+use thiserror::Error;
+
+type Source = Box<dyn std::error::Error + Send + Sync>;
+
+/// Error of a request to a cloud.
+#[derive(Debug, Error)]
+pub enum CloudError {
+    /// The cloud refused it. Its class decides about a repetition.
+    #[error("{}", .0.message)]
+    Refused(CallError),
+    /// The object that it names does not exist.
+    #[error("{0}")]
+    NotFound(String),
+    /// It was not sent, because no connection could be opened.
+    #[error(transparent)]
+    Unreachable(Source),
+    /// It has no clear answer, and may have taken effect.
+    #[error(transparent)]
+    Unknown(Source),
+    /// It was not sent, because the lease has ended.
+    #[error("{0}")]
+    NotAdmitted(String),
+    /// A command on a machine has failed, with this line of its error output.
+    #[error("{0}")]
+    CommandFailed(String),
+}
+
+impl CloudError {
+    /// Returns a refusal. `code` is one word, such as `NameInUse`.
+    pub fn refused(class: ErrorClass, code: &str, message: impl Into<String>) -> Self {
+        Self::Refused(CallError {
+            class,
+            code: code.to_owned(),
+            message: message.into(),
+        })
+    }
+
+    /// Returns the error of a request that may have taken effect.
+    pub fn unknown(source: impl Into<Source>) -> Self {
+        Self::Unknown(source.into())
+    }
+
+    /// Returns the error of a command that has failed with this error output.
+    #[must_use]
+    pub fn command_failed(error_output: &[u8]) -> Self {
+        let output = String::from_utf8_lossy(error_output);
+        let line = output.lines().map(str::trim).find(|line| !line.is_empty());
+        let line = line.unwrap_or("the command failed without an error message");
+        Self::CommandFailed(line.to_owned())
+    }
+
+    pub(super) fn unsupported(feature: &str) -> Self {
+        let message = format!("the provider does not support {feature}");
+        Self::refused(ErrorClass::Fatal, "Unsupported", message)
+    }
+
+    /// True for a refusal that only a person or another request can end.
+    pub(super) const fn is_lasting(&self) -> bool {
+        matches!(self, Self::Refused(error) if matches!(error.class, ErrorClass::Fatal | ErrorClass::Conflict))
+    }
+}
+
+impl From<CloudError> for Outcome {
+    fn from(error: CloudError) -> Self {
+        let not_yet = |code: &str| {
+            Self::Refused(CallError {
+                class: ErrorClass::NotYet,
+                code: code.to_owned(),
+                message: error.to_string(),
+            })
+        };
+        match error {
+            CloudError::Refused(error) => Self::Refused(error),
+            // Another process has deleted it since the listing.
+            CloudError::NotFound(_) => not_yet("NotFound"),
+            CloudError::Unreachable(_) => not_yet("Unreachable"),
+            CloudError::NotAdmitted(why) => Self::NotSent(why),
+            CloudError::Unknown(_) | CloudError::CommandFailed(_) => {
+                Self::Unknown(error.to_string())
+            }
+        }
+    }
+}
+
+impl From<CloudError> for ProviderError {
+    fn from(error: CloudError) -> Self {
+        match error {
+            CloudError::Refused(error) => Self {
+                is_permanent: error.class == ErrorClass::Fatal,
+                code: error.code,
+                message: error.message,
+            },
+            error => Self::new("", error.to_string()),
+        }
+    }
+}

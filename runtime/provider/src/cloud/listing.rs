@@ -1,0 +1,253 @@
+//! The objects of one cluster. Labels are compared here, because the filters of clouds are
+//! patterns.
+
+use std::net::IpAddr;
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use kit_model::{
+    Attachment, ClusterUid, Details, ErrorClass, Inventory, LiveResource, Machine, MachineId,
+    MachineState, OwnershipTags, UnfinishedMachine, UnmanagedResource, Volume, VolumeId,
+    VolumeState,
+};
+use kit_system::clock::{Clock as _, SystemClock};
+
+use super::provider::read;
+use super::{CloudError, CloudMachine, CloudProvider, CloudResource, CloudResult, CloudVolume};
+use crate::labels::{self, FORMED, Labels, RETIRED, UNFINISHED};
+
+impl CloudMachine {
+    /// Returns its ownership, if it belongs to the cluster `uid`.
+    pub(super) fn owner(&self, uid: &ClusterUid) -> Option<OwnershipTags> {
+        labels::ownership(&self.labels, labels::PREFIX, uid)
+    }
+
+    /// Returns the IP address with which Kit created it. It needs that again after each stop.
+    pub(super) fn requested_ip(&self) -> Option<IpAddr> {
+        self.labels.get(labels::IP)?.parse().ok()
+    }
+
+    /// Describes it for a person who looks at the cluster `uid`.
+    pub(super) fn describe(&self, uid: &ClusterUid) -> String {
+        let Self { noun, name, .. } = self;
+        match self.owner(uid) {
+            Some(owner) => format!("{noun} {} of {}", self.id, owner.address),
+            None if self.labels.contains_key(labels::UID) => {
+                format!("{noun} {name} of another cluster")
+            }
+            None => format!("{noun} {name}"),
+        }
+    }
+}
+
+/// Returns the machine that keeps others from using a volume: one of the cluster that has run, or
+/// else any that is not stopped.
+pub(super) fn holder<'a>(
+    machines: &'a [CloudMachine],
+    uid: &ClusterUid,
+    volume: &VolumeId,
+) -> Option<&'a CloudMachine> {
+    let users = || {
+        machines
+            .iter()
+            .filter(|machine| machine.volumes.contains(volume))
+    };
+    let is_off = |state| matches!(state, MachineState::Stopped | MachineState::Terminated);
+    users()
+        .find(|machine| machine.has_run && machine.owner(uid).is_some())
+        .or_else(|| users().find(|machine| !is_off(machine.state)))
+}
+
+/// True if a volume is that of its member now.
+pub(super) fn is_in_use(volume: &CloudVolume) -> bool {
+    !labels::has_flag(&volume.labels, RETIRED) && !labels::has_flag(&volume.labels, UNFINISHED)
+}
+
+pub(super) fn wall_ms(time: SystemTime) -> u64 {
+    let since_1970 = time.duration_since(UNIX_EPOCH).unwrap_or_default();
+    u64::try_from(since_1970.as_millis()).unwrap_or(u64::MAX)
+}
+
+/// Returns the objects of the cluster `uid`, each with its ownership.
+fn owned<T>(
+    objects: Vec<T>,
+    uid: &ClusterUid,
+    labels: impl Fn(&mut T) -> &mut Labels,
+) -> Vec<(OwnershipTags, T)> {
+    let with_owner = |mut object: T| {
+        labels::decode(labels(&mut object));
+        Some((
+            labels::ownership(labels(&mut object), labels::PREFIX, uid)?,
+            object,
+        ))
+    };
+    objects.into_iter().filter_map(with_owner).collect()
+}
+
+impl CloudProvider {
+    /// Returns the machines of all owners.
+    pub(super) async fn machines(&self) -> CloudResult<Vec<CloudMachine>> {
+        let mut machines = read("list machines", self.cloud.machines()).await?;
+        for machine in &mut machines {
+            labels::decode(&mut machine.labels);
+        }
+        Ok(machines)
+    }
+
+    pub(super) async fn volumes(
+        &self,
+        uid: &ClusterUid,
+    ) -> CloudResult<Vec<(OwnershipTags, CloudVolume)>> {
+        let volumes = read("list volumes", self.cloud.volumes(uid)).await?;
+        Ok(owned(volumes, uid, |volume| &mut volume.labels))
+    }
+
+    pub(super) async fn resources(
+        &self,
+        uid: &ClusterUid,
+    ) -> CloudResult<Vec<(OwnershipTags, CloudResource)>> {
+        let resources = read("list resources", self.cloud.resources(uid)).await?;
+        Ok(owned(resources, uid, |resource| &mut resource.labels))
+    }
+
+    /// Returns a machine of the cluster. None if it does not exist, and an error if it has another
+    /// owner.
+    pub(super) async fn machine(
+        &self,
+        uid: &ClusterUid,
+        id: &MachineId,
+    ) -> CloudResult<Option<CloudMachine>> {
+        match self.machines().await?.into_iter().find(|it| it.id == *id) {
+            Some(machine) if machine.owner(uid).is_none() => Err(no_such_machine(id)),
+            machine => Ok(machine),
+        }
+    }
+
+    pub(super) async fn volume(&self, uid: &ClusterUid, id: &VolumeId) -> CloudResult<CloudVolume> {
+        let mut volumes = self
+            .volumes(uid)
+            .await?
+            .into_iter()
+            .map(|(_, volume)| volume);
+        volumes.find(|volume| volume.id == *id).ok_or_else(|| {
+            CloudError::refused(
+                ErrorClass::Fatal,
+                "NoSuchVolume",
+                format!("the cluster has no volume {id}"),
+            )
+        })
+    }
+
+    pub(super) async fn inventory(
+        &self,
+        uid: &ClusterUid,
+        ips: &[IpAddr],
+    ) -> CloudResult<Inventory> {
+        let mut inventory = Inventory {
+            complete: true,
+            strong: true,
+            creates_in_steps: true,
+            at: SystemClock.now(),
+            ..Inventory::default()
+        };
+        let (mut machines, mut volumes, mut resources) =
+            tokio::try_join!(self.machines(), self.volumes(uid), self.resources(uid))?;
+        machines.sort_by(|a, b| a.id.cmp(&b.id));
+        for machine in &machines {
+            add_machine(&mut inventory, uid, ips, machine);
+        }
+        volumes.sort_by(|(_, a), (_, b)| a.id.cmp(&b.id));
+        for (ownership, volume) in volumes {
+            let holder = holder(&machines, uid, &volume.id);
+            add_volume(&mut inventory, ownership, &volume, holder);
+        }
+        resources.sort_by(|(a, _), (b, _)| a.address.cmp(&b.address));
+        let live = |(owner, resource): (OwnershipTags, CloudResource)| LiveResource {
+            id: resource.name,
+            address: owner.address,
+            content: owner.content,
+            ready: true,
+        };
+        inventory.resources = resources.into_iter().map(live).collect();
+        Ok(inventory)
+    }
+}
+
+fn add_machine(
+    inventory: &mut Inventory,
+    uid: &ClusterUid,
+    ips: &[IpAddr],
+    machine: &CloudMachine,
+) {
+    let id = machine.id.clone();
+    match machine.owner(uid) {
+        None => {
+            let taken = machine.ips.iter().filter(|ip| ips.contains(ip));
+            inventory
+                .unmanaged
+                .extend(taken.map(|&ip| UnmanagedResource {
+                    ip,
+                    what: machine.describe(uid),
+                }));
+        }
+        Some(OwnershipTags { address, .. }) if !machine.has_run => {
+            inventory.unfinished.push(UnfinishedMachine { id, address });
+        }
+        Some(ownership) => {
+            let details = Details {
+                created_wall_ms: machine.created.map(wall_ms),
+                ..Details::default()
+            };
+            inventory.details.insert(id.to_string(), details);
+            inventory.machines.push(Machine {
+                id,
+                ownership,
+                state: machine.state,
+                ip: machine.requested_ip(),
+            });
+        }
+    }
+}
+
+fn add_volume(
+    inventory: &mut Inventory,
+    ownership: OwnershipTags,
+    volume: &CloudVolume,
+    holder: Option<&CloudMachine>,
+) {
+    let id = volume.id.clone();
+    let times = volume.snapshots.iter().map(|(_, time)| *time);
+    if let Some(time) = times.chain(volume.created).max() {
+        inventory.snapshots.insert(id.clone(), wall_ms(time));
+    }
+    let details = Details {
+        size: volume.bytes.map(kit_graph::format_bytes),
+        created_wall_ms: volume.created.map(wall_ms),
+        ..Details::default()
+    };
+    inventory.details.insert(id.to_string(), details);
+    let listed = Volume {
+        id,
+        ownership,
+        state: holder.map_or(VolumeState::Available, |holder| {
+            VolumeState::Held(Attachment {
+                machine: holder.id.clone(),
+                attached: true,
+            })
+        }),
+        formed: labels::has_flag(&volume.labels, FORMED),
+    };
+    // An unfinished volume is shown as retired, so that an operator can delete it.
+    if is_in_use(volume) {
+        inventory.volumes.push(listed);
+    } else {
+        inventory.retired.push(listed);
+    }
+}
+
+pub(super) fn no_such_machine(id: &MachineId) -> CloudError {
+    CloudError::refused(
+        ErrorClass::Fatal,
+        "NoSuchMachine",
+        format!("the cluster has no machine {id}"),
+    )
+}

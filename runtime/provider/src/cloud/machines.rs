@@ -1,0 +1,445 @@
+//! Creation and termination of machines.
+//!
+//! A creation first creates a machine that does not run, then lists all machines, and starts its
+//! own only if no other one has its member, IP address or volume. Of two concurrent creations, the
+//! later one sees the earlier one, so at most one starts. A late first request leaves only an
+//! unfinished machine, and a late start finds none once the next creation has discarded it.
+
+use std::collections::BTreeSet;
+use std::net::{IpAddr, SocketAddr};
+
+use kit_graph::{Script, Value};
+use kit_model::{
+    Admission, BootDisk, ClusterUid, ErrorClass, MachineId, MachineRequest, MachineState,
+    OwnershipTags,
+};
+use kit_system::machine::{ENGINE_STATE, JOIN_PORT, PROGRAM_PATH};
+use kit_system::own_program::own_sha256;
+
+use super::addresses::IpReservation;
+use super::listing::{holder, is_in_use, no_such_machine};
+use super::provider::{change, host_name};
+use super::{
+    CloudError, CloudMachine, CloudProvider, CloudResource, CloudResult, CloudVolume, Launch,
+    Object, Power,
+};
+use crate::labels;
+use crate::user_data::UserData;
+
+/// Maximum number of listings in one creation. It needs two, and one more for each machine of a
+/// concurrent request.
+const MAX_ROUNDS: usize = 8;
+
+impl Launch<'_> {
+    /// Returns the machine's host name, such as `managers-m1`.
+    #[must_use]
+    pub fn host_name(&self) -> String {
+        host_name(&self.boot.address)
+    }
+
+    /// Returns the directory for its volume: that of its stateful service, or else Docker's.
+    #[must_use]
+    pub fn mount_point(&self) -> &str {
+        self.boot.data.as_deref().unwrap_or(ENGINE_STATE)
+    }
+
+    /// Returns its user data: a shell script of at most `max_bytes`, without secrets.
+    ///
+    /// # Errors
+    /// If the script is larger.
+    pub fn user_data(&self, max_bytes: usize) -> CloudResult<String> {
+        let user_data = UserData {
+            boot: &self.boot,
+            program: None,
+            managers: &self.program_urls,
+            setup: self.setup,
+            revision: self.revision.as_deref(),
+        };
+        let script = user_data.render(max_bytes);
+        script.map_err(|why| {
+            CloudError::refused(ErrorClass::Fatal, "UserDataTooLong", why.to_string())
+        })
+    }
+}
+
+/// A request for a machine, with the objects that it refers to.
+struct Creation<'a> {
+    uid: &'a ClusterUid,
+    request: &'a MachineRequest,
+    network: &'a CloudResource,
+    volume: Option<CloudVolume>,
+    setup: Option<Script>,
+}
+
+impl CloudProvider {
+    pub(super) async fn create_machine(
+        &self,
+        uid: &ClusterUid,
+        request: &MachineRequest,
+        lease: Admission<'_>,
+    ) -> CloudResult {
+        let resources = self.resources(uid).await?;
+        let creation = Creation {
+            uid,
+            request,
+            network: network_of(request, &resources)?,
+            volume: self.volume_for(uid, request).await?,
+            setup: resolved_setup(request, &resources)?,
+        };
+        let (mut reservation, mut error) = (None, None);
+        for _ in 0..MAX_ROUNDS {
+            let machines = self.machines().await?;
+            let own = creation.own_machine(&machines)?;
+            if own.is_some_and(|machine| machine.has_run) {
+                return Ok(());
+            }
+            if let Some(error) = error.take().filter(|_| own.is_none()) {
+                return Err(error);
+            }
+            let ip = match request.ip.or_else(|| own?.requested_ip()) {
+                Some(ip) => ip,
+                None => reservation.insert(self.free_ip(&creation, &machines)?).ip,
+            };
+            if let Err(conflict) = creation.check_exclusive(ip, &machines) {
+                let Some(own) = own else { return Err(conflict) };
+                // The next round chooses another IP address, or returns the conflict.
+                self.delete(Object::Machine(own), lease).await?;
+            } else if let Some(stray) = creation.stray(ip, &machines) {
+                self.delete(Object::Machine(stray), lease).await?;
+            } else if let Some(own) = own {
+                return self
+                    .finish_machine(own, &self.launch(&creation, ip), lease)
+                    .await;
+            } else {
+                let launch = self.launch(&creation, ip);
+                // An error may come from a concurrent request with the same name, or after the
+                // creation. The next listing shows that.
+                error = change("create machine", lease, self.cloud.create_machine(&launch))
+                    .await
+                    .err();
+            }
+        }
+        let why = format!(
+            "other processes create machines for {} at the same time",
+            request.address
+        );
+        Err(CloudError::refused(ErrorClass::NotYet, "Contended", why))
+    }
+
+    async fn finish_machine(
+        &self,
+        machine: &CloudMachine,
+        launch: &Launch<'_>,
+        lease: Admission<'_>,
+    ) -> CloudResult {
+        let result = async {
+            change(
+                "prepare machine",
+                lease,
+                self.cloud.prepare_machine(machine, launch),
+            )
+            .await?;
+            change(
+                "start machine",
+                lease,
+                self.cloud.power(machine, Power::Start),
+            )
+            .await
+        };
+        let result = result.await;
+        if result.as_ref().is_err_and(CloudError::is_lasting) {
+            match self.machine(&launch.boot.uid, &machine.id).await? {
+                // A concurrent request has started it.
+                Some(machine) if machine.has_run => return Ok(()),
+                // It may be damaged, so the next attempt needs a new one. If this fails, the
+                // planner discards it.
+                Some(machine) => drop(self.delete(Object::Machine(&machine), lease).await),
+                None => {}
+            }
+        }
+        result
+    }
+
+    fn launch<'a>(&self, creation: &'a Creation<'_>, ip: IpAddr) -> Launch<'a> {
+        let Creation { uid, request, .. } = *creation;
+        let ownership = OwnershipTags {
+            uid: uid.clone(),
+            address: request.address.clone(),
+            generation: request.generation,
+            content: request.content.clone(),
+            token: request.token.clone(),
+        };
+        let mut labels = labels::from_ownership(&ownership, &request.hash);
+        labels.insert(labels::IP.to_owned(), ip.to_string());
+        let mut boot = request.boot.clone();
+        boot.disk = creation.volume.as_ref().and_then(|volume| {
+            Some(BootDisk {
+                serial: self.cloud.disk_serial(&request.machine, volume)?,
+                device: None,
+                bytes: volume.bytes,
+                is_new: !labels::has_flag(&volume.labels, labels::FORMED),
+            })
+        });
+        let sha256 = self.is_on_manager.then(own_sha256).and_then(Result::ok);
+        let managers = boot.manager_ips.iter().filter(|other| **other != ip);
+        let url = |manager: &IpAddr| {
+            Some(format!(
+                "http://{}{PROGRAM_PATH}{}",
+                SocketAddr::new(*manager, JOIN_PORT),
+                sha256?
+            ))
+        };
+        Launch {
+            object: self.new_object(ownership, labels),
+            fields: &request.machine.properties,
+            network: creation.network,
+            ip,
+            volume: creation.volume.as_ref(),
+            setup: creation.setup.as_ref(),
+            revision: self.first_manager.revision_for(&boot),
+            secrets: self.first_manager.secrets().filter(|_| boot.seed),
+            program_urls: managers.filter_map(url).collect(),
+            boot,
+        }
+    }
+
+    async fn volume_for(
+        &self,
+        uid: &ClusterUid,
+        request: &MachineRequest,
+    ) -> CloudResult<Option<CloudVolume>> {
+        if !request.boot.has_volume {
+            return Ok(None);
+        }
+        let mut volumes = self.volumes(uid).await?;
+        volumes.retain(|(owner, volume)| owner.address == request.address && is_in_use(volume));
+        match volumes
+            .into_iter()
+            .max_by_key(|(owner, _)| owner.generation)
+        {
+            Some((_, volume)) => Ok(Some(volume)),
+            None => {
+                let why = format!("the volume of {} does not exist yet", request.address);
+                Err(CloudError::refused(ErrorClass::NotYet, "NoSuchVolume", why))
+            }
+        }
+    }
+
+    fn free_ip(
+        &self,
+        creation: &Creation<'_>,
+        machines: &[CloudMachine],
+    ) -> CloudResult<IpReservation<'_>> {
+        let mut taken = BTreeSet::clone(&creation.request.reserved_ips);
+        for machine in machines {
+            taken.extend(machine.ips.iter().copied().chain(machine.requested_ip()));
+        }
+        let network = creation.network;
+        let ip = network
+            .subnet
+            .and_then(|subnet| self.reserved_ips.choose(subnet, &taken));
+        ip.ok_or_else(|| {
+            let why = format!(
+                "the subnet of network {} has no free IP address",
+                network.name
+            );
+            CloudError::refused(ErrorClass::Capacity, "NoFreeAddress", why)
+        })
+    }
+
+    /// Starts or reboots a machine. Only its creation starts an unfinished one.
+    pub(super) async fn power(
+        &self,
+        uid: &ClusterUid,
+        id: &MachineId,
+        power: Power,
+        lease: Admission<'_>,
+    ) -> CloudResult {
+        let machine = self.machine(uid, id).await?.filter(|it| it.has_run);
+        let machine = machine.ok_or_else(|| no_such_machine(id))?;
+        match (power, machine.state) {
+            (Power::Start, MachineState::Running | MachineState::Pending) => Ok(()),
+            (Power::Start, MachineState::Stopped) | (Power::Reboot, MachineState::Running) => {
+                change("change power", lease, self.cloud.power(&machine, power)).await
+            }
+            (_, state) => {
+                let why = format!("{} {id} is in the state {state:?}", machine.noun);
+                Err(CloudError::refused(ErrorClass::NotYet, "MachineState", why))
+            }
+        }
+    }
+
+    pub(super) async fn terminate(
+        &self,
+        uid: &ClusterUid,
+        id: &MachineId,
+        lease: Admission<'_>,
+    ) -> CloudResult {
+        let Some(machine) = self.machine(uid, id).await? else {
+            return Ok(());
+        };
+        if !matches!(
+            machine.state,
+            MachineState::Stopped | MachineState::Terminated
+        ) {
+            match change(
+                "turn off machine",
+                lease,
+                self.cloud.power(&machine, Power::Off),
+            )
+            .await
+            {
+                Ok(()) | Err(CloudError::NotFound(_)) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        self.delete(Object::Machine(&machine), lease).await
+    }
+}
+
+impl Creation<'_> {
+    /// Returns the machine with the request's token.
+    fn own_machine<'m>(
+        &self,
+        machines: &'m [CloudMachine],
+    ) -> CloudResult<Option<&'m CloudMachine>> {
+        let has_token = |machine: &&CloudMachine| {
+            machine
+                .owner(self.uid)
+                .is_some_and(|it| it.token == self.request.token)
+        };
+        let machine = machines.iter().find(has_token);
+        match machine {
+            Some(machine)
+                if machine.labels.get(labels::REQUEST).map(String::as_str)
+                    != Some(self.request.hash.as_str()) =>
+            {
+                let why = format!(
+                    "{} was already created from another request",
+                    machine.describe(self.uid)
+                );
+                Err(CloudError::refused(ErrorClass::Fatal, "TokenReused", why))
+            }
+            _ => Ok(machine),
+        }
+    }
+
+    /// Checks that no machine that has run or has another owner uses the IP address or the volume,
+    /// or is that of the same member. A slot may have two machines.
+    fn check_exclusive(&self, ip: IpAddr, machines: &[CloudMachine]) -> CloudResult {
+        let Self { uid, request, .. } = *self;
+        let conflict = |code, what: String, machine: &CloudMachine| {
+            Err(CloudError::refused(
+                ErrorClass::Conflict,
+                code,
+                format!("{what} {}", machine.describe(uid)),
+            ))
+        };
+        if let Some(subnet) = self
+            .network
+            .subnet
+            .filter(|it| !matches!(ip, IpAddr::V4(ip) if it.contains(&ip)))
+        {
+            let why = format!("IP address {ip} is outside the subnet {subnet}");
+            return Err(CloudError::refused(
+                ErrorClass::Fatal,
+                "InvalidAddress",
+                why,
+            ));
+        }
+        if let Some(volume) = &self.volume
+            && let Some(holder) = holder(machines, uid, &volume.id)
+        {
+            return conflict(
+                "VolumeInUse",
+                format!("volume {} is in use by", volume.id),
+                holder,
+            );
+        }
+        for machine in machines.iter().filter(|it| !it.state.is_terminal()) {
+            let has_ip = match machine.owner(uid) {
+                None => machine.ips.contains(&ip),
+                Some(_) if !machine.has_run => false,
+                Some(owner)
+                    if owner.address == request.address && owner.address.slot().is_none() =>
+                {
+                    return conflict(
+                        "MachineExists",
+                        "the member already has".to_owned(),
+                        machine,
+                    );
+                }
+                Some(_) => machine.requested_ip() == Some(ip),
+            };
+            if has_ip {
+                return conflict(
+                    "AddressInUse",
+                    format!("IP address {ip} is in use by"),
+                    machine,
+                );
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns an unfinished machine of another request that a late start would turn into a rival.
+    fn stray<'m>(&self, ip: IpAddr, machines: &'m [CloudMachine]) -> Option<&'m CloudMachine> {
+        machines.iter().filter(|it| !it.has_run).find(|machine| {
+            machine.owner(self.uid).is_some_and(|owner| {
+                owner.token != self.request.token
+                    && (owner.address == self.request.address || machine.requested_ip() == Some(ip))
+            })
+        })
+    }
+}
+
+type Resources = [(OwnershipTags, CloudResource)];
+
+fn resource_at<'a>(resources: &'a Resources, address: &str) -> Option<&'a CloudResource> {
+    let (_, resource) = resources
+        .iter()
+        .find(|(owner, _)| owner.address.as_str() == address)?;
+    Some(resource)
+}
+
+fn network_of<'a>(
+    request: &MachineRequest,
+    resources: &'a Resources,
+) -> CloudResult<&'a CloudResource> {
+    let Some(Value::Ref(address)) = request.machine.properties.get("network") else {
+        let why = "`network`: expected a reference to a network";
+        return Err(CloudError::refused(
+            ErrorClass::Fatal,
+            "InvalidMachine",
+            why,
+        ));
+    };
+    resource_at(resources, address).ok_or_else(|| {
+        CloudError::refused(
+            ErrorClass::NotYet,
+            "NoSuchNetwork",
+            format!("{address} does not exist yet"),
+        )
+    })
+}
+
+/// Returns the `setup` of a machine, with the values of its runtime fields.
+fn resolved_setup(request: &MachineRequest, resources: &Resources) -> CloudResult<Option<Script>> {
+    let Some(Value::Script(script)) = request.machine.properties.get("setup") else {
+        return Ok(None);
+    };
+    let live = |field: &str| {
+        Some(
+            resource_at(resources, field.strip_suffix(".id")?)?
+                .id
+                .clone(),
+        )
+    };
+    script.resolve(&live).map(Some).map_err(|why| {
+        CloudError::refused(
+            ErrorClass::Fatal,
+            "InvalidScript",
+            format!("the setup script cannot run: {why}"),
+        )
+    })
+}

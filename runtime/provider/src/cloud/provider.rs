@@ -1,0 +1,350 @@
+//! A [`Cloud`] as a [`Provider`]: the claim, declared resources, and the rules of all requests.
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use async_trait::async_trait;
+use kit_graph::Instance;
+use kit_model::{
+    Action, Address, Admission, Call, ClusterClaim, ClusterUid, ErrorClass, Generation, Inventory,
+    MachineId, MachineRequest, Outcome, OwnershipTags, Provider, ProviderError, Snapshots, Spec,
+    TRACE_TARGET, VolumeId,
+};
+use parking_lot::Mutex;
+
+use super::access::CloudAccess;
+use super::addresses::ReservedIps;
+use super::{Cloud, CloudError, CloudResult, NewObject, Object, Power};
+use crate::labels::{self, Labels};
+use crate::{FirstManager, OperatorProvider};
+
+/// Time limit of one request. It ends before that of the controller, which knows no reason.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(25);
+
+/// Admission of an operator's requests outside a call. They need no lease.
+pub(super) const ALWAYS: Admission<'static> = &|| Ok(());
+
+/// The provider of a [`Cloud`]. It has the rules that make requests safe to repeat and harmless if
+/// they are late.
+pub struct CloudProvider {
+    pub(super) cloud: Box<dyn Cloud>,
+    /// True if the managers run the same `kitc` as this process.
+    pub(super) is_on_manager: bool,
+    pub(super) first_manager: FirstManager,
+    pub(super) reserved_ips: ReservedIps,
+    /// Machines that need nothing more from this operator.
+    pub(super) supplied: Mutex<BTreeSet<MachineId>>,
+}
+
+impl CloudProvider {
+    /// Returns the provider for a manager.
+    #[must_use]
+    pub fn for_manager(cloud: impl Cloud + 'static) -> Arc<dyn Provider> {
+        Arc::new(Self::new(Box::new(cloud), true))
+    }
+
+    /// Returns the provider for the operator of `cluster`.
+    #[must_use]
+    pub fn for_operator(cluster: &str, cloud: impl Cloud + 'static) -> OperatorProvider {
+        let has_exec = cloud.exec().is_some();
+        let provider = Arc::new(Self::new(Box::new(cloud), false));
+        let access = CloudAccess::new(cluster, Arc::clone(&provider));
+        OperatorProvider {
+            provider: Arc::clone(&provider) as _,
+            bootstrap: provider,
+            machines: has_exec.then(|| Arc::new(access) as _),
+        }
+    }
+
+    fn new(cloud: Box<dyn Cloud>, is_on_manager: bool) -> Self {
+        Self {
+            cloud,
+            is_on_manager,
+            first_manager: FirstManager::default(),
+            reserved_ips: ReservedIps::default(),
+            supplied: Mutex::default(),
+        }
+    }
+
+    /// Returns the name and the labels of a new object.
+    pub(super) fn new_object(&self, ownership: OwnershipTags, labels: Labels) -> NewObject {
+        let address = host_name(&ownership.address);
+        let address = address.get(..40).unwrap_or(&address).trim_end_matches('-');
+        // The token depends on the cluster, the address and the generation. `Token::in_revision`
+        // changes only its end, so both ends are needed.
+        let digest = kit_model::ContentHash::of(&[ownership.token.as_str().as_bytes()]);
+        NewObject {
+            name: format!("kit-{address}-{}", &digest.as_str()[..10]),
+            labels: labels::encode(labels, self.cloud.max_label_length()),
+            ownership,
+        }
+    }
+
+    async fn execute(
+        &self,
+        uid: &ClusterUid,
+        action: &Action,
+        lease: Admission<'_>,
+    ) -> CloudResult {
+        match action {
+            Action::CreateResource {
+                address,
+                instance,
+                content,
+                token,
+                ..
+            } => {
+                let ownership = OwnershipTags {
+                    uid: uid.clone(),
+                    address: address.clone(),
+                    generation: Generation(0),
+                    content: content.clone(),
+                    token: token.clone(),
+                };
+                self.create_resource(ownership, instance, lease).await
+            }
+            Action::CreateMachine(request) => self.create_machine(uid, request, lease).await,
+            Action::StartMachine { machine } => self.power(uid, machine, Power::Start, lease).await,
+            Action::RebootMachine { machine } => {
+                self.power(uid, machine, Power::Reboot, lease).await
+            }
+            Action::TerminateMachine { machine } => self.terminate(uid, machine, lease).await,
+            Action::DiscardMachine { machine } => match self.machine(uid, machine).await? {
+                Some(machine) if !machine.has_run => {
+                    self.delete(Object::Machine(&machine), lease).await
+                }
+                _ => Ok(()),
+            },
+            other => self.execute_on_volume(uid, other, lease).await,
+        }
+    }
+
+    async fn create_resource(
+        &self,
+        ownership: OwnershipTags,
+        instance: &Instance,
+        lease: Admission<'_>,
+    ) -> CloudResult {
+        let labels = labels::from_ownership(&ownership, &ownership.content);
+        let new = self.new_object(ownership, labels);
+        let OwnershipTags {
+            uid,
+            address,
+            content,
+            ..
+        } = &new.ownership;
+        let existing = || async {
+            let mut resources = self.resources(uid).await?.into_iter();
+            CloudResult::Ok(resources.find(|(owner, _)| owner.address == *address))
+        };
+        let mut result = Ok(());
+        if existing().await?.is_none() {
+            result = change(
+                "create resource",
+                lease,
+                self.cloud.create_resource(&new, instance),
+            )
+            .await;
+        }
+        match existing().await? {
+            Some((owner, _)) if owner.content == *content => Ok(()),
+            Some(_) => {
+                let why = format!("{address} already exists, with another configuration");
+                Err(CloudError::refused(
+                    ErrorClass::Conflict,
+                    "AlreadyExists",
+                    why,
+                ))
+            }
+            None => result,
+        }
+    }
+
+    /// Deletes an object. It is no error if another process was faster.
+    pub(super) async fn delete(&self, object: Object<'_>, lease: Admission<'_>) -> CloudResult {
+        match change("delete", lease, self.cloud.delete(object)).await {
+            Err(CloudError::NotFound(_)) => Ok(()),
+            result => result,
+        }
+    }
+}
+
+/// Returns the host name of a member's machine: `managers-m1`.
+#[must_use]
+pub(super) fn host_name(address: &Address) -> String {
+    /// Limit of Linux.
+    const MAX_BYTES: usize = 63;
+    let letters = address.as_str().chars().take(MAX_BYTES);
+    let name: String = letters
+        .map(|letter| {
+            if letter.is_ascii_alphanumeric() {
+                letter.to_ascii_lowercase()
+            } else {
+                '-'
+            }
+        })
+        .collect();
+    name.trim_matches('-').to_owned()
+}
+
+/// Sends a request that changes something, if the lease allows it.
+pub(super) async fn change(
+    name: &str,
+    lease: Admission<'_>,
+    request: impl Future<Output = CloudResult>,
+) -> CloudResult {
+    lease().map_err(CloudError::NotAdmitted)?;
+    traced(name, request).await
+}
+
+/// Sends a request that changes nothing, so that its failure leaves no doubt.
+pub(super) async fn read<T>(
+    name: &str,
+    request: impl Future<Output = CloudResult<T>>,
+) -> CloudResult<T> {
+    traced(name, request).await.map_err(|error| match error {
+        CloudError::Unknown(source) => CloudError::Unreachable(source),
+        error => error,
+    })
+}
+
+async fn traced<T>(name: &str, request: impl Future<Output = CloudResult<T>>) -> CloudResult<T> {
+    let started = Instant::now();
+    let result = tokio::time::timeout(REQUEST_TIMEOUT, request)
+        .await
+        .unwrap_or_else(|_| {
+            let why = format!(
+                "\"{name}\" got no answer within {} s",
+                REQUEST_TIMEOUT.as_secs()
+            );
+            Err(CloudError::Unknown(why.into()))
+        });
+    let error = result.as_ref().err().map(ToString::to_string);
+    tracing::trace!(target: TRACE_TARGET, request = name, duration = ?started.elapsed(), error);
+    result
+}
+
+#[async_trait]
+impl Provider for CloudProvider {
+    async fn cluster_claim(&self, cluster: &str) -> Result<Option<ClusterClaim>, ProviderError> {
+        let Some(mut claim) = read("read claim", self.cloud.claim(cluster)).await? else {
+            return Ok(None);
+        };
+        labels::decode(&mut claim);
+        match (claim.get(labels::CLUSTER), claim.get(labels::UID)) {
+            (Some(name), Some(uid)) if name == cluster => Ok(Some(ClusterClaim {
+                uid: uid.as_str().into(),
+            })),
+            _ => {
+                let why = format!(
+                    "something that Kit did not create has the name that the cluster {cluster} needs; choose another name for the cluster"
+                );
+                Err(ProviderError::new("NameInUse", why).permanent())
+            }
+        }
+    }
+
+    async fn claim_cluster(
+        &self,
+        cluster: &str,
+        uid: ClusterUid,
+    ) -> Result<ClusterClaim, ProviderError> {
+        let claim = [(labels::CLUSTER, cluster), (labels::UID, uid.as_str())];
+        let claim = Labels::from(claim.map(|(name, value)| (name.to_owned(), value.to_owned())));
+        let claim = labels::encode(claim, self.cloud.max_label_length());
+        // The loser of a race may get any error, so only the next read shows the result.
+        let result = change(
+            "create claim",
+            ALWAYS,
+            self.cloud.create_claim(cluster, &claim),
+        )
+        .await;
+        match (self.cluster_claim(cluster).await?, result) {
+            (Some(claim), _) => Ok(claim),
+            (None, Err(error)) => Err(error.into()),
+            (None, Ok(())) => Err(ProviderError::new(
+                "",
+                format!("the new claim of {cluster} is gone again"),
+            )),
+        }
+    }
+
+    async fn release_cluster(&self, cluster: &str, uid: &ClusterUid) -> Result<(), ProviderError> {
+        match self.cluster_claim(cluster).await? {
+            Some(claim) if claim.uid != *uid => {
+                let why = format!(
+                    "the name {cluster} now belongs to another cluster, {}",
+                    claim.uid
+                );
+                Err(ProviderError::new("NameInUse", why))
+            }
+            Some(_) => Ok(self.delete(Object::Claim(cluster, uid), ALWAYS).await?),
+            None => Ok(()),
+        }
+    }
+
+    async fn check_machines(
+        &self,
+        _spec: &Spec,
+        machines: &[MachineRequest],
+    ) -> Result<(), (Address, String)> {
+        let mut checked = BTreeSet::new();
+        for request in machines.iter().filter(|it| checked.insert(&it.content)) {
+            let result = read("check machine", self.cloud.check_machine(&request.machine)).await;
+            result.map_err(|error| (request.address.clone(), error.to_string()))?;
+        }
+        Ok(())
+    }
+
+    async fn warnings(&self, spec: &Spec, _committed: Option<&Spec>) -> Vec<String> {
+        self.cloud.warnings(spec).await
+    }
+
+    fn snapshots(&self) -> Option<&dyn Snapshots> {
+        self.cloud.snapshots().map(|_| self as _)
+    }
+
+    async fn list(&self, uid: &ClusterUid, ips: &[IpAddr]) -> Result<Inventory, ProviderError> {
+        Ok(self.inventory(uid, ips).await?)
+    }
+
+    async fn send(&self, uid: &ClusterUid, call: &Call, admission: Admission<'_>) -> Outcome {
+        let result = self.execute(uid, &call.action, admission).await;
+        result.map_or_else(Outcome::from, |()| Outcome::Done)
+    }
+
+    async fn remove_resource(
+        &self,
+        uid: &ClusterUid,
+        address: &Address,
+    ) -> Result<(), ProviderError> {
+        if self
+            .machines()
+            .await?
+            .iter()
+            .any(|machine| machine.owner(uid).is_some())
+        {
+            return Err(ProviderError::new(
+                "InUse",
+                format!("{address} still has machines"),
+            ));
+        }
+        for (owner, resource) in self.resources(uid).await? {
+            if owner.address == *address {
+                self.delete(Object::Resource(&resource), ALWAYS).await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn remove_volume(
+        &self,
+        uid: &ClusterUid,
+        volume: &VolumeId,
+    ) -> Result<(), ProviderError> {
+        let volume = self.volume(uid, volume).await?;
+        Ok(self.delete(Object::Volume(&volume), ALWAYS).await?)
+    }
+}

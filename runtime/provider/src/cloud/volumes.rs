@@ -1,0 +1,237 @@
+//! Volumes and their snapshots.
+//!
+//! A new volume has the flag [`UNFINISHED`] until a second request clears it. So a late creation
+//! never gives a member a second volume, or a blank one in place of a lost one.
+
+use std::cmp::Reverse;
+
+use async_trait::async_trait;
+use kit_model::{
+    Action, Address, Admission, ClusterUid, ContentHash, ErrorClass, MachineId, OwnershipTags,
+    ProviderError, Snapshot, Snapshots, VolumeId,
+};
+
+use super::listing::{holder, is_in_use, wall_ms};
+use super::provider::change;
+use super::{CloudError, CloudProvider, CloudResult, CloudVolume, NewVolume};
+use crate::labels::{self, FORMED, RETIRED, UNFINISHED};
+
+impl CloudProvider {
+    pub(super) async fn execute_on_volume(
+        &self,
+        uid: &ClusterUid,
+        action: &Action,
+        lease: Admission<'_>,
+    ) -> CloudResult {
+        match action {
+            Action::CreateVolume {
+                address,
+                generation,
+                properties,
+                machine,
+                snapshot,
+                token,
+                ..
+            } => {
+                let fields = serde_json::to_vec(properties).unwrap_or_default();
+                let ownership = OwnershipTags {
+                    uid: uid.clone(),
+                    address: address.clone(),
+                    generation: *generation,
+                    content: ContentHash::of(&[&fields]),
+                    token: token.clone(),
+                };
+                let request = ContentHash::of(&[
+                    address.as_str().as_bytes(),
+                    &generation.0.to_be_bytes(),
+                    &fields,
+                ]);
+                let mut labels = labels::from_ownership(&ownership, &request);
+                labels.insert(UNFINISHED.to_owned(), true.to_string());
+                let object = self.new_object(ownership, labels);
+                let volume = NewVolume {
+                    object,
+                    fields: properties,
+                    machine,
+                    snapshot: snapshot.as_ref(),
+                };
+                self.create_volume(&volume, lease).await
+            }
+            Action::MarkFormed { volume } => {
+                self.set_flag(&self.volume(uid, volume).await?, FORMED, true, lease)
+                    .await
+            }
+            Action::RetireVolume { volume } => {
+                self.set_flag(&self.volume(uid, volume).await?, RETIRED, true, lease)
+                    .await
+            }
+            Action::ReturnVolume { volume } => {
+                let volume = self.volume(uid, volume).await?;
+                self.set_flag(&volume, UNFINISHED, false, lease).await?;
+                self.set_flag(&volume, RETIRED, false, lease).await
+            }
+            Action::ChangeVolume { volume, properties } => {
+                let volume = self.volume(uid, volume).await?;
+                change(
+                    "change volume",
+                    lease,
+                    self.cloud.change_volume(&volume, properties),
+                )
+                .await
+            }
+            Action::TakeSnapshot {
+                volume,
+                since_wall_ms,
+                keep,
+            } => {
+                self.take_snapshot(uid, volume, *since_wall_ms, *keep as usize, lease)
+                    .await
+            }
+            Action::AttachVolume { volume, machine } => {
+                self.check_attached(uid, volume, machine).await
+            }
+            Action::ForceDetach { volume, .. } => {
+                let why = format!("only the deletion of its machine frees volume {volume}");
+                Err(CloudError::refused(ErrorClass::NotYet, "VolumeState", why))
+            }
+            other => Err(CloudError::unsupported(&format!("\"{}\"", other.verb()))),
+        }
+    }
+
+    async fn create_volume(&self, new: &NewVolume<'_>, lease: Admission<'_>) -> CloudResult {
+        let OwnershipTags {
+            uid,
+            address,
+            token,
+            ..
+        } = &new.object.ownership;
+        let is_own = |(owner, _): &(OwnershipTags, CloudVolume)| owner.token == *token;
+        let mut volumes = self.volumes(uid).await?;
+        let mut result = Ok(());
+        if !volumes.iter().any(is_own) {
+            result = change("create volume", lease, self.cloud.create_volume(new)).await;
+            volumes = self.volumes(uid).await?;
+        }
+        volumes.retain(|(owner, _)| owner.address == *address);
+        let (own, others): (Vec<_>, Vec<_>) = volumes.into_iter().partition(is_own);
+        let Some((_, own)) = own.first() else {
+            return result;
+        };
+        if own.labels.get(labels::REQUEST) != new.object.labels.get(labels::REQUEST) {
+            let why = format!("volume {} was already created from another request", own.id);
+            return Err(CloudError::refused(ErrorClass::Fatal, "TokenReused", why));
+        }
+        if !labels::has_flag(&own.labels, UNFINISHED) {
+            return Ok(());
+        }
+        // A copy of a snapshot that has failed halfway must not be used.
+        result?;
+        for (_, other) in &others {
+            if is_in_use(other) {
+                let why = format!("{address} already has the volume {}", other.id);
+                return Err(CloudError::refused(ErrorClass::NotYet, "VolumeExists", why));
+            }
+            // Its own second request may still arrive.
+            self.set_flag(other, RETIRED, true, lease).await?;
+        }
+        self.set_flag(own, UNFINISHED, false, lease).await
+    }
+
+    async fn set_flag(
+        &self,
+        volume: &CloudVolume,
+        flag: &str,
+        is_set: bool,
+        lease: Admission<'_>,
+    ) -> CloudResult {
+        if labels::has_flag(&volume.labels, flag) == is_set {
+            return Ok(());
+        }
+        change("set flag", lease, self.cloud.set_flag(volume, flag, is_set)).await
+    }
+
+    /// A machine gets its volume before its first start, so there is nothing to attach later.
+    async fn check_attached(
+        &self,
+        uid: &ClusterUid,
+        volume: &VolumeId,
+        machine: &MachineId,
+    ) -> CloudResult {
+        self.volume(uid, volume).await?;
+        match holder(&self.machines().await?, uid, volume) {
+            Some(holder) if holder.id == *machine => Ok(()),
+            Some(holder) => {
+                let why = format!("volume {volume} is in use by {}", holder.describe(uid));
+                Err(CloudError::refused(
+                    ErrorClass::Conflict,
+                    "VolumeInUse",
+                    why,
+                ))
+            }
+            None => {
+                let why = format!(
+                    "machine {machine} does not have volume {volume}, and must be replaced to get it"
+                );
+                Err(CloudError::refused(ErrorClass::Fatal, "NotAttached", why))
+            }
+        }
+    }
+
+    async fn take_snapshot(
+        &self,
+        uid: &ClusterUid,
+        id: &VolumeId,
+        since_wall_ms: u64,
+        keep: usize,
+        lease: Admission<'_>,
+    ) -> CloudResult {
+        let snapshots = self
+            .cloud
+            .snapshots()
+            .ok_or_else(|| CloudError::unsupported("snapshots"))?;
+        let mut volume = self.volume(uid, id).await?;
+        if volume
+            .snapshots
+            .iter()
+            .all(|(_, time)| wall_ms(*time) <= since_wall_ms)
+        {
+            change("take snapshot", lease, snapshots.take_snapshot(&volume)).await?;
+            volume = self.volume(uid, id).await?;
+        }
+        volume.snapshots.sort_by_key(|(_, time)| Reverse(*time));
+        for (snapshot, _) in volume.snapshots.iter().skip(keep) {
+            change(
+                "delete snapshot",
+                lease,
+                snapshots.delete_snapshot(&volume, snapshot),
+            )
+            .await?;
+        }
+        Ok(())
+    }
+}
+
+#[async_trait]
+impl Snapshots for CloudProvider {
+    async fn snapshots_of(
+        &self,
+        uid: &ClusterUid,
+        address: &Address,
+    ) -> Result<Vec<Snapshot>, ProviderError> {
+        let mut snapshots = Vec::new();
+        for (owner, volume) in self.volumes(uid).await? {
+            let own = volume
+                .snapshots
+                .into_iter()
+                .filter(|_| owner.address == *address);
+            snapshots.extend(own.map(|(id, time)| Snapshot {
+                id,
+                volume: volume.id.clone(),
+                at_wall_ms: wall_ms(time),
+                complete: true,
+            }));
+        }
+        snapshots.sort_by_key(|snapshot| Reverse(snapshot.at_wall_ms));
+        Ok(snapshots)
+    }
+}

@@ -1,0 +1,29 @@
+//! The fields of a file as the types of a provider.
+
+use kit_graph::Properties;
+use kit_model::ErrorClass;
+use serde::de::{DeserializeOwned, Error as _};
+use serde::{Deserialize, Deserializer};
+
+use crate::{CloudError, CloudResult};
+
+/// A value of the type `bytes`, such as `20GiB`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Bytes(pub u64);
+
+impl<'de> Deserialize<'de> for Bytes {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let bytes = kit_graph::parse_bytes(&String::deserialize(deserializer)?);
+        bytes.map(Self).map_err(D::Error::custom)
+    }
+}
+
+/// Reads the fields of a provider, a resource, a volume or a machine. `T` may leave some out.
+///
+/// # Errors
+/// If they do not fit `T`. The schema prevents that.
+pub fn parse_fields<T: DeserializeOwned>(fields: &Properties) -> CloudResult<T> {
+    let parsed = serde_json::to_value(fields).and_then(serde_json::from_value);
+    parsed
+        .map_err(|error| CloudError::refused(ErrorClass::Fatal, "InvalidField", error.to_string()))
+}

@@ -1,0 +1,125 @@
+//! Labels that identify the objects of a cluster. Running clusters have them, so their names and
+//! values never change their meaning.
+
+use std::collections::BTreeMap;
+
+use kit_model::{Address, ClusterUid, ContentHash, Generation, OwnershipTags, Token};
+
+/// Labels by name, such as `kit.uid`. A provider may add a prefix that its cloud requires.
+pub type Labels = BTreeMap<String, String>;
+
+/// Prefix of all labels of Kit.
+pub const PREFIX: &str = "kit.";
+/// The cluster's random ID.
+pub const UID: &str = "kit.uid";
+/// On a claim: the cluster's name.
+pub(crate) const CLUSTER: &str = "kit.cluster";
+/// Hash of the request that created the object.
+pub(crate) const REQUEST: &str = "kit.request";
+/// On a machine: its private IP address.
+pub const IP: &str = "kit.ip";
+/// Flag of a volume that has had the state of an initialized Swarm.
+pub const FORMED: &str = "kit.formed";
+/// Flag of a volume that no longer belongs to a member.
+pub const RETIRED: &str = "kit.retired";
+/// Flag of a new volume, until a second request shows that the first one was not late. A cloud
+/// whose labels cannot change leaves it out.
+pub const UNFINISHED: &str = "kit.unfinished";
+
+/// Returns the labels of a new object, with the hash of its request.
+pub(crate) fn from_ownership(ownership: &OwnershipTags, request: &ContentHash) -> Labels {
+    let labels = [
+        ("uid", ownership.uid.to_string()),
+        ("address", ownership.address.to_string()),
+        ("generation", ownership.generation.to_string()),
+        ("content", ownership.content.to_string()),
+        ("token", ownership.token.to_string()),
+        ("request", request.to_string()),
+    ];
+    Labels::from(labels.map(|(name, value)| (format!("{PREFIX}{name}"), value)))
+}
+
+/// Reads the ownership of an object of the cluster `uid`. None if it belongs to another cluster, or
+/// a label is missing or invalid. `prefix` is [`PREFIX`], except on EC2.
+#[must_use]
+pub fn ownership(labels: &Labels, prefix: &str, uid: &ClusterUid) -> Option<OwnershipTags> {
+    let value = |name: &str| labels.get(&format!("{prefix}{name}")).map(String::as_str);
+    if value("uid") != Some(uid.as_str()) {
+        return None;
+    }
+    Some(OwnershipTags {
+        uid: uid.clone(),
+        address: Address::from(value("address")?),
+        generation: Generation(value("generation")?.parse().ok()?),
+        content: ContentHash::from(value("content")?),
+        token: Token::from(value("token")?),
+    })
+}
+
+pub(crate) fn has_flag(labels: &Labels, flag: &str) -> bool {
+    labels.get(flag).is_some_and(|value| value == "true")
+}
+
+/// Encodes values for a cloud with the rules of Kubernetes: at most `max_length` letters, digits,
+/// `-`, `_` and `.`, with a letter or digit at each end. Any other value becomes hexadecimal digits
+/// in the labels `NAME.0`, `NAME.1` and so on.
+pub(crate) fn encode(labels: Labels, max_length: Option<usize>) -> Labels {
+    let Some(max_length) = max_length else {
+        return labels;
+    };
+    let mut encoded = Labels::new();
+    for (name, value) in labels {
+        let is_plain = |letter: char| letter.is_ascii_alphanumeric();
+        if value.len() <= max_length
+            && value.trim_matches(|letter| !is_plain(letter)) == value
+            && value.chars().all(|it| is_plain(it) || "-_.".contains(it))
+        {
+            encoded.insert(name, value);
+            continue;
+        }
+        for (index, part) in value.as_bytes().chunks(max_length / 2).enumerate() {
+            let digits = part.iter().map(|byte| format!("{byte:02x}"));
+            encoded.insert(format!("{name}.{index}"), digits.collect());
+        }
+    }
+    encoded
+}
+
+/// Adds the values that [`encode`] has split.
+pub(crate) fn decode(labels: &mut Labels) {
+    let names = labels.keys().filter_map(|name| name.strip_suffix(".0"));
+    for name in Vec::from_iter(names.map(str::to_owned)) {
+        let parts = (0..).map_while(|index| labels.get(&format!("{name}.{index}")));
+        let digits: String = parts.map(String::as_str).collect();
+        let byte = |at: usize| u8::from_str_radix(digits.get(at..at + 2)?, 16).ok();
+        let bytes: Option<Vec<u8>> = (0..digits.len()).step_by(2).map(byte).collect();
+        if let Some(value) = bytes.and_then(|bytes| String::from_utf8(bytes).ok()) {
+            labels.insert(name, value);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn any_value_survives_the_limits_of_labels() {
+        for value in [
+            "m1",
+            "db.m1/data",
+            "zones[\"é\"].m1",
+            "-a",
+            &"a".repeat(200),
+        ] {
+            let mut labels = encode(Labels::from([(IP.to_owned(), value.to_owned())]), Some(63));
+            for encoded in labels.values() {
+                assert!(
+                    encoded.len() <= 63 && encoded.chars().all(|it| it.is_ascii_alphanumeric())
+                );
+            }
+            decode(&mut labels);
+            assert_eq!(labels[IP], value);
+        }
+    }
+}
