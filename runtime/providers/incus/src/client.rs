@@ -1,0 +1,241 @@
+//! Requests to the API of one project, and their errors.
+
+use std::collections::BTreeMap;
+use std::time::SystemTime;
+
+use kit_model::ErrorClass;
+use kit_provider::labels::Labels;
+use kit_provider::{CloudError, CloudResult};
+use reqwest::{Method, Url};
+use serde::Deserialize;
+use serde::de::{DeserializeOwned, IgnoredAny};
+use serde_json::Value;
+use tokio::sync::OnceCell;
+
+use crate::Settings;
+use crate::identity::{Identity, Route};
+
+/// Incus keeps keys with this prefix for its users.
+const USER: &str = "user.";
+
+/// Keys and values of an instance, a volume, a profile or a device.
+pub(crate) type Config = BTreeMap<String, String>;
+
+/// Client of one project.
+pub(crate) struct Incus {
+    pub(crate) settings: Settings,
+    pub(crate) identity: Identity,
+    /// Set once the server has shown the fingerprint of the settings. A socket has no TLS.
+    is_verified: OnceCell<()>,
+}
+
+/// The envelope of each answer.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Answer {
+    error: String,
+    /// The path of the operation, if the request continues in the background.
+    operation: String,
+    metadata: Value,
+}
+
+/// A request that failed on its way.
+#[derive(Debug, thiserror::Error)]
+#[error("{context}: {}", root_cause(source))]
+struct TransportError {
+    context: String,
+    source: reqwest::Error,
+}
+
+impl Incus {
+    pub(crate) fn new(settings: Settings, identity: Identity) -> Self {
+        Self {
+            settings,
+            identity,
+            is_verified: OnceCell::new(),
+        }
+    }
+
+    /// Reads an object, or all objects of a collection. `path` follows `/1.0`.
+    pub(crate) async fn get<T: DeserializeOwned>(&self, path: &[&str]) -> CloudResult<T> {
+        self.verify_server().await?;
+        let answer = self
+            .send(Method::GET, path, ("recursion", Some("1")), None)
+            .await?;
+        serde_json::from_value(answer.metadata).map_err(CloudError::unknown)
+    }
+
+    /// Sends a request that changes something on the cluster member `target`, and waits for its
+    /// end.
+    pub(crate) async fn change(
+        &self,
+        method: Method,
+        path: &[&str],
+        target: Option<&str>,
+        body: Option<Value>,
+    ) -> CloudResult {
+        self.verify_server().await?;
+        let answer = self.send(method, path, ("target", target), body).await?;
+        let Some((_, id)) = answer.operation.rsplit_once('/') else {
+            return Ok(());
+        };
+        let id = id.split('?').next().unwrap_or(id);
+        match self
+            .send(Method::GET, &["operations", id, "wait"], ("", None), None)
+            .await
+        {
+            Ok(answer) => match answer.metadata["err"].as_str() {
+                Some("") | None => Ok(()),
+                Some(message) => Err(refusal(500, message.to_owned())),
+            },
+            // An operation vanishes 5 s after its end, and with a restart of the server.
+            Err(error @ (CloudError::NotFound(_) | CloudError::Unreachable(_))) => {
+                Err(CloudError::unknown(error))
+            }
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Checks that the project exists. Otherwise its listings are empty, and every machine would
+    /// seem to be gone.
+    pub(crate) async fn check_project(&self) -> CloudResult {
+        let project = &self.settings.project;
+        match self.get::<IgnoredAny>(&["projects", project]).await {
+            Err(CloudError::NotFound(_)) => {
+                let why = format!(
+                    "Incus has no project {project}; `incus project list` shows the existing ones"
+                );
+                Err(CloudError::refused(ErrorClass::Fatal, "NoSuchProject", why))
+            }
+            result => result.map(drop),
+        }
+    }
+
+    async fn verify_server(&self) -> CloudResult {
+        let verify = || async {
+            let server = self
+                .send(Method::GET, &[], ("", None), None)
+                .await?
+                .metadata;
+            let expected = &self.settings.fingerprint;
+            let why = match server["environment"]["certificate_fingerprint"].as_str() {
+                Some(found) if found == expected => return Ok(()),
+                Some(found) => format!(
+                    "the local Incus server has the fingerprint {found}, and the `incus` client has no remote with {expected}; correct `fingerprint`, or run `incus remote add`"
+                ),
+                None => "Incus does not trust the client certificate; `incus config trust list` shows the trusted ones".to_owned(),
+            };
+            Err(CloudError::refused(ErrorClass::Fatal, "NotAuthorized", why))
+        };
+        self.is_verified.get_or_try_init(verify).await.copied()
+    }
+
+    async fn send(
+        &self,
+        method: Method,
+        path: &[&str],
+        (name, value): (&str, Option<&str>),
+        body: Option<Value>,
+    ) -> CloudResult<Answer> {
+        let base = self.identity.url(&self.settings);
+        let mut url = Url::parse(base).map_err(|error| CloudError::Unreachable(error.into()))?;
+        if let Ok(mut segments) = url.path_segments_mut() {
+            segments.clear().push("1.0").extend(path);
+        }
+        url.query_pairs_mut()
+            .append_pair("project", &self.settings.project)
+            .extend_pairs(value.map(|value| (name, value)));
+        let request = self.identity.client(&self.settings)?.request(method, url);
+        let request = request.body(body.map(|it| it.to_string()).unwrap_or_default());
+        let response = request.send().await.map_err(|it| self.failed(it))?;
+        let status = response.status();
+        let bytes = response.bytes().await.map_err(|it| self.failed(it))?;
+        let answer: Answer = serde_json::from_slice(&bytes).map_err(CloudError::unknown)?;
+        if status.is_success() {
+            Ok(answer)
+        } else {
+            Err(refusal(status.as_u16(), answer.error))
+        }
+    }
+
+    fn failed(&self, source: reqwest::Error) -> CloudError {
+        let server = match &self.identity.route {
+            Route::Local(socket) => format!(
+                "{} (the `incus` client has no remote with this fingerprint)",
+                socket.display()
+            ),
+            _ => self.identity.url(&self.settings).to_owned(),
+        };
+        if source.is_connect() {
+            let context = format!("cannot connect to Incus at {server}");
+            return CloudError::Unreachable(TransportError { context, source }.into());
+        }
+        let context = format!("Incus at {server} did not answer");
+        CloudError::unknown(TransportError { context, source })
+    }
+}
+
+/// Classifies an error of Incus. Status 500 is as often a lasting refusal as a temporary one, so the
+/// message decides.
+fn refusal(status: u16, message: String) -> CloudError {
+    let lower_case = message.to_lowercase();
+    let has = |words: &[&str]| words.iter().any(|word| lower_case.contains(word));
+    let (class, code) = match status {
+        404 => return CloudError::NotFound(message),
+        429 | 503 => (ErrorClass::Throttled, "Unavailable"),
+        401 | 403 => (ErrorClass::Fatal, "NotAuthorized"),
+        _ if has(&[
+            "is busy",
+            "is locked",
+            "already exists",
+            "deadline exceeded",
+            "shutting down",
+        ]) =>
+        {
+            (ErrorClass::NotYet, "Busy")
+        }
+        _ if has(&[
+            "no space left",
+            "maximum",
+            "offline",
+            "cannot allocate memory",
+        ]) =>
+        {
+            (ErrorClass::Capacity, "NoCapacity")
+        }
+        _ => (ErrorClass::Fatal, "Incus"),
+    };
+    CloudError::refused(class, code, message)
+}
+
+fn root_cause(error: &reqwest::Error) -> String {
+    let causes = std::iter::successors(Some(error as &dyn std::error::Error), |it| it.source());
+    causes.last().map(ToString::to_string).unwrap_or_default()
+}
+
+/// Returns labels as keys of Incus.
+pub(crate) fn to_config(labels: &Labels) -> Config {
+    let keys = labels
+        .iter()
+        .map(|(name, value)| (format!("{USER}{name}"), value.clone()));
+    keys.collect()
+}
+
+/// Returns the labels among the keys of an object.
+pub(crate) fn to_labels(config: &Config) -> Labels {
+    let label = |(key, value): (&String, &String)| {
+        Some((key.strip_prefix(USER)?.to_owned(), value.clone()))
+    };
+    config.iter().filter_map(label).collect()
+}
+
+/// Reads a time. Incus writes 1970 or the year 1 for never.
+pub(crate) fn time_of(text: &str) -> Option<SystemTime> {
+    let time: jiff::Timestamp = text.parse().ok()?;
+    (time.as_second() > 0).then(|| time.into())
+}
+
+/// Returns the name of a cluster member. A single server writes `none`.
+pub(crate) fn zone_of(location: String) -> Option<String> {
+    Some(location).filter(|it| !it.is_empty() && it != "none")
+}

@@ -1,0 +1,202 @@
+//! Machines as instances.
+//!
+//! Incus accepts an IP address twice, and then refuses to start its owner. It also mounts one volume
+//! twice. So a new instance has neither, until a listing has shown that it is the only one.
+
+use std::collections::BTreeMap;
+
+use kit_model::MachineState;
+use kit_provider::labels::Labels;
+use kit_provider::{Bytes, CloudError, CloudMachine, CloudResult, Launch, Power, parse_fields};
+use kit_system::machine::PROVIDED_VOLUME;
+use reqwest::Method;
+use serde::Deserialize;
+use serde_json::json;
+
+use crate::client::{Config, Incus, time_of, to_config, to_labels};
+
+/// Name of the device of a member's volume. A virtual machine sees it in the disk's serial number.
+pub(crate) const STATE_DEVICE: &str = "state";
+
+/// Prefix and server of the images of the Linux Containers project.
+pub(crate) const PUBLIC_IMAGES: (&str, &str) = ("images:", "https://images.linuxcontainers.org");
+
+/// Incus limits the body of a request to 1 MiB, and JSON needs escapes.
+const MAX_USER_DATA_BYTES: usize = 512 << 10;
+
+/// Number of digits of `volatile.uuid` in a machine's ID. The name is no ID: a recovery may use it
+/// twice.
+const ID_DIGITS: usize = 12;
+
+/// Fields of an `incus.Machine`.
+#[derive(Deserialize)]
+pub(crate) struct Fields {
+    pub(crate) image: String,
+    #[serde(rename = "type")]
+    pub(crate) kind: String,
+    pub(crate) privileged: bool,
+    cpus: Option<u32>,
+    memory: Option<Bytes>,
+    disk: Option<Bytes>,
+    pub(crate) zone: Option<String>,
+    pub(crate) profiles: Vec<String>,
+    labels: Labels,
+}
+
+impl Fields {
+    pub(crate) fn is_container(&self) -> bool {
+        self.kind == "container"
+    }
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Instance {
+    name: String,
+    status: String,
+    created_at: String,
+    last_used_at: String,
+    config: Config,
+    expanded_devices: BTreeMap<String, Config>,
+}
+
+impl Instance {
+    fn into_machine(self, pool: &str) -> CloudMachine {
+        let state = match self.status.as_str() {
+            "Running" | "Ready" | "Frozen" | "Freezing" => MachineState::Running,
+            "Starting" => MachineState::Pending,
+            "Stopping" => MachineState::Stopping,
+            // Also during its creation and its deletion.
+            "Stopped" => MachineState::Stopped,
+            // `Error`, such as on a cluster member that is offline.
+            _ => MachineState::Unknown,
+        };
+        let devices = || self.expanded_devices.values();
+        let in_pool = devices().filter(|device| device.get("pool").is_some_and(|it| it == pool));
+        let uuid = self
+            .config
+            .get("volatile.uuid")
+            .map(|it| it.replace('-', ""));
+        let id = uuid.as_deref().and_then(|uuid| uuid.get(..ID_DIGITS));
+        CloudMachine {
+            id: id.unwrap_or(&self.name).into(),
+            noun: "instance",
+            labels: to_labels(&self.config),
+            state,
+            has_run: state != MachineState::Stopped || time_of(&self.last_used_at).is_some(),
+            ips: devices()
+                .filter_map(|it| it.get("ipv4.address")?.parse().ok())
+                .collect(),
+            volumes: in_pool
+                .filter_map(|it| Some(it.get("source")?.as_str().into()))
+                .collect(),
+            created: time_of(&self.created_at),
+            name: self.name,
+        }
+    }
+}
+
+impl Incus {
+    pub(crate) async fn instances(&self) -> CloudResult<Vec<CloudMachine>> {
+        let ((), instances) = tokio::try_join!(
+            self.check_project(),
+            self.get::<Vec<Instance>>(&["instances"])
+        )?;
+        Ok(instances
+            .into_iter()
+            .map(|it| it.into_machine(&self.settings.pool))
+            .collect())
+    }
+
+    pub(crate) async fn create_instance(&self, launch: &Launch<'_>) -> CloudResult {
+        let fields: Fields = parse_fields(launch.fields)?;
+        let mut config = to_config(&fields.labels);
+        config.extend(to_config(&launch.object.labels));
+        let limits = [
+            ("limits.cpu", fields.cpus.map(u64::from)),
+            ("limits.memory", fields.memory.map(|Bytes(it)| it)),
+        ];
+        for (key, limit) in limits {
+            config.extend(limit.map(|limit| (key.to_owned(), limit.to_string())));
+        }
+        if fields.is_container() {
+            // With its own ID map, a container cannot start while another one has its volume.
+            let root = if fields.privileged {
+                "security.privileged"
+            } else {
+                "security.idmap.isolated"
+            };
+            config.extend(["security.nesting", root].map(|key| (key.to_owned(), true.to_string())));
+        }
+        let mut root = json!({ "type": "disk", "path": "/", "pool": self.settings.pool });
+        if let Some(Bytes(size)) = fields.disk {
+            root["size"] = size.to_string().into();
+        }
+        let source = match fields.image.strip_prefix(PUBLIC_IMAGES.0) {
+            Some(alias) => {
+                json!({ "type": "image", "alias": alias, "server": PUBLIC_IMAGES.1, "protocol": "simplestreams", "mode": "pull" })
+            }
+            None => json!({ "type": "image", "alias": fields.image }),
+        };
+        let instance = json!({
+            "name": launch.object.name, "type": fields.kind, "source": source, "config": config,
+            "profiles": fields.profiles, "devices": { "root": root },
+        });
+        let zone = launch
+            .volume
+            .and_then(|it| it.zone.as_deref())
+            .or(fields.zone.as_deref());
+        match self
+            .change(Method::POST, &["instances"], zone, Some(instance))
+            .await
+        {
+            // The image, the pool or a profile is missing. No other process will create it.
+            Err(CloudError::NotFound(why)) => Err(CloudError::refused(
+                kit_model::ErrorClass::Fatal,
+                "NotFound",
+                why,
+            )),
+            result => result,
+        }
+    }
+
+    /// Adds the IP address, the volume and the user data. PATCH merges them into the instance.
+    pub(crate) async fn prepare_instance(&self, name: &str, launch: &Launch<'_>) -> CloudResult {
+        let network = &launch.network.id;
+        let mut devices =
+            json!({ "eth0": { "type": "nic", "network": network, "ipv4.address": launch.ip } });
+        if let Some(volume) = launch.volume {
+            devices[STATE_DEVICE] =
+                json!({ "type": "disk", "pool": self.settings.pool, "source": volume.id });
+            // `kitc` mounts the disk of a virtual machine itself.
+            if launch.boot.disk.is_none() {
+                devices[STATE_DEVICE]["path"] = PROVIDED_VOLUME.into();
+            }
+        }
+        let config = json!({ "cloud-init.user-data": launch.user_data(MAX_USER_DATA_BYTES)? });
+        let changes = json!({ "config": config, "devices": devices });
+        self.change(Method::PATCH, &["instances", name], None, Some(changes))
+            .await
+    }
+
+    pub(crate) async fn set_power(&self, name: &str, power: Power) -> CloudResult {
+        let (action, is_done) = match power {
+            Power::Start => ("start", "already running"),
+            Power::Off => ("stop", "already stopped"),
+            Power::Reboot => ("restart", "already restarting"),
+        };
+        let state = json!({ "action": action, "force": power != Power::Start });
+        match self
+            .change(
+                Method::PUT,
+                &["instances", name, "state"],
+                None,
+                Some(state),
+            )
+            .await
+        {
+            Err(CloudError::Refused(error)) if error.message.contains(is_done) => Ok(()),
+            result => result,
+        }
+    }
+}

@@ -1,0 +1,163 @@
+//! Members' volumes as custom volumes of the pool, and their snapshots.
+
+use std::time::SystemTime;
+
+use async_trait::async_trait;
+use kit_graph::Properties;
+use kit_model::SnapshotId;
+use kit_provider::labels::{FORMED, Labels, RETIRED};
+use kit_provider::{Bytes, CloudResult, CloudSnapshots, CloudVolume, NewVolume, parse_fields};
+use reqwest::Method;
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use crate::client::{Config, Incus, time_of, to_config, to_labels, zone_of};
+use crate::instances;
+
+/// Fields of an `incus.Volume`.
+#[derive(Deserialize)]
+struct Fields {
+    size: Bytes,
+}
+
+/// A volume, or a snapshot with the name `VOLUME/SNAPSHOT`.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Volume {
+    name: String,
+    location: String,
+    created_at: String,
+    config: Config,
+}
+
+impl Incus {
+    /// Returns the path of the custom volumes, or of something below them.
+    fn volume_path<'a>(&'a self, rest: &[&'a str]) -> Vec<&'a str> {
+        [
+            &["storage-pools", &self.settings.pool, "volumes", "custom"],
+            rest,
+        ]
+        .concat()
+    }
+
+    pub(crate) async fn custom_volumes(&self) -> CloudResult<Vec<CloudVolume>> {
+        let all: Vec<Volume> = self.get(&self.volume_path(&[])).await?;
+        let (snapshots, volumes): (Vec<_>, Vec<_>) =
+            all.into_iter().partition(|it| it.name.contains('/'));
+        let snapshots_of = |volume: &str| {
+            let own = snapshots
+                .iter()
+                .filter(|it| it.name.split('/').next() == Some(volume));
+            own.filter_map(|it| Some((it.name.as_str().into(), time_of(&it.created_at)?)))
+                .collect()
+        };
+        let listed = volumes.into_iter().map(|volume| CloudVolume {
+            id: volume.name.as_str().into(),
+            labels: to_labels(&volume.config),
+            bytes: volume.config.get("size").and_then(|it| it.parse().ok()),
+            created: time_of(&volume.created_at),
+            snapshots: snapshots_of(&volume.name),
+            zone: zone_of(volume.location),
+        });
+        Ok(listed.collect())
+    }
+
+    pub(crate) async fn create_custom_volume(&self, new: &NewVolume<'_>) -> CloudResult {
+        let Fields { size: Bytes(size) } = parse_fields(new.fields)?;
+        let machine: instances::Fields = parse_fields(&new.machine.properties)?;
+        let mut labels =
+            Labels::from([FORMED, RETIRED].map(|flag| (flag.to_owned(), false.to_string())));
+        labels.extend(new.object.labels.clone());
+        let mut config = to_config(&labels);
+        config.insert("size".to_owned(), size.to_string());
+        let content = if machine.is_container() {
+            "filesystem"
+        } else {
+            "block"
+        };
+        let mut volume =
+            json!({ "name": new.object.name, "config": config, "content_type": content });
+        let mut zone = machine.zone;
+        if let Some(snapshot) = new.snapshot {
+            let settings = &self.settings;
+            volume["source"] = json!({ "type": "copy", "name": snapshot, "pool": settings.pool, "project": settings.project });
+            let has_it = |it: &CloudVolume| it.snapshots.iter().any(|(id, _)| id == snapshot);
+            if let Some(original) = self.custom_volumes().await?.into_iter().find(has_it) {
+                zone = original.zone;
+                // A container shifts the owners of the files from this map to its own.
+                let path =
+                    self.volume_path(&[original.id.as_str(), "snapshots", name_of(snapshot)]);
+                let snapshot: Volume = self.get(&path).await?;
+                for (key, value) in snapshot
+                    .config
+                    .iter()
+                    .filter(|(key, _)| key.starts_with("volatile.idmap."))
+                {
+                    volume["config"][key] = value.as_str().into();
+                }
+            }
+        }
+        self.change(
+            Method::POST,
+            &self.volume_path(&[]),
+            zone.as_deref(),
+            Some(volume),
+        )
+        .await
+    }
+
+    /// Sets keys of a volume. PATCH leaves the others as they are.
+    pub(crate) async fn set_keys(&self, volume: &CloudVolume, config: Config) -> CloudResult {
+        self.change_custom_volume(
+            Method::PATCH,
+            volume,
+            &[],
+            Some(json!({ "config": config })),
+        )
+        .await
+    }
+
+    pub(crate) async fn resize(&self, volume: &CloudVolume, fields: &Properties) -> CloudResult {
+        let Fields { size: Bytes(size) } = parse_fields(fields)?;
+        self.set_keys(volume, [("size".to_owned(), size.to_string())].into())
+            .await
+    }
+
+    pub(crate) async fn change_custom_volume(
+        &self,
+        method: Method,
+        volume: &CloudVolume,
+        rest: &[&str],
+        body: Option<Value>,
+    ) -> CloudResult {
+        let path = self.volume_path(&[&[volume.id.as_str()], rest].concat());
+        self.change(method, &path, volume.zone.as_deref(), body)
+            .await
+    }
+}
+
+/// Returns the name of a snapshot without its volume.
+fn name_of(snapshot: &SnapshotId) -> &str {
+    snapshot.as_str().rsplit('/').next().unwrap_or_default()
+}
+
+#[async_trait]
+impl CloudSnapshots for Incus {
+    async fn take_snapshot(&self, volume: &CloudVolume) -> CloudResult {
+        // Incus would use the name of a deleted snapshot again.
+        let now = jiff::Timestamp::try_from(SystemTime::now()).unwrap_or_default();
+        let snapshot = json!({ "name": now.strftime("%Y%m%d-%H%M%S").to_string() });
+        self.change_custom_volume(Method::POST, volume, &["snapshots"], Some(snapshot))
+            .await
+    }
+
+    async fn delete_snapshot(&self, volume: &CloudVolume, snapshot: &SnapshotId) -> CloudResult {
+        self.change_custom_volume(
+            Method::DELETE,
+            volume,
+            &["snapshots", name_of(snapshot)],
+            None,
+        )
+        .await
+    }
+}
