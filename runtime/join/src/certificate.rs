@@ -2,12 +2,13 @@
 
 use std::collections::VecDeque;
 use std::fs;
-use std::io::Read as _;
-use std::path::Path;
+use std::io::{self, Read as _};
+use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
 
-use rustls::pki_types::pem::PemObject as _;
+use rustls::pki_types::pem::{self, PemObject as _};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use thiserror::Error;
 use zeroize::Zeroizing;
 
 const CERTIFICATE: &str = "swarm-node.crt";
@@ -21,6 +22,21 @@ const MAX_FILE_BYTES: u64 = 64 << 10;
 /// one more, that of the node.
 const MAX_CAS: usize = 4;
 
+/// Reason why the node's certificate cannot be used.
+#[derive(Debug, Error)]
+pub(crate) enum CertificateError {
+    #[error("{}: {source}", path.display())]
+    Read { path: PathBuf, source: io::Error },
+    #[error("{}: too large", .0.display())]
+    TooLarge(PathBuf),
+    #[error("{}: not a certificate", .0.display())]
+    NotCertificate(PathBuf),
+    #[error("{}: not a key, or the Swarm is locked: {source}", path.display())]
+    NotKey { path: PathBuf, source: pem::Error },
+    #[error(transparent)]
+    Tls(#[from] rustls::Error),
+}
+
 /// Present and earlier CA certificates of the Swarm since this process started, the newest at the
 /// end. During a rotation, Docker cross-signs the node's certificate with the earlier CA, so a
 /// machine that was created before can still verify its managers.
@@ -29,7 +45,10 @@ pub(crate) struct KnownCas(Mutex<VecDeque<CertificateDer<'static>>>);
 
 impl KnownCas {
     /// Adds the CA certificates that are in `directory` now, and returns all known ones.
-    pub(crate) fn update(&self, directory: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
+    pub(crate) fn update(
+        &self,
+        directory: &Path,
+    ) -> Result<Vec<CertificateDer<'static>>, CertificateError> {
         let now = certificates(&directory.join(CA))?;
         let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         known.retain(|known| !now.contains(known));
@@ -49,7 +68,7 @@ pub(crate) struct NodeCertificate {
 
 impl NodeCertificate {
     /// Reads the files in `directory`. Docker renews them from time to time.
-    pub(crate) fn in_directory(directory: &Path, cas: &KnownCas) -> Result<Self, String> {
+    pub(crate) fn in_directory(directory: &Path, cas: &KnownCas) -> Result<Self, CertificateError> {
         let mut chain = certificates(&directory.join(CERTIFICATE))?;
         // Clients only know the digest of the CA.
         chain.extend(cas.update(directory)?);
@@ -62,27 +81,26 @@ impl NodeCertificate {
                 .flat_map(|line| [line, "\n"])
                 .collect(),
         );
-        let key = PrivateKeyDer::from_pem_slice(bare.as_bytes()).map_err(|error| {
-            format!(
-                "{}: not a key, or the Swarm is locked: {error}",
-                path.display()
-            )
-        })?;
+        let key = PrivateKeyDer::from_pem_slice(bare.as_bytes())
+            .map_err(|source| CertificateError::NotKey { path, source })?;
         Ok(Self { chain, key })
     }
 }
 
-fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
+fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, CertificateError> {
     let text = read(path)?;
     let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(text.as_bytes()).collect();
     match found {
         Ok(found) if !found.is_empty() => Ok(found),
-        _ => Err(format!("{}: not a certificate", path.display())),
+        _ => Err(CertificateError::NotCertificate(path.to_owned())),
     }
 }
 
-fn read(path: &Path) -> Result<Zeroizing<String>, String> {
-    let failed = |error: std::io::Error| format!("{}: {error}", path.display());
+fn read(path: &Path) -> Result<Zeroizing<String>, CertificateError> {
+    let failed = |source| CertificateError::Read {
+        path: path.to_owned(),
+        source,
+    };
     let mut text = Zeroizing::new(String::new());
     let read = fs::File::open(path)
         .map_err(failed)?
@@ -90,7 +108,7 @@ fn read(path: &Path) -> Result<Zeroizing<String>, String> {
         .read_to_string(&mut text)
         .map_err(failed)?;
     if read as u64 > MAX_FILE_BYTES {
-        return Err(format!("{}: too large", path.display()));
+        return Err(CertificateError::TooLarge(path.to_owned()));
     }
     Ok(text)
 }

@@ -18,7 +18,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{sleep, timeout};
 use tokio_rustls::TlsAcceptor;
 
-use super::certificate::{KnownCas, NodeCertificate};
+use super::certificate::{CertificateError, KnownCas, NodeCertificate};
 use super::program;
 use super::wire::{Answer, ReadError, Request, read_request, write_answer};
 
@@ -187,7 +187,8 @@ async fn answer(
     handler: &dyn JoinHandler,
 ) -> Result<(), Rejected> {
     // Read for each connection, because Docker renews it.
-    let acceptor = acceptor(certificates, cas).map_err(Rejected::NoCertificate)?;
+    let acceptor =
+        acceptor(certificates, cas).map_err(|error| Rejected::NoCertificate(error.to_string()))?;
     let received = timeout(REQUEST_WITHIN, async {
         let mut stream = acceptor
             .accept(stream)
@@ -218,12 +219,11 @@ async fn answer(
     Ok(())
 }
 
-fn acceptor(certificates: &Path, cas: &KnownCas) -> Result<TlsAcceptor, String> {
+fn acceptor(certificates: &Path, cas: &KnownCas) -> Result<TlsAcceptor, CertificateError> {
     let NodeCertificate { chain, key } = NodeCertificate::in_directory(certificates, cas)?;
     let mut config = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
         .with_protocol_versions(&[&TLS13])
-        .and_then(|config| config.with_no_client_auth().with_single_cert(chain, key))
-        .map_err(|error| error.to_string())?;
+        .and_then(|config| config.with_no_client_auth().with_single_cert(chain, key))?;
     // No session resumption.
     config.session_storage = Arc::new(NoServerSessionStorage {});
     config.send_tls13_tickets = 0;
