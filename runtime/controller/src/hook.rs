@@ -57,7 +57,9 @@ async fn command(script: &Script, run: &HookRun) -> Result<String, String> {
     ];
     let mut variables = Vec::from(numbers.map(|(name, number)| (name, number.to_string())));
     variables.push(("KIT_GROUP", run.group.clone()));
-    run_script(script, "the command", &variables, Output::Value).await
+    run_script(script, "the command", &variables, Output::Value)
+        .await
+        .map_err(|error| error.to_string())
 }
 
 async fn prometheus(server: &str, query: &str) -> Result<String, String> {

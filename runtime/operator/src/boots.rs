@@ -165,7 +165,10 @@ impl Operator {
             .map_err(|it| it.to_string())?;
         let path = machine_program::path().map_err(|error| error.to_string())?;
         let sha256 = machine_program::sha256().map_err(|error| error.to_string())?;
-        login.install_kitc(&path, sha256).await
+        login
+            .install_kitc(&path, sha256)
+            .await
+            .map_err(|error| error.to_string())
     }
 
     /// Sends the running managers what they wait for, if the provider runs commands on them.

@@ -168,7 +168,10 @@ impl Operator {
     ) -> Result<Vec<u8>, String> {
         let ip = spec.members.get(member).and_then(|member| member.ip);
         match (&recovery.tunnel, ip) {
-            (Some(tunnel), Some(ip)) => tunnel.run_kitc(ip, arguments).await,
+            (Some(tunnel), Some(ip)) => tunnel
+                .run_kitc(ip, arguments)
+                .await
+                .map_err(|error| error.to_string()),
             _ => (self.connection.run_kitc(member, arguments).await)
                 .map_err(|error| error.to_string()),
         }

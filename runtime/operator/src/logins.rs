@@ -12,7 +12,8 @@ use std::{fs, io};
 
 use kit_model::{Address, Inventory, Machine, MachineState, Provider, ProviderError};
 use kit_system::console::ConsoleLog;
-use kit_system::ssh::{InvalidLogin, PinnedKey, SshLogin, SshSettings, working_login};
+use kit_system::process::ProcessError;
+use kit_system::ssh::{InvalidLogin, PinnedKey, SshError, SshLogin, SshSettings, working_login};
 use kit_system::{atomic_file, file_name, private_directory};
 use thiserror::Error;
 use tokio::task::JoinSet;
@@ -37,14 +38,14 @@ pub(crate) enum LoginError {
     NoHostKey,
     /// `ssh -G` failed, with this message.
     #[error("cannot read the configuration of ssh: {0}")]
-    Configuration(String),
+    Configuration(ProcessError),
     #[error("cannot store its host key in {}: {source}", path.display())]
     Store { path: PathBuf, source: io::Error },
     #[error(transparent)]
     Invalid(#[from] InvalidLogin),
     /// No login works; the error of ssh for the best one.
     #[error("{0}")]
-    Ssh(String),
+    Ssh(SshError),
 }
 
 /// One way to a manager.

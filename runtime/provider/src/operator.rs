@@ -98,6 +98,9 @@ pub enum AccessError {
     /// A file or a socket of this computer cannot be used.
     #[error(transparent)]
     Io(#[from] std::io::Error),
+    /// ssh or its command has failed.
+    #[error(transparent)]
+    Ssh(#[from] kit_system::ssh::SshError),
 }
 
 impl From<String> for AccessError {

@@ -10,6 +10,7 @@ use kit_model::{
 };
 
 use crate::engine::{CALL_TIMEOUT, Engine, EngineError, Refusal, words_of};
+use crate::manager::SwarmError;
 use crate::service_change;
 
 /// Sends one request. It changes only the version of the node that the call has. All other settings
@@ -81,12 +82,12 @@ pub(crate) async fn edit_node(
     engine: &Engine,
     node: &Node,
     edit: impl FnOnce(&mut NodeSpec),
-) -> Result<(), String> {
+) -> Result<(), SwarmError> {
     match change(engine, &node.id, node.version, &|| Ok(()), edit).await {
         Outcome::Done => Ok(()),
         Outcome::NotSent(why)
         | Outcome::Unknown(why)
-        | Outcome::Refused(CallError { message: why, .. }) => Err(why),
+        | Outcome::Refused(CallError { message: why, .. }) => Err(SwarmError::NodeNotChanged(why)),
     }
 }
 

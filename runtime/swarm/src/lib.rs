@@ -20,8 +20,10 @@ mod workload;
 
 pub use engine::{DEFAULT_SOCKET, Engine, EngineError, Refusal, SocketError, engine_socket};
 pub use identity::{EngineStorage, Identity};
-pub use local_engine::{EngineService, ServiceCommands, run_command};
-pub use manager::ManagerEngine;
+pub use local_engine::{
+    CommandError, EngineService, EngineServiceError, ServiceCommands, run_command,
+};
+pub use manager::{ManagerEngine, SwarmError};
 pub use membership::SwarmMembership;
 pub use names::{ADDRESS_LABEL, GENERATION_LABEL, InvalidUid, UID_LABEL};
 pub use on_disk::{NodeOnDisk, node_on_disk};

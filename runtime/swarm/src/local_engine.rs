@@ -1,11 +1,12 @@
 //! Docker as a service of this machine. The Swarm leader stops and starts it, for example before
 //! its own machine is replaced.
 
-use std::fmt;
-use std::process::Stdio;
+use std::process::{ExitStatus, Stdio};
 use std::time::Duration;
+use std::{fmt, io};
 
 use async_trait::async_trait;
+use thiserror::Error;
 use tokio::process::Command;
 use tokio::time::timeout;
 
@@ -15,6 +16,37 @@ const TIME_LIMIT: Duration = Duration::from_secs(90);
 /// Lines of a failed command's standard error that an error shows.
 const LAST_LINES: usize = 3;
 
+/// Error of [`run_command`]. The first field is the command line.
+#[derive(Debug, Error)]
+pub enum CommandError {
+    /// The command has no program.
+    #[error("no command")]
+    Empty,
+    /// The program cannot be started.
+    #[error("cannot run `{0}`: {1}")]
+    Spawn(String, #[source] io::Error),
+    /// The program failed, with these last lines of its standard error.
+    #[error("`{0}` failed ({1}): {2}")]
+    Failed(String, ExitStatus, String),
+    /// The program was killed after its timeout.
+    #[error("`{0}` did not finish within {seconds} s", seconds = TIME_LIMIT.as_secs())]
+    Timeout(String),
+}
+
+/// Reason why Docker does not stop or start.
+#[derive(Debug, Error)]
+pub enum EngineServiceError {
+    /// The command of the service manager failed.
+    #[error(transparent)]
+    Command(#[from] CommandError),
+    /// The start failed, and Docker has logged these lines.
+    #[error("{0}; Docker's log ends with: {1}")]
+    Start(#[source] CommandError, String),
+    /// Error of an [`EngineService`] of another crate.
+    #[error(transparent)]
+    Other(Box<dyn std::error::Error + Send + Sync>),
+}
+
 /// Stops and starts Docker on this machine.
 #[async_trait]
 pub trait EngineService: fmt::Debug + Send + Sync {
@@ -22,13 +54,13 @@ pub trait EngineService: fmt::Debug + Send + Sync {
     ///
     /// # Errors
     /// If it cannot be stopped.
-    async fn stop(&self) -> Result<(), String>;
+    async fn stop(&self) -> Result<(), EngineServiceError>;
 
     /// Starts Docker. It may not answer yet when this returns.
     ///
     /// # Errors
     /// If it cannot be started.
-    async fn start(&self) -> Result<(), String>;
+    async fn start(&self) -> Result<(), EngineServiceError>;
 
     /// Returns the reason of an engine that keeps failing, if its service manager no longer starts
     /// it: its last log lines.
@@ -104,20 +136,22 @@ fn words(words: &[&str]) -> Vec<String> {
 
 #[async_trait]
 impl EngineService for ServiceCommands {
-    async fn stop(&self) -> Result<(), String> {
-        run_command(&self.stop).await.map(|_| ())
+    async fn stop(&self) -> Result<(), EngineServiceError> {
+        run_command(&self.stop).await?;
+        Ok(())
     }
 
-    async fn start(&self) -> Result<(), String> {
+    async fn start(&self) -> Result<(), EngineServiceError> {
         if !self.before_start.is_empty() {
             let _ = run_command(&self.before_start).await;
         }
-        let Err(why) = run_command(&self.start).await else {
+        let Err(error) = run_command(&self.start).await else {
             return Ok(());
         };
-        Err(self.last_words().await.map_or(why.clone(), |words| {
-            format!("{why}; Docker's log ends with: {words}")
-        }))
+        Err(match self.last_words().await {
+            Some(log) => EngineServiceError::Start(error, log),
+            None => error.into(),
+        })
     }
 
     async fn failure(&self) -> Option<String> {
@@ -166,11 +200,11 @@ fn reason_in(log: &str) -> Option<String> {
 /// # Errors
 /// If it cannot be run, fails, or takes more than 90 s: the reason, with the end of its standard
 /// error.
-pub async fn run_command(command: &[impl AsRef<str>]) -> Result<String, String> {
+pub async fn run_command(command: &[impl AsRef<str>]) -> Result<String, CommandError> {
     let words: Vec<&str> = command.iter().map(AsRef::as_ref).collect();
     let command_line = words.join(" ");
     let Some((program, arguments)) = words.split_first() else {
-        return Err("no command".to_owned());
+        return Err(CommandError::Empty);
     };
     let mut child = Command::new(program);
     child
@@ -190,16 +224,10 @@ pub async fn run_command(command: &[impl AsRef<str>]) -> Result<String, String> 
                 .filter(|line| !line.is_empty() && !line.starts_with("See \""));
             let last: Vec<&str> = lines.collect();
             let last = last[last.len().saturating_sub(LAST_LINES)..].join(" ");
-            Err(format!(
-                "`{command_line}` failed ({}): {last}",
-                output.status
-            ))
+            Err(CommandError::Failed(command_line, output.status, last))
         }
-        Ok(Err(error)) => Err(format!("cannot run `{command_line}`: {error}")),
-        Err(_) => Err(format!(
-            "`{command_line}` did not finish within {} s",
-            TIME_LIMIT.as_secs()
-        )),
+        Ok(Err(error)) => Err(CommandError::Spawn(command_line, error)),
+        Err(_) => Err(CommandError::Timeout(command_line)),
     }
 }
 
@@ -220,7 +248,7 @@ mod tests {
             has_failed: words(&["true"]),
             ..ServiceCommands::of_commands(Vec::new(), words(&["sh", "-c", fails]))
         };
-        let why = service.start().await.unwrap_err();
+        let why = service.start().await.unwrap_err().to_string();
         assert!(
             why.ends_with(
                 "exited with error code.; Docker's log ends with: failed to start daemon: no NAT"
@@ -257,10 +285,18 @@ mod tests {
             line(&["sh", "-c", "echo one >&2; echo 'no such unit' >&2; exit 5"]),
             line(&["/nowhere/systemctl", "start"]),
         );
-        let why = service.stop().await.unwrap_err();
+        let why = service.stop().await.unwrap_err().to_string();
         assert!(why.contains("no such unit") && why.contains('5'), "{why}");
-        assert!(service.start().await.unwrap_err().contains("cannot run"));
+        assert!(
+            service
+                .start()
+                .await
+                .unwrap_err()
+                .to_string()
+                .contains("cannot run")
+        );
         let fine = ServiceCommands::of_commands(line(&["true"]), line(&["true"]));
-        assert_eq!((fine.stop().await, fine.start().await), (Ok(()), Ok(())));
+        fine.stop().await.unwrap();
+        fine.start().await.unwrap();
     }
 }

@@ -23,6 +23,7 @@ use kit_model::{
     RevisionId, StateStore, StateVersion, StoreError, SwarmControl, SwarmPin, SwarmView, Ticket,
     TicketKey, Versioned, Workload,
 };
+use thiserror::Error;
 use tokio::sync::Mutex;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
@@ -40,6 +41,29 @@ use crate::workload::list_services;
 /// Maximum number of CA certificates of a Swarm that are used. There is one, and a second during a
 /// rotation. Each is part of every boot document.
 const MAX_CA_CERTIFICATES: usize = 4;
+
+/// Reason why the nodes or configs of a Swarm cannot be read or changed.
+#[derive(Debug, Error)]
+pub enum SwarmError {
+    /// A request failed.
+    #[error(transparent)]
+    Engine(#[from] EngineError),
+    /// The configs cannot be listed.
+    #[error(transparent)]
+    Store(#[from] StoreError),
+    /// A node in Docker's answer has no ID.
+    #[error("the Swarm returned a node without an ID")]
+    NodeWithoutId,
+    /// The node with this ID lacks this field.
+    #[error("the Swarm returned node {0} without its {1}")]
+    IncompleteNode(String, &'static str),
+    /// The node does not exist.
+    #[error("the Swarm has no node {0}")]
+    NoSuchNode(NodeId),
+    /// The change of a node is not confirmed, for the reason in its [`Outcome`].
+    #[error("{0}")]
+    NodeNotChanged(String),
+}
 
 /// The Docker Engine of a manager.
 #[derive(Debug, Clone)]
@@ -149,14 +173,13 @@ impl ManagerEngine {
     ///
     /// # Errors
     /// If the Swarm does not answer, or lacks the node.
-    pub async fn record_member(&self, node: &NodeId, member: &Address) -> Result<(), String> {
-        let found = self
-            .nodes()
+    pub async fn record_member(&self, node: &NodeId, member: &Address) -> Result<(), SwarmError> {
+        let found = list_nodes(&self.engine, &self.uid, false)
             .await?
             .nodes
             .into_iter()
             .find(|found| found.id == *node);
-        let found = found.ok_or_else(|| format!("the Swarm has no node {node}"))?;
+        let found = found.ok_or_else(|| SwarmError::NoSuchNode(node.clone()))?;
         control::edit_node(&self.engine, &found, |spec| {
             spec.labels
                 .get_or_insert_default()
@@ -170,7 +193,7 @@ impl ManagerEngine {
     ///
     /// # Errors
     /// If the Swarm does not answer.
-    pub async fn delete_cluster(&self) -> Result<(), String> {
+    pub async fn delete_cluster(&self) -> Result<(), SwarmError> {
         let operations = self
             .cluster_state()
             .await
@@ -178,7 +201,7 @@ impl ManagerEngine {
             .flatten()
             .map(|cluster_state| cluster_state.value.operations)
             .unwrap_or_default();
-        for node in self.nodes().await?.nodes {
+        for node in list_nodes(&self.engine, &self.uid, false).await?.nodes {
             let recorded = node
                 .labels
                 .get(MEMBER_LABEL)
@@ -195,13 +218,8 @@ impl ManagerEngine {
             };
             control::edit_node(&self.engine, &node, edit).await?;
         }
-        for config in all_named(&self.engine, self.names.prefix())
-            .await
-            .map_err(|error| error.to_string())?
-        {
-            remove(&self.engine, &config.id)
-                .await
-                .map_err(|error| error.to_string())?;
+        for config in all_named(&self.engine, self.names.prefix()).await? {
+            remove(&self.engine, &config.id).await?;
         }
         Ok(())
     }
@@ -239,11 +257,15 @@ impl LeaderDetector for ManagerEngine {
 #[async_trait]
 impl SwarmControl for ManagerEngine {
     async fn nodes(&self) -> Result<SwarmView, String> {
-        list_nodes(&self.engine, &self.uid, false).await
+        list_nodes(&self.engine, &self.uid, false)
+            .await
+            .map_err(|error| error.to_string())
     }
 
     async fn nodes_with_tasks(&self) -> Result<SwarmView, String> {
-        list_nodes(&self.engine, &self.uid, true).await
+        list_nodes(&self.engine, &self.uid, true)
+            .await
+            .map_err(|error| error.to_string())
     }
 
     async fn overlay_pools(&self) -> Result<Vec<IpNet>, String> {
@@ -258,11 +280,14 @@ impl SwarmControl for ManagerEngine {
     }
 
     async fn stop_local_engine(&self) -> Result<(), String> {
-        self.service.stop().await
+        self.service.stop().await.map_err(|error| error.to_string())
     }
 
     async fn start_local_engine(&self) -> Result<(), String> {
-        self.service.start().await
+        self.service
+            .start()
+            .await
+            .map_err(|error| error.to_string())
     }
 
     async fn join_credentials(
@@ -539,12 +564,11 @@ async fn list_nodes(
     engine: &Engine,
     uid: &ClusterUid,
     reads_tasks: bool,
-) -> Result<SwarmView, String> {
+) -> Result<SwarmView, SwarmError> {
     let every = None::<ListNodesOptions>;
     let listed = engine
         .send_request(CALL_TIMEOUT, async |docker| docker.list_nodes(every).await)
-        .await;
-    let listed = listed.map_err(|error| error.to_string())?;
+        .await?;
     let services = if reads_tasks {
         Some(timeout(TASKS_TIMEOUT, list_services(engine, &listed)).await)
     } else {
@@ -609,12 +633,12 @@ fn label<'a>(node: &'a models::Node, name: &str) -> Option<&'a str> {
         .map(String::as_str)
 }
 
-fn node_of(node: models::Node, uid: &ClusterUid) -> Result<Node, String> {
+fn node_of(node: models::Node, uid: &ClusterUid) -> Result<Node, SwarmError> {
     let claim = claim_of(&node, uid);
     let Some(id) = node.id.filter(|id| !id.is_empty()) else {
-        return Err("the Swarm returned a node without an ID".into());
+        return Err(SwarmError::NodeWithoutId);
     };
-    let without = |what: &str| format!("the Swarm returned node {id} without its {what}");
+    let without = |field| SwarmError::IncompleteNode(id.clone(), field);
     let spec = node.spec.ok_or_else(|| without("spec"))?;
     let role = match spec.role {
         Some(NodeSpecRoleEnum::MANAGER) => NodeRole::Manager,

@@ -7,6 +7,8 @@ use std::path::Path;
 
 use tempfile::NamedTempFile;
 
+use crate::PathError;
+
 /// Replaces the content of the file at `path`. Writes and syncs a temporary file, renames it, and
 /// syncs the directory.
 ///
@@ -70,15 +72,13 @@ pub fn create_private(path: &Path, bytes: &[u8]) -> io::Result<bool> {
 ///
 /// # Errors
 /// The path with the reason.
-pub fn remove(path: &Path) -> Result<(), String> {
+pub fn remove(path: &Path) -> Result<(), PathError> {
     match if path.is_dir() {
         fs::remove_dir_all(path)
     } else {
         fs::remove_file(path)
     } {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => {
-            Err(format!("{}: {error}", path.display()))
-        }
+        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(PathError::at(path)(error)),
         _ => Ok(()),
     }
 }

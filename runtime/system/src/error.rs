@@ -1,6 +1,27 @@
 //! Errors that an operator reads.
 
+use std::io;
+use std::path::{Path, PathBuf};
+
 use thiserror::Error;
+
+/// I/O error with the path of its file or directory.
+#[derive(Debug, Error)]
+#[error("{}: {source}", path.display())]
+pub struct PathError {
+    path: PathBuf,
+    source: io::Error,
+}
+
+impl PathError {
+    /// Returns a function for `map_err` that adds `path` to an error.
+    pub fn at(path: &Path) -> impl Fn(io::Error) -> Self + Copy {
+        move |source| Self {
+            path: path.to_owned(),
+            source,
+        }
+    }
+}
 
 /// Error with a stable code, which `kitc explain` describes.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]

@@ -182,7 +182,8 @@ impl<'a> Disk<'a> {
             let why = "it is read-only; the provider attached it that way, or it failed: check the kernel's log";
             return Err(failed(why.to_owned()));
         }
-        let content = content::observe(&at.device).await.map_err(failed)?;
+        let content = content::observe(&at.device).await;
+        let content = content.map_err(|error| failed(error.to_string()))?;
         let was_mounted = self.was_mounted()?;
         let how = match decide(
             self.disk,
@@ -207,12 +208,13 @@ impl<'a> Disk<'a> {
                 "nothing was changed; check that the provider attached the complete volume",
             ));
         }
+        let tool_failed = |error: tools::ToolError| failed(error.to_string());
         if how == Outcome::Formatted {
             tools::make(&device_name, &self.name.label, &self.name.uuid)
                 .await
-                .map_err(failed)?;
+                .map_err(tool_failed)?;
         }
-        match tools::check(&device_name).await.map_err(failed)? {
+        match tools::check(&device_name).await.map_err(tool_failed)? {
             Check::Intact => {}
             Check::Damaged(why) => {
                 let error = failed(format!(
@@ -226,7 +228,7 @@ impl<'a> Disk<'a> {
         fs::create_dir_all(self.place).map_err(|error| failed(error.to_string()))?;
         tools::mount(&device_name, &self.place.display().to_string())
             .await
-            .map_err(failed)?;
+            .map_err(tool_failed)?;
         self.record_mount()?;
         let grown = how == Outcome::Mounted && grow(&device_name, &mut warnings).await;
         warnings.extend(self.low_space_warning());

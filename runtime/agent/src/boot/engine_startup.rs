@@ -128,7 +128,10 @@ impl Machine<'_> {
             )
             .with_help(format!("see its log: {log}"))
         };
-        self.services.start().await.map_err(failed)?;
+        self.services
+            .start()
+            .await
+            .map_err(|error| failed(error.to_string()))?;
         // The `setup` script may have installed a Docker with other API versions.
         self.engine = Engine::at(&self.paths.socket);
         let begun = Instant::now();
@@ -196,14 +199,14 @@ mod tests {
     use kit_graph::{Script, Value};
     use kit_model::{BootDocument, BootReport, Generation};
     use kit_planner::SwarmEntry;
-    use kit_swarm::EngineService;
+    use kit_swarm::{EngineService, EngineServiceError};
     use kit_system::event_log::{EventRecord, EventSink};
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
     use tokio::net::UnixListener;
 
     use super::super::{BootPaths, StateVolume, Steps};
     use super::*;
-    use crate::services::{Service, Services, Storage};
+    use crate::services::{Service, ServiceError, Services, Storage};
 
     struct NoEvents;
 
@@ -226,16 +229,16 @@ mod tests {
 
     #[async_trait]
     impl EngineService for WrittenDown {
-        async fn stop(&self) -> Result<(), String> {
+        async fn stop(&self) -> Result<(), EngineServiceError> {
             self.asked.lock().unwrap().push("stop");
             if self.cannot_stop {
-                Err("a test".to_owned())
+                Err(EngineServiceError::Other("a test".into()))
             } else {
                 Ok(())
             }
         }
 
-        async fn start(&self) -> Result<(), String> {
+        async fn start(&self) -> Result<(), EngineServiceError> {
             self.asked.lock().unwrap().push("start");
             Ok(())
         }
@@ -243,7 +246,7 @@ mod tests {
 
     #[async_trait]
     impl Services for WrittenDown {
-        async fn keep_running(&self, _: &Service) -> Result<bool, String> {
+        async fn keep_running(&self, _: &Service) -> Result<bool, ServiceError> {
             Ok(false)
         }
 
@@ -251,16 +254,16 @@ mod tests {
             &self,
             _: &Service,
             _: Storage,
-        ) -> Result<Option<bool>, String> {
+        ) -> Result<Option<bool>, ServiceError> {
             Ok(None)
         }
 
-        fn let_engine_start(&self) -> Result<(), String> {
+        fn let_engine_start(&self) -> Result<(), ServiceError> {
             self.asked.lock().unwrap().push("setup");
             Ok(())
         }
 
-        async fn move_containerd(&self, _: &Path) -> Result<bool, String> {
+        async fn move_containerd(&self, _: &Path) -> Result<bool, ServiceError> {
             self.asked.lock().unwrap().push("move containerd");
             Ok(true)
         }

@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use kit_graph::Script;
 use kit_system::atomic_file;
-use kit_system::process::{Output, run_script};
+use kit_system::process::{Output, ScriptError, run_script};
+use thiserror::Error;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::Machine;
@@ -26,6 +27,18 @@ const REPEAT_EVERY: Duration = Duration::from_secs(20);
 /// Time without an answer of a leader after which the boot ends. It holds a lock that a recovery of
 /// the Swarm needs.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(300);
+
+/// Name of the script in messages.
+const NAME: &str = "the script `health`";
+
+/// Reason why a run of the script does not pass.
+#[derive(Debug, Error)]
+enum HealthError {
+    #[error(transparent)]
+    Script(#[from] ScriptError),
+    #[error("{NAME} did not end within {} s", SCRIPT_TIMEOUT.as_secs())]
+    Timeout,
+}
 
 impl Machine<'_> {
     /// Runs the script that the leader sends until it passes, and reports the result until the
@@ -51,7 +64,11 @@ impl Machine<'_> {
                     answered = Instant::now();
                     sleep(pause).await;
                     if failure.is_some() {
-                        failure = self.run_health(&script).await.err();
+                        failure = self
+                            .run_health(&script)
+                            .await
+                            .err()
+                            .map(|error| error.to_string());
                     }
                     pause = if failure.is_some() {
                         RETRY_EVERY
@@ -69,24 +86,16 @@ impl Machine<'_> {
         }
     }
 
-    async fn run_health(&self, script: &Script) -> Result<(), String> {
-        const NAME: &str = "the script `health`";
+    async fn run_health(&self, script: &Script) -> Result<(), HealthError> {
         let home = std::env::home_dir().unwrap_or_else(|| "/root".into());
         let variables = [
             ("KIT_ADDRESS", self.document.address.to_string()),
             ("HOME", home.display().to_string()),
         ];
-        match timeout(
-            SCRIPT_TIMEOUT,
-            run_script(script, NAME, &variables, Output::Ignored),
-        )
-        .await
-        {
-            Ok(result) => result.map(drop),
-            Err(_) => Err(format!(
-                "{NAME} did not end within {} s",
-                SCRIPT_TIMEOUT.as_secs()
-            )),
-        }
+        let run = run_script(script, NAME, &variables, Output::Ignored);
+        timeout(SCRIPT_TIMEOUT, run)
+            .await
+            .map_err(|_| HealthError::Timeout)??;
+        Ok(())
     }
 }

@@ -8,12 +8,13 @@ use std::{fs, io};
 use kit_graph::Value;
 use kit_model::{BootDocument, HostProblem, HostWork, NodeId};
 use kit_planner::{FoundRecord, FoundSwarm, VolumeRecord};
-use kit_swarm::{Engine, node_on_disk, run_command};
-use kit_system::atomic_file;
+use kit_swarm::{CommandError, Engine, EngineServiceError, node_on_disk, run_command};
 use kit_system::event_log::EVENTS;
 use kit_system::file_lock::FileLock;
 use kit_system::machine::REVISION;
+use kit_system::{OperatorError, PathError, atomic_file};
 use rustix::process::{FlockType, fcntl_getlk};
+use thiserror::Error;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::engine_config::EngineConfig;
@@ -21,7 +22,7 @@ use super::last_boot::last_boot;
 use super::state_volume::{RECORD, StateVolume};
 use super::{BOOT, BootPaths, CONTROLLER, POLL_INTERVAL, boot_service, secrets, setup};
 use crate::services;
-use crate::services::Storage;
+use crate::services::{ServiceError, Storage};
 
 /// File with the member of a host, in the directory of the boot document. Machines that Kit created
 /// have none.
@@ -42,6 +43,35 @@ const PACKAGE_LOCKS: [&str; 4] = [
     "/usr/lib/sysimage/rpm/.rpm.lock",
 ];
 
+/// Reason why the [`Installation`] cannot be read or changed.
+#[derive(Debug, Error)]
+pub enum InstallationError {
+    /// A file cannot be changed.
+    #[error(transparent)]
+    File(#[from] PathError),
+    /// The content of a file cannot be serialized.
+    #[error(transparent)]
+    Json(#[from] serde_json::Error),
+    /// The certificate of the Swarm node cannot be read.
+    #[error(transparent)]
+    Node(io::Error),
+    /// Docker's configuration, or the record in its data directory, cannot be used.
+    #[error(transparent)]
+    EngineFiles(#[from] OperatorError),
+    /// `systemctl` failed.
+    #[error(transparent)]
+    Command(#[from] CommandError),
+    /// A service of Kit cannot be installed or removed.
+    #[error(transparent)]
+    Service(#[from] ServiceError),
+    /// Docker does not stop.
+    #[error(transparent)]
+    EngineService(#[from] EngineServiceError),
+    /// Docker does not use the labels in this configuration file.
+    #[error("Docker did not reload {}, and was left as it is; `journalctl -u docker` shows the reason", .0.display())]
+    NotReloaded(PathBuf),
+}
+
 /// Kit's installation on this host.
 pub struct Installation<'a> {
     /// Files of the installation.
@@ -55,37 +85,33 @@ impl Installation<'_> {
     }
 
     /// Returns the Swarm node whose state is on the disk.
-    pub fn node(&self) -> Result<Option<NodeId>, String> {
+    pub fn node(&self) -> Result<Option<NodeId>, InstallationError> {
         Ok(node_on_disk(&self.paths.state)
-            .map_err(|error| error.to_string())?
+            .map_err(InstallationError::Node)?
             .map(|found| found.node))
     }
 
     /// Records the member that owns Docker's data directory.
-    pub fn claim_data(&self, record: &VolumeRecord) -> Result<(), String> {
-        StateVolume::at(&self.paths.state)
-            .write(record)
-            .map(drop)
-            .map_err(|error| error.message)
+    pub fn claim_data(&self, record: &VolumeRecord) -> Result<(), InstallationError> {
+        StateVolume::at(&self.paths.state).write(record)?;
+        Ok(())
     }
 
     /// Moves the Swarm state aside, so that the host can join as a new node. Images, containers and
     /// volumes stay. So does the state of a Docker that a person has started again, or has joined
     /// to a Swarm, since Kit stopped it.
-    pub async fn retire_data(&self, now_ms: u64) -> Result<(), String> {
+    pub async fn retire_data(&self, now_ms: u64) -> Result<(), InstallationError> {
         let swarm = self.paths.state.join("swarm");
         if swarm.exists() && self.record_of_other_node()?.is_none() && !self.engine_runs().await {
             let aside = swarm.with_extension(format!("retired-{now_ms}"));
-            fs::rename(&swarm, aside).map_err(|error| format!("{}: {error}", swarm.display()))?;
+            fs::rename(&swarm, aside).map_err(PathError::at(&swarm))?;
         }
-        atomic_file::remove(&self.paths.state.join(RECORD))
+        Ok(atomic_file::remove(&self.paths.state.join(RECORD))?)
     }
 
     /// Returns the record for the node on the disk, if that is not the recorded one.
-    fn record_of_other_node(&self) -> Result<Option<VolumeRecord>, String> {
-        let found = StateVolume::at(&self.paths.state)
-            .observe()
-            .map_err(|error| error.message)?;
+    fn record_of_other_node(&self) -> Result<Option<VolumeRecord>, InstallationError> {
+        let found = StateVolume::at(&self.paths.state).observe()?;
         Ok(match (found.record, found.swarm) {
             (FoundRecord::Valid(record), FoundSwarm::Node { node, .. })
                 if record.node.as_ref().is_some_and(|known| *known != node) =>
@@ -101,13 +127,14 @@ impl Installation<'_> {
 
     /// Accepts the work of the host's administrators, for which the boot would stop Docker: a new
     /// node, or a configuration without Kit's labels.
-    pub(super) async fn accept_changes(&self, document: &BootDocument) -> Result<(), String> {
+    pub(super) async fn accept_changes(
+        &self,
+        document: &BootDocument,
+    ) -> Result<(), InstallationError> {
         if let Some(record) = self.record_of_other_node()? {
             self.claim_data(&record)?;
         }
-        let has_labels = EngineConfig::at(&self.paths.engine_config)
-            .has_labels(document)
-            .map_err(|error| error.message)?;
+        let has_labels = EngineConfig::at(&self.paths.engine_config).has_labels(document)?;
         if has_labels {
             Ok(())
         } else {
@@ -123,12 +150,11 @@ impl Installation<'_> {
         setup: Option<&Value>,
         revision: Option<&str>,
         secrets: Option<&str>,
-    ) -> Result<(), String> {
+    ) -> Result<(), InstallationError> {
         self.label_running_engine(document).await?;
         self.remove_files()?;
-        let json = |error: serde_json::Error| error.to_string();
-        let setup = setup.map(serde_json::to_string).transpose().map_err(json)?;
-        let document = serde_json::to_string(document).map_err(json)?;
+        let setup = setup.map(serde_json::to_string).transpose()?;
+        let document = serde_json::to_string(document)?;
         let files = [
             (self.file(setup::SCRIPT), setup.as_deref()),
             (self.file(REVISION), revision),
@@ -140,14 +166,14 @@ impl Installation<'_> {
             .filter_map(|(path, text)| Some((path, (*text)?)))
         {
             let written = atomic_file::replace_private(path, text.as_bytes());
-            written.map_err(|error| format!("{}: {error}", path.display()))?;
+            written.map_err(PathError::at(path))?;
         }
         Ok(())
     }
 
     /// Gives a running Docker the labels of the member without a restart. The boot would stop a
     /// Docker without them, and its containers.
-    async fn label_running_engine(&self, document: &BootDocument) -> Result<(), String> {
+    async fn label_running_engine(&self, document: &BootDocument) -> Result<(), InstallationError> {
         if !self.engine_runs().await {
             return Ok(());
         }
@@ -155,7 +181,7 @@ impl Installation<'_> {
             EngineConfig::at(&self.paths.engine_config),
             Engine::at(&self.paths.socket),
         );
-        config.add_labels(document).map_err(|error| error.message)?;
+        config.add_labels(document)?;
         reload_engine().await?;
         let begun = Instant::now();
         while begun.elapsed() < RELOAD_TIMEOUT {
@@ -175,10 +201,9 @@ impl Installation<'_> {
             }
             sleep(POLL_INTERVAL).await;
         }
-        config.remove_labels().map_err(|error| error.message)?;
-        let path = self.paths.engine_config.display();
-        Err(format!(
-            "Docker did not reload {path}, and was left as it is; `journalctl -u docker` shows the reason"
+        config.remove_labels()?;
+        Err(InstallationError::NotReloaded(
+            self.paths.engine_config.clone(),
         ))
     }
 
@@ -189,13 +214,12 @@ impl Installation<'_> {
     }
 
     /// Starts the boot, now and whenever the host starts.
-    pub async fn start(&self) -> Result<(), String> {
+    pub async fn start(&self) -> Result<(), InstallationError> {
         services::of_this_machine(&self.paths.units)
             .install_boot_service(&boot_service(self.paths), Storage::Host)
             .await?;
-        run_command(&["systemctl", "restart", "--no-block", BOOT])
-            .await
-            .map(drop)
+        run_command(&["systemctl", "restart", "--no-block", BOOT]).await?;
+        Ok(())
     }
 
     /// True if the boot runs whenever the host starts.
@@ -240,48 +264,44 @@ impl Installation<'_> {
     }
 
     /// Stops the boot and the controller for all time. Docker keeps running.
-    pub async fn stop_kit(&self) -> Result<(), String> {
+    pub async fn stop_kit(&self) -> Result<(), InstallationError> {
         services::remove(&self.paths.units, BOOT).await?;
-        services::remove(&self.paths.units, CONTROLLER).await
+        Ok(services::remove(&self.paths.units, CONTROLLER).await?)
     }
 
     /// Stops Kit and Docker. Neither starts with the host, until [`Self::enable_engine`].
-    pub async fn stop(&self) -> Result<(), String> {
+    pub async fn stop(&self) -> Result<(), InstallationError> {
         self.stop_kit().await?;
         run_command(&["systemctl", "disable", "docker.service", "docker.socket"]).await?;
         services::of_this_machine(&self.paths.units).stop().await?;
-        self.remove_files()
+        Ok(self.remove_files()?)
     }
 
     /// Lets Docker start with the host, so that services do not depend on Kit.
-    pub async fn enable_engine(&self) -> Result<(), String> {
-        run_command(&["systemctl", "enable", "docker.service"])
-            .await
-            .map(drop)
+    pub async fn enable_engine(&self) -> Result<(), InstallationError> {
+        run_command(&["systemctl", "enable", "docker.service"]).await?;
+        Ok(())
     }
 
     /// Starts Docker, now and with the host.
-    pub async fn start_engine(&self) -> Result<(), String> {
-        run_command(&["systemctl", "enable", "--now", "docker.service"])
-            .await
-            .map(drop)
+    pub async fn start_engine(&self) -> Result<(), InstallationError> {
+        run_command(&["systemctl", "enable", "--now", "docker.service"]).await?;
+        Ok(())
     }
 
     /// Removes Kit's services, labels and files, except the program and [`HOST_RECORD`]. Docker
     /// keeps running.
-    pub async fn uninstall(&self) -> Result<(), String> {
+    pub async fn uninstall(&self) -> Result<(), InstallationError> {
         self.stop_kit().await?;
-        let had_labels = EngineConfig::at(&self.paths.engine_config)
-            .remove_labels()
-            .map_err(|error| error.message)?;
+        let had_labels = EngineConfig::at(&self.paths.engine_config).remove_labels()?;
         if had_labels && self.engine_runs().await {
             reload_engine().await?;
         }
         self.remove_files()?;
-        atomic_file::remove(&self.paths.state.join("kit"))
+        Ok(atomic_file::remove(&self.paths.state.join("kit"))?)
     }
 
-    fn remove_files(&self) -> Result<(), String> {
+    fn remove_files(&self) -> Result<(), PathError> {
         atomic_file::remove(&self.paths.document)?;
         let names = [
             setup::SCRIPT,
@@ -298,8 +318,7 @@ impl Installation<'_> {
 }
 
 /// Makes Docker read its configuration file again. Containers keep running.
-async fn reload_engine() -> Result<(), String> {
-    run_command(&["systemctl", "reload", "docker.service"])
-        .await
-        .map(drop)
+async fn reload_engine() -> Result<(), InstallationError> {
+    run_command(&["systemctl", "reload", "docker.service"]).await?;
+    Ok(())
 }

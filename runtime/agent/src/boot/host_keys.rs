@@ -7,8 +7,12 @@ use std::io;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
+use kit_system::PathError;
 use kit_system::atomic_file;
 use serde::{Deserialize, Serialize};
+use thiserror::Error;
+
+use crate::services::ServiceError;
 
 /// File on the volume.
 const KEYS_FILE: &str = "kit/host-keys.json";
@@ -28,6 +32,17 @@ struct Keys(BTreeMap<String, String>);
 pub(super) struct HostKeys<'a> {
     pub(super) ssh: &'a Path,
     pub(super) volume: &'a Path,
+}
+
+/// Reason why the keys are not restored or saved.
+#[derive(Debug, Error)]
+pub(super) enum HostKeysError {
+    #[error(transparent)]
+    Copy(#[from] io::Error),
+    #[error(transparent)]
+    Marker(#[from] PathError),
+    #[error(transparent)]
+    Reload(#[from] ServiceError),
 }
 
 impl HostKeys<'_> {

@@ -26,8 +26,8 @@ use std::pin::pin;
 use std::time::Duration;
 
 use disk::Disk;
-pub use host::{HOST_RECORD, Installation};
-use host_keys::HostKeys;
+pub use host::{HOST_RECORD, Installation, InstallationError};
+use host_keys::{HostKeys, HostKeysError};
 use join::{JoinAttempts, JoinOutcome};
 use kit_model::{BootDocument, BootReport, BootStage, NodeId, ServiceReport, Spec};
 use kit_planner::{BootRefusal, BootStep, SwarmEntry, VolumeRecord, boot, boot_new_cluster};
@@ -37,7 +37,7 @@ use kit_system::event_log::EventSink;
 use kit_system::file_lock::FileLock;
 use kit_system::machine::{CONTROLLER_LISTENS, PROVIDED_VOLUME, boot_document_at, boot_revision};
 use kit_system::mounts::{bind, is_mounted};
-use kit_system::{OperatorError, codes, console, own_address};
+use kit_system::{OperatorError, PathError, codes, console, own_address};
 pub use last_boot::last_boot_error;
 pub use new_cluster::manager_state;
 pub use rebalance::report_rebalance;
@@ -47,7 +47,7 @@ use steps::Steps;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::services;
-use crate::services::{Service, Services, Storage};
+use crate::services::{Service, ServiceError, Services, Storage};
 
 /// Interval for polling.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
@@ -312,7 +312,9 @@ impl Machine<'_> {
             let accepted = Installation { paths: self.paths }
                 .accept_changes(&self.document)
                 .await;
-            accepted.map_err(|why| OperatorError::new(codes::ENGINE_NOT_STARTED, why))?;
+            accepted.map_err(|error| {
+                OperatorError::new(codes::ENGINE_NOT_STARTED, error.to_string())
+            })?;
         }
         let mut runs = self.engine_is_ours().await?;
         self.force_new_cluster &= !runs || !self.has_leader().await;
@@ -668,14 +670,14 @@ impl Machine<'_> {
         }
     }
 
-    async fn try_host_keys(&mut self) -> Result<(), String> {
+    async fn try_host_keys(&mut self) -> Result<(), HostKeysError> {
         let keys = HostKeys {
             ssh: &self.paths.ssh,
             volume: &self.paths.state,
         };
         let settled = self.paths.document.with_file_name(HOST_KEYS_SETTLED);
         let is_new = !settled.exists();
-        if is_new && keys.take_over().map_err(|error| error.to_string())? {
+        if is_new && keys.take_over()? {
             let key = fs::read_to_string(self.paths.ssh.join("ssh_host_ed25519_key.pub"))
                 .unwrap_or_default();
             self.write_to_console(&format!("{}{key}", console::HOST_KEY));
@@ -685,14 +687,14 @@ impl Machine<'_> {
                 "restored the SSH host keys of the previous machine".to_owned(),
             );
         }
-        if keys.save().map_err(|error| error.to_string())? {
+        if keys.save()? {
             self.steps.did(
                 HOST_KEYS,
                 "saved the SSH host keys on the volume".to_owned(),
             );
         }
         if is_new {
-            fs::write(&settled, "").map_err(|error| format!("{}: {error}", settled.display()))?;
+            fs::write(&settled, "").map_err(PathError::at(&settled))?;
         }
         Ok(())
     }
@@ -722,7 +724,7 @@ impl Machine<'_> {
     }
 
     async fn start_controller(&mut self) -> Result<(), OperatorError> {
-        let failed = |why: String| {
+        let failed = |why: ServiceError| {
             OperatorError::new(
                 codes::REPLICA_NOT_STARTED,
                 format!("cannot start the controller: {why}"),

@@ -6,7 +6,7 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
-use std::process::Stdio;
+use std::process::{ExitStatus, Stdio};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -15,9 +15,10 @@ use kit_model::{Address, BootDocument, Generation, ServiceOrders, ServiceReport,
 use kit_system::clock::{Clock as _, SystemClock};
 use kit_system::event_log::{EventRecord, EventSink};
 use kit_system::mounts::is_mounted;
-use kit_system::process::ErrorOutput;
+use kit_system::process::{ErrorOutput, LastLine};
 use kit_system::{OperatorError, atomic_file, codes};
 use serde::{Deserialize, Serialize};
+use thiserror::Error;
 use tokio::process::Command;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -174,9 +175,9 @@ impl Member<'_> {
     async fn run(
         &self,
         orders: &ServiceOrders,
-        name: &str,
+        name: &'static str,
         variables: &[(&str, String)],
-    ) -> Result<(), String> {
+    ) -> Result<(), StepError> {
         let Some(line) = self.command(orders, name) else {
             return Ok(());
         };
@@ -190,27 +191,42 @@ impl Member<'_> {
             .kill_on_drop(true);
         let mut child = command
             .spawn()
-            .map_err(|error| format!("cannot run the script `{name}`: {error}"))?;
+            .map_err(|error| StepError::Spawn(name, error))?;
         let errors = child.stderr.take().map(ErrorOutput::copy);
         let limit = if name == "health" {
             HEALTH_TIMEOUT
         } else {
             SCRIPT_TIMEOUT
         };
-        let why = match timeout(limit, child.wait()).await {
-            Ok(Ok(status)) if status.success() => return Ok(()),
-            Ok(Ok(status)) => format!("the script `{name}` failed: {status}"),
-            Ok(Err(error)) => format!("cannot wait for the script `{name}`: {error}"),
-            Err(_) => format!(
-                "the script `{name}` did not end within {} s",
-                limit.as_secs()
-            ),
-        };
-        match errors {
-            Some(errors) => Err(errors.explain(why).await),
-            None => Err(why),
+        let result = timeout(limit, child.wait()).await;
+        let last_line = LastLine::read(errors);
+        match result {
+            Ok(Ok(status)) if status.success() => Ok(()),
+            Ok(Ok(status)) => Err(StepError::Failed(name, status, last_line.await)),
+            Ok(Err(error)) => Err(StepError::Wait(name, error, last_line.await)),
+            Err(_) => Err(StepError::Timeout(name, limit, last_line.await)),
         }
     }
+}
+
+/// Reason why a step of the service fails. Errors of a script begin with its name.
+#[derive(Debug, Error)]
+enum StepError {
+    #[error("cannot run the script `{0}`: {1}")]
+    Spawn(&'static str, #[source] io::Error),
+    #[error("cannot wait for the script `{0}`: {1}{2}")]
+    Wait(&'static str, #[source] io::Error, LastLine),
+    #[error("the script `{0}` failed: {1}{2}")]
+    Failed(&'static str, ExitStatus, LastLine),
+    #[error("the script `{}` did not end within {} s{}", .0, .1.as_secs(), .2)]
+    Timeout(&'static str, Duration, LastLine),
+    #[error("cannot write to its volume: {0}")]
+    Save(#[source] io::Error),
+    #[error("joining the service; {0}")]
+    Joining(#[source] Box<Self>),
+    /// The service ended a short time ago, with this event.
+    #[error("{0}")]
+    Ended(String),
 }
 
 fn command_line(environment: &Path, shell: &str, script: &Path) -> Vec<String> {
@@ -435,7 +451,11 @@ impl Member<'_> {
         let mut removed = None;
         let mut received_ms = 0;
         loop {
-            let failure = self.next_step(&mut progress, running, &ends).await.err();
+            let failure = self
+                .next_step(&mut progress, running, &ends)
+                .await
+                .err()
+                .map(|error| error.to_string());
             if let Some((address, member)) = progress.orders.membership.remove.clone() {
                 let is_new = SystemClock.now().since(received_ms) < ORDERS_VALID_MS;
                 let order = Some((address.clone(), member.since));
@@ -491,11 +511,8 @@ impl Member<'_> {
         progress: &mut Progress,
         running: &mut Option<SupervisedService>,
         ends: &Arc<LastServiceExit>,
-    ) -> Result<(), String> {
-        let save = |next: &Progress| {
-            self.save(next)
-                .map_err(|error| format!("cannot write to its volume: {error}"))
-        };
+    ) -> Result<(), StepError> {
+        let save = |next: &Progress| self.save(next).map_err(StepError::Save);
         if !progress.may_run {
             let joins = !progress.orders.membership.is_member;
             if joins {
@@ -521,7 +538,7 @@ impl Member<'_> {
         if progress.joins && !progress.promoted {
             self.run(&progress.orders, "promote", &[])
                 .await
-                .map_err(|why| format!("joining the service; {why}"))?;
+                .map_err(|error| StepError::Joining(Box::new(error)))?;
             let next = Progress {
                 promoted: true,
                 ..progress.clone()
@@ -530,7 +547,7 @@ impl Member<'_> {
             *progress = next;
         }
         if let Err(why) = self.run(&progress.orders, "health", &[]).await {
-            return Err(ends.recent().unwrap_or(why));
+            return Err(ends.recent().map_or(why, StepError::Ended));
         }
         if progress.healthy_on != Some(self.document.generation) {
             let next = Progress {
@@ -548,7 +565,7 @@ impl Member<'_> {
         orders: &ServiceOrders,
         address: &Address,
         ip: std::net::IpAddr,
-    ) -> Result<(), String> {
+    ) -> Result<(), StepError> {
         let id = address.within_group().unwrap_or_default().to_owned();
         self.run(
             orders,

@@ -74,7 +74,7 @@ impl Machine<'_> {
             EngineConfig::at(&self.paths.engine_config).add_labels(&self.document)?;
             self.services
                 .let_engine_start()
-                .map_err(|why| failed(&why))?;
+                .map_err(|error| failed(&error.to_string()))?;
         }
         self.steps
             .is("boot-setup", "running the setup script".to_owned());

@@ -3,6 +3,7 @@
 
 #[cfg(target_os = "linux")]
 mod as_privileged;
+mod error;
 mod processes;
 mod restarting;
 mod supervised;
@@ -15,6 +16,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use async_trait::async_trait;
+pub use error::ServiceError;
 use kit_swarm::EngineService;
 pub(crate) use restarting::{RestartUntil, ServiceEvents, SupervisedService};
 use supervised::Supervised;
@@ -60,7 +62,7 @@ pub(crate) enum Storage {
 pub(crate) trait Services: EngineService {
     /// Runs the service with this command, now and after each boot. Returns false if it does
     /// already.
-    async fn keep_running(&self, service: &Service) -> Result<bool, String>;
+    async fn keep_running(&self, service: &Service) -> Result<bool, ServiceError>;
 
     /// Runs `boot` at each start of the machine. Returns false if this is set up already,
     /// and none if the machine does not need it.
@@ -68,22 +70,22 @@ pub(crate) trait Services: EngineService {
         &self,
         boot: &Service,
         storage: Storage,
-    ) -> Result<Option<bool>, String>;
+    ) -> Result<Option<bool>, ServiceError>;
 
     /// Allows other programs to start Docker until it is stopped, such as the package that installs
     /// it.
-    fn let_engine_start(&self) -> Result<(), String> {
+    fn let_engine_start(&self) -> Result<(), ServiceError> {
         Ok(())
     }
 
     /// Moves containerd's data to `on_volume`. Returns false if it is there already, or if this
     /// machine does not need that.
-    async fn move_containerd(&self, _on_volume: &Path) -> Result<bool, String> {
+    async fn move_containerd(&self, _on_volume: &Path) -> Result<bool, ServiceError> {
         Ok(false)
     }
 
     /// Reloads sshd, if it runs, so that it reads its keys again.
-    async fn renew_ssh(&self) -> Result<(), String> {
+    async fn renew_ssh(&self) -> Result<(), ServiceError> {
         Ok(())
     }
 
@@ -105,7 +107,7 @@ pub(crate) fn of_this_machine(units: &Path) -> Box<dyn Services> {
 }
 
 /// Stops a service of systemd, and removes its unit from `units`. No error if there is none.
-pub(crate) async fn remove(units: &Path, name: &str) -> Result<(), String> {
+pub(crate) async fn remove(units: &Path, name: &str) -> Result<(), ServiceError> {
     Systemctl::of_units(units, Path::new(RULES), Path::new(MAY_START))
         .remove(name)
         .await

@@ -7,6 +7,7 @@ use std::fs;
 use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process};
+use thiserror::Error;
 use tokio::time::{Instant, sleep};
 
 /// Environment variable of all processes of a service. Child processes inherit it.
@@ -23,9 +24,14 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Timeout after SIGKILL. The kernel may wait for a disk.
 const KILLED_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// Processes of this service cannot be ended.
+#[derive(Debug, Error)]
+#[error("processes of {0} are still running after SIGKILL")]
+pub(super) struct StillRunning(String);
+
 /// Terminates the processes of `service`, kills them after `time_limit`, and waits until all have
 /// ended.
-pub(super) async fn end_all(service: &str, time_limit: Duration) -> Result<(), String> {
+pub(super) async fn end_all(service: &str, time_limit: Duration) -> Result<(), StillRunning> {
     for (signal, time_limit) in [(Signal::TERM, time_limit), (Signal::KILL, KILLED_TIMEOUT)] {
         let begun = Instant::now();
         let mut signalled = Vec::new();
@@ -47,9 +53,7 @@ pub(super) async fn end_all(service: &str, time_limit: Duration) -> Result<(), S
             sleep(POLL_INTERVAL).await;
         }
     }
-    Err(format!(
-        "processes of {service} are still running after SIGKILL"
-    ))
+    Err(StillRunning(service.to_owned()))
 }
 
 /// Returns the processes with the variable in the session of this process. Docker's container shims

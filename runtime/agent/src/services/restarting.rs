@@ -5,10 +5,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kit_model::{Address, Level};
+use kit_swarm::CommandError;
 use kit_system::clock::{Clock as _, SystemClock};
 use kit_system::event_log::{EventRecord, EventSink, report};
 use kit_system::process::ErrorOutput;
 use rustix::process::{Pid, Signal, kill_process};
+use thiserror::Error;
 use tokio::process::{Child, Command};
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
@@ -106,11 +108,8 @@ async fn keep(
     let mut pause = FIRST_PAUSE;
     loop {
         let begun = Instant::now();
-        let mut ended = match processes::end_all(&name, END_TIMEOUT)
-            .await
-            .and_then(|()| spawn(&name, &command))
-        {
-            Err(why) => why,
+        let mut ended = match start_process(&name, &command).await {
+            Err(error) => error.to_string(),
             Ok(mut child) => {
                 let errors = child.stderr.take().map(ErrorOutput::copy);
                 let status = tokio::select! {
@@ -143,14 +142,23 @@ async fn keep(
         pause = LONGEST_PAUSE.min(pause * 2);
     }
     if let Err(why) = processes::end_all(&name, END_TIMEOUT).await {
-        reporter.warn("service-ended", why);
+        reporter.warn("service-ended", why.to_string());
     }
 }
 
-fn spawn(name: &str, command: &[String]) -> Result<Child, String> {
-    let (program, arguments) = command
-        .split_first()
-        .ok_or_else(|| "no command".to_owned())?;
+/// Reason why the process of a service does not start.
+#[derive(Debug, Error)]
+enum StartError {
+    #[error(transparent)]
+    StillRunning(#[from] processes::StillRunning),
+    #[error(transparent)]
+    Command(#[from] CommandError),
+}
+
+/// Ends the remaining processes of a service, and starts its command.
+async fn start_process(name: &str, command: &[String]) -> Result<Child, StartError> {
+    processes::end_all(name, END_TIMEOUT).await?;
+    let (program, arguments) = command.split_first().ok_or(CommandError::Empty)?;
     let mut process = Command::new(program);
     // Its output goes to that of this process.
     let (mark, value) = processes::mark(name);
@@ -162,7 +170,7 @@ fn spawn(name: &str, command: &[String]) -> Result<Child, String> {
         .kill_on_drop(true);
     process
         .spawn()
-        .map_err(|error| format!("cannot run `{program}`: {error}"))
+        .map_err(|error| CommandError::Spawn(program.clone(), error).into())
 }
 
 /// Terminates the process, and kills it after a timeout.

@@ -6,13 +6,13 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use kit_swarm::EngineService;
+use kit_swarm::{EngineService, EngineServiceError};
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::UnixStream;
 use tokio::time::timeout;
 
-use super::{ENGINE, Service, Services};
+use super::{ENGINE, Service, ServiceError, Services};
 
 /// Timeout of a request. Stopping a service takes half a minute, until its processes are killed.
 const TIME_LIMIT: Duration = Duration::from_secs(90);
@@ -56,20 +56,14 @@ impl Supervised {
         }
     }
 
-    async fn send_request(&self, request: &Request) -> Result<bool, String> {
-        let at = self.socket.display();
+    async fn send_request(&self, request: &Request) -> Result<bool, ServiceError> {
         let answer = timeout(TIME_LIMIT, exchange(&self.socket, request)).await;
-        let answer = answer.map_err(|_| {
-            format!(
-                "the service supervisor did not answer within {} s",
-                TIME_LIMIT.as_secs()
-            )
-        });
-        match answer?
-            .map_err(|error| format!("cannot reach the service supervisor at {at}: {error}"))?
+        let answer = answer.map_err(|_| ServiceError::SupervisorTimeout(TIME_LIMIT))?;
+        match answer
+            .map_err(|error| ServiceError::SupervisorUnreachable(self.socket.clone(), error))?
         {
             Answer::Done { changed } => Ok(changed),
-            Answer::Failed { why } => Err(why),
+            Answer::Failed { why } => Err(ServiceError::SupervisorRefused(why)),
         }
     }
 }
@@ -100,26 +94,26 @@ pub(super) async fn write_line(stream: &mut UnixStream, what: &impl Serialize) -
 
 #[async_trait]
 impl EngineService for Supervised {
-    async fn stop(&self) -> Result<(), String> {
+    async fn stop(&self) -> Result<(), EngineServiceError> {
         self.send_request(&Request::Stop {
             service: ENGINE.to_owned(),
         })
-        .await
-        .map(|_| ())
+        .await?;
+        Ok(())
     }
 
-    async fn start(&self) -> Result<(), String> {
+    async fn start(&self) -> Result<(), EngineServiceError> {
         self.send_request(&Request::Start {
             service: ENGINE.to_owned(),
         })
-        .await
-        .map(|_| ())
+        .await?;
+        Ok(())
     }
 }
 
 #[async_trait]
 impl Services for Supervised {
-    async fn keep_running(&self, service: &Service) -> Result<bool, String> {
+    async fn keep_running(&self, service: &Service) -> Result<bool, ServiceError> {
         let (service, command) = (service.name.to_owned(), service.command.clone());
         self.send_request(&Request::Keep { service, command }).await
     }
@@ -128,7 +122,7 @@ impl Services for Supervised {
         &self,
         _: &Service,
         _: super::Storage,
-    ) -> Result<Option<bool>, String> {
+    ) -> Result<Option<bool>, ServiceError> {
         // The supervisor boots the machine itself, and starts Docker only on request.
         Ok(None)
     }

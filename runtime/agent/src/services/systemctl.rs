@@ -4,11 +4,11 @@ use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 use async_trait::async_trait;
-use kit_swarm::{EngineService, ServiceCommands, run_command};
-use kit_system::atomic_file;
+use kit_swarm::{EngineService, EngineServiceError, ServiceCommands, run_command};
 use kit_system::mounts::{bind, is_mounted};
+use kit_system::{PathError, atomic_file};
 
-use super::{Service, Services, Storage};
+use super::{Service, ServiceError, Services, Storage};
 
 const SYSTEMCTL: &str = "systemctl";
 
@@ -70,19 +70,19 @@ impl Systemctl {
         }
     }
 
-    async fn run(&self, verb: &str, words: &[&str]) -> Result<(), String> {
+    async fn run(&self, verb: &str, words: &[&str]) -> Result<(), ServiceError> {
         self.output_of(verb, words).await.map(|_| ())
     }
 
     /// Runs `systemctl VERB WORDS...` and returns its output.
-    async fn output_of(&self, verb: &str, words: &[&str]) -> Result<String, String> {
-        run_command(&[&[self.program, verb], words].concat()).await
+    async fn output_of(&self, verb: &str, words: &[&str]) -> Result<String, ServiceError> {
+        Ok(run_command(&[&[self.program, verb], words].concat()).await?)
     }
 
     /// Enables a service, and reloads systemd if unit files `changed`. Returns false if it was
     /// enabled before. A reload runs all generators, which takes seconds on a slow machine;
     /// `enable` includes one.
-    async fn enable(&self, name: &str, changed: bool) -> Result<bool, String> {
+    async fn enable(&self, name: &str, changed: bool) -> Result<bool, ServiceError> {
         let is_new = !self
             .units
             .join(WANTS)
@@ -97,7 +97,7 @@ impl Systemctl {
     }
 
     /// Stops a service and removes its unit, with the rule of udev if that starts it.
-    pub(super) async fn remove(&self, name: &str) -> Result<(), String> {
+    pub(super) async fn remove(&self, name: &str) -> Result<(), ServiceError> {
         let unit = format!("{name}.service");
         if !self.units.join(&unit).exists() {
             return Ok(());
@@ -108,18 +108,19 @@ impl Systemctl {
             .then(|| self.rules.join(RULE_FILE));
         rule.into_iter()
             .chain([self.units.join(unit)])
-            .try_for_each(|path| atomic_file::remove(&path))
+            .try_for_each(|path| atomic_file::remove(&path))?;
+        Ok(())
     }
 
     /// Writes a unit file. Returns false if it has this text already.
-    fn write(&self, name: &str, text: &str) -> Result<bool, String> {
+    fn write(&self, name: &str, text: &str) -> Result<bool, PathError> {
         write_config(&self.units.join(name), text)
     }
 }
 
 /// Writes a configuration file. Returns false if it has this text already.
-fn write_config(path: &Path, text: &str) -> Result<bool, String> {
-    let failed = |error: io::Error| format!("{}: {error}", path.display());
+fn write_config(path: &Path, text: &str) -> Result<bool, PathError> {
+    let failed = PathError::at(path);
     let existing = atomic_file::read_limited(path, MAX_UNIT_BYTES).map_err(failed)?;
     if existing.as_deref() == Some(text.as_bytes()) {
         return Ok(false);
@@ -130,18 +131,19 @@ fn write_config(path: &Path, text: &str) -> Result<bool, String> {
 
 #[async_trait]
 impl EngineService for Systemctl {
-    async fn stop(&self) -> Result<(), String> {
+    async fn stop(&self) -> Result<(), EngineServiceError> {
         // First, so that nothing starts Docker again.
         match fs::remove_file(&self.may_start) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                return Err(format!("{}: {error}", self.may_start.display()));
+                let error = PathError::at(&self.may_start)(error);
+                return Err(ServiceError::File(error).into());
             }
             _ => {}
         }
         self.engine.stop().await
     }
 
-    async fn start(&self) -> Result<(), String> {
+    async fn start(&self) -> Result<(), EngineServiceError> {
         self.let_engine_start()?;
         self.engine.start().await
     }
@@ -153,7 +155,7 @@ impl EngineService for Systemctl {
 
 #[async_trait]
 impl Services for Systemctl {
-    async fn keep_running(&self, service: &Service) -> Result<bool, String> {
+    async fn keep_running(&self, service: &Service) -> Result<bool, ServiceError> {
         let name = service.name;
         let same = !self.write(&format!("{name}.service"), &unit_of(service))?;
         if same && self.run("is-active", &[name]).await.is_ok() {
@@ -169,7 +171,7 @@ impl Services for Systemctl {
         &self,
         boot: &Service,
         storage: Storage,
-    ) -> Result<Option<bool>, String> {
+    ) -> Result<Option<bool>, ServiceError> {
         let unit = format!("{}.service", boot.name);
         let mut changed = self.write(&unit, &unit_of_boot(boot))?;
         // Udev reads new rules by itself. On a host, the rule would kill a `setup` that grows a
@@ -193,27 +195,28 @@ impl Services for Systemctl {
         let state = self.output_of("show", &["-p", "LoadState", &unit]).await?;
         match state.trim().strip_prefix("LoadState=").unwrap_or_default() {
             "loaded" => Ok(Some(changed)),
-            other => Err(format!(
-                "systemd did not load it ({other}); `systemctl status {unit}` shows the reason"
-            )),
+            other => Err(ServiceError::NotLoaded {
+                unit,
+                state: other.to_owned(),
+            }),
         }
     }
 
-    fn let_engine_start(&self) -> Result<(), String> {
-        let failed = |error: io::Error| format!("{}: {error}", self.may_start.display());
+    fn let_engine_start(&self) -> Result<(), ServiceError> {
+        let failed = PathError::at(&self.may_start);
         self.may_start
             .parent()
             .map_or(Ok(()), fs::create_dir_all)
             .map_err(failed)?;
-        fs::write(&self.may_start, "").map_err(failed)
+        Ok(fs::write(&self.may_start, "").map_err(failed)?)
     }
 
-    async fn move_containerd(&self, on_volume: &Path) -> Result<bool, String> {
+    async fn move_containerd(&self, on_volume: &Path) -> Result<bool, ServiceError> {
         let state = self
             .output_of("show", &["-p", "LoadState", CONTAINERD])
             .await?;
         let data = Path::new(CONTAINERD_DATA);
-        let is_moved = is_mounted(data).map_err(|error| error.to_string())?;
+        let is_moved = is_mounted(data).map_err(ServiceError::Mounts)?;
         // Without the unit, `setup` may still install containerd. Data in the directory then
         // belongs to another program.
         let has_unit = state.trim() == "LoadState=loaded";
@@ -229,16 +232,11 @@ impl Services for Systemctl {
         if has_unit {
             self.run("start", &[CONTAINERD]).await?;
         }
-        moved.map_err(|error| {
-            format!(
-                "cannot mount {} at {CONTAINERD_DATA}: {error}",
-                on_volume.display()
-            )
-        })?;
+        moved.map_err(|error| ServiceError::Mount(on_volume.to_owned(), CONTAINERD_DATA, error))?;
         Ok(true)
     }
 
-    async fn renew_ssh(&self) -> Result<(), String> {
+    async fn renew_ssh(&self) -> Result<(), ServiceError> {
         // A reload keeps open sessions.
         for name in SSH {
             if self.run("is-active", &[name]).await.is_ok() {
@@ -341,13 +339,17 @@ mod tests {
             let why = systemd
                 .install_boot_service(&boot, Storage::Docker)
                 .await
-                .unwrap_err();
+                .unwrap_err()
+                .to_string();
             assert!(why.contains(&format!("did not load it ({state})")), "{why}");
         }
         fs::write(directory.path().join("load-state"), "loaded").unwrap();
         assert_eq!(
-            systemd.install_boot_service(&boot, Storage::Docker).await,
-            Ok(Some(false))
+            systemd
+                .install_boot_service(&boot, Storage::Docker)
+                .await
+                .unwrap(),
+            Some(false)
         );
         // Systemd before 244 refuses a oneshot service with a restart.
         let unit = fs::read_to_string(directory.path().join("units/kit-boot.service")).unwrap();
@@ -377,23 +379,26 @@ mod tests {
         assert_eq!(
             systemd
                 .install_boot_service(&boot("/var/lib/kit/boot.json"), Storage::Docker)
-                .await,
-            Ok(Some(true))
+                .await
+                .unwrap(),
+            Some(true)
         );
         assert_eq!(asked(), ["enable kit-boot", SHOW]);
         assert_eq!(
             systemd
                 .install_boot_service(&boot("/var/lib/kit/boot.json"), Storage::Docker)
-                .await,
-            Ok(Some(false))
+                .await
+                .unwrap(),
+            Some(false)
         );
         assert_eq!(asked(), [SHOW]);
         // The unit file was changed by another version of kitc or by a person.
         assert_eq!(
             systemd
                 .install_boot_service(&boot("/other.json"), Storage::Docker)
-                .await,
-            Ok(Some(true))
+                .await
+                .unwrap(),
+            Some(true)
         );
         assert_eq!(asked(), ["daemon-reload", SHOW]);
         fs::remove_file(
@@ -408,8 +413,9 @@ mod tests {
         assert_eq!(
             systemd
                 .install_boot_service(&boot("/other.json"), Storage::Docker)
-                .await,
-            Ok(Some(true))
+                .await
+                .unwrap(),
+            Some(true)
         );
         assert_eq!(asked(), ["enable kit-boot", SHOW]);
         let may_start = directory.path().join("run/engine-may-start");

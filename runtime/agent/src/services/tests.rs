@@ -163,7 +163,7 @@ async fn services_are_supervised_and_stopped_in_order() {
     let when = |name: &str| fs::metadata(at(name)).unwrap().modified().unwrap();
     assert!(when("another") <= when("engine"), "Docker is stopped last");
     assert!(!socket.exists());
-    let why = services.start().await.unwrap_err();
+    let why = services.start().await.unwrap_err().to_string();
     assert!(why.contains("services.sock"), "{why}");
     let lines = recorded.0.lock().unwrap().clone();
     assert!(
@@ -183,6 +183,10 @@ async fn services_are_supervised_and_stopped_in_order() {
 #[tokio::test]
 async fn missing_supervisor_is_reported() {
     let nowhere = PathBuf::from("/nowhere/services.sock");
-    let why = Supervised::at(&nowhere).stop().await.unwrap_err();
+    let why = Supervised::at(&nowhere)
+        .stop()
+        .await
+        .unwrap_err()
+        .to_string();
     assert!(why.contains("/nowhere/services.sock"), "{why}");
 }

@@ -79,6 +79,7 @@ impl Connection {
         login
             .run_as_root(&format!("{KITC} {}", arguments.join(" ")), Stdio::null())
             .await
+            .map_err(|error| error.to_string())
     }
 
     /// Opens a tunnel to a manager, and reads the cluster through it. Its files on this machine are

@@ -19,7 +19,7 @@ use kit_system::file_lock::FileLock;
 use kit_system::machine::controller_file_path;
 use kit_system::own_program::is_replaced;
 use kit_system::process::{is_plain, output_of};
-use kit_system::{atomic_file, private_directory};
+use kit_system::{PathError, atomic_file, private_directory};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
@@ -27,10 +27,11 @@ use tokio::time::timeout;
 
 use super::authorized_keys;
 use super::connection::{KNOWN_HOSTS, MANAGER_KEY};
+use super::error::{AgentError, HostError};
 use super::host_list::{HostList, PublicKey};
 use super::protocol::{
     Change, Enrollment, HostRecord, MachineTags, NewMachine, PREFIX, READY, Report, Request,
-    refusal,
+    VolumeTags, refusal,
 };
 use super::provider::SshProvider;
 
@@ -75,30 +76,26 @@ pub async fn serve_host(
 }
 
 /// Reads a JSON file of this host. None if it does not exist.
-pub(super) fn read<T: DeserializeOwned>(path: &Path) -> Result<Option<T>, String> {
+pub(super) fn read<T: DeserializeOwned>(path: &Path) -> Result<Option<T>, AgentError> {
     let bytes = atomic_file::read_limited(path, MAX_FILE_BYTES);
     let parsed = bytes.and_then(|bytes| {
         Ok(bytes
             .map(|bytes| serde_json::from_slice(&bytes))
             .transpose()?)
     });
-    parsed.map_err(|error| {
-        let hint = if error.kind() == io::ErrorKind::PermissionDenied {
-            "; use sudo"
-        } else {
-            ""
-        };
-        format!("{}: {error}{hint}", path.display())
+    parsed.map_err(|source| AgentError::Read {
+        path: path.to_owned(),
+        source,
     })
 }
 
-fn fatal(message: impl Into<String>) -> CallError {
-    refusal(ErrorClass::Fatal, message)
+fn fatal(error: impl ToString) -> CallError {
+    refusal(ErrorClass::Fatal, error.to_string())
 }
 
 /// Error of a step that may succeed if it is repeated.
-fn failed(message: String) -> CallError {
-    refusal(ErrorClass::NotYet, message)
+fn failed(error: impl ToString) -> CallError {
+    refusal(ErrorClass::NotYet, error.to_string())
 }
 
 struct Agent<'a> {
@@ -124,28 +121,24 @@ impl Agent<'_> {
         })
     }
 
-    fn record(&self) -> Result<Option<HostRecord>, String> {
+    fn record(&self) -> Result<Option<HostRecord>, AgentError> {
         read(&self.host.file(HOST_RECORD))
     }
 
-    fn list(&self) -> Result<Option<HostList>, String> {
+    fn list(&self) -> Result<Option<HostList>, AgentError> {
         read(&self.host.file(HOST_LIST))
     }
 
-    fn write(&self, name: &str, bytes: &[u8]) -> Result<(), String> {
+    fn write(&self, name: &str, bytes: &[u8]) -> Result<(), AgentError> {
         let path = self.host.file(name);
-        atomic_file::replace_private(&path, bytes)
-            .map_err(|error| format!("{}: {error}", path.display()))
+        Ok(atomic_file::replace_private(&path, bytes).map_err(PathError::at(&path))?)
     }
 
-    fn write_json(&self, name: &str, value: &impl Serialize) -> Result<(), String> {
-        self.write(
-            name,
-            &serde_json::to_vec(value).map_err(|error| error.to_string())?,
-        )
+    fn write_json(&self, name: &str, value: &impl Serialize) -> Result<(), AgentError> {
+        self.write(name, &serde_json::to_vec(value)?)
     }
 
-    async fn report(&self) -> Result<Option<Report>, String> {
+    async fn report(&self) -> Result<Option<Report>, AgentError> {
         let Some(record) = self.record()? else {
             return Ok(None);
         };
@@ -170,23 +163,23 @@ impl Agent<'_> {
         }))
     }
 
-    async fn check_logins(&self) -> Result<BTreeMap<IpAddr, String>, String> {
+    async fn check_logins(&self) -> Result<BTreeMap<IpAddr, String>, HostError> {
         SshProvider::on_manager(&self.host.paths.document)?
             .login_errors()
             .await
     }
 
-    async fn run_power(&self, ip: IpAddr) -> Result<(), String> {
+    async fn run_power(&self, ip: IpAddr) -> Result<(), AgentError> {
         let host = self.list()?.and_then(|mut list| list.hosts.remove(&ip));
         let (address, script) = host
             .and_then(|host| Some((host.address, host.power?)))
-            .ok_or("it has no `power`")?;
+            .ok_or(AgentError::NoPower)?;
         // The shell of its first line reads it. Its arguments would be visible to all users.
         let name = format!("power-{ip}");
         self.write(&name, script.as_bytes())?;
         let path = self.host.file(&name);
         fs::set_permissions(&path, fs::Permissions::from_mode(0o700))
-            .map_err(|error| error.to_string())?;
+            .map_err(AgentError::PowerPermissions)?;
         let mut command = std::process::Command::new("sh");
         command.args(["-c", "exec \"$0\""]).arg(&path);
         command
@@ -197,40 +190,21 @@ impl Agent<'_> {
             std::env::home_dir().unwrap_or_else(|| "/root".into()),
         );
         match timeout(POWER_TIMEOUT, output_of(command, Stdio::null())).await {
-            Ok(result) => result
-                .map(drop)
-                .map_err(|why| format!("the script `power` failed: {why}")),
-            Err(_) => Err(format!(
-                "the script `power` did not end within {} s",
-                POWER_TIMEOUT.as_secs()
-            )),
+            Ok(result) => result.map(drop).map_err(AgentError::PowerFailed),
+            Err(_) => Err(AgentError::PowerTimeout(POWER_TIMEOUT)),
         }
     }
 
     async fn change(&self, uid: &ClusterUid, change: Change) -> Result<(), CallError> {
         let lock = self.host.file("host.lock");
-        let unlocked = |error: io::Error| failed(format!("{}: {error}", lock.display()));
+        let unlocked = |error| failed(PathError::at(&lock)(error));
         lock.parent()
             .map_or(Ok(()), private_directory::create)
             .map_err(unlocked)?;
         let _lock = FileLock::take(&lock, LOCK_TIMEOUT)
             .await
             .map_err(unlocked)?;
-        let mut record = match (self.record().map_err(failed)?, &change) {
-            (Some(record), _) if record.enrollment.uid == *uid => record,
-            (Some(record), _) => {
-                return Err(fatal(format!(
-                    "it belongs to another cluster, {}",
-                    record.enrollment.cluster
-                )));
-            }
-            (None, Change::Enroll(enrollment)) => HostRecord {
-                enrollment: enrollment.clone(),
-                volume: None,
-                machine: None,
-            },
-            (None, _) => return Err(not_enrolled()),
-        };
+        let mut record = self.record_to_change(uid, &change)?;
         let is_live = |id: &MachineId| {
             record
                 .live_machine()
@@ -248,7 +222,7 @@ impl Agent<'_> {
             _ => false,
         };
         if interrupts && let Some(work) = self.host.work() {
-            return Err(failed(work.to_string()));
+            return Err(failed(work));
         }
         let _setup = interrupts
             .then(|| self.lock_setup())
@@ -257,37 +231,7 @@ impl Agent<'_> {
         match change {
             Change::Enroll(enrollment) => self.enroll(record, enrollment).await,
             Change::SetList(list) => self.set_list(record, &list).await.map_err(failed),
-            Change::CreateVolume(tags) => match &record.volume {
-                Some(volume) if volume.token == tags.token => Ok(()),
-                Some(_) => Err(refusal(
-                    ErrorClass::Conflict,
-                    "the host has a volume already",
-                )),
-                None => {
-                    let Enrollment {
-                        uid,
-                        address,
-                        adopts,
-                        ..
-                    } = record.enrollment.clone();
-                    let node = self.host.node().map_err(failed)?;
-                    if let Some(node) = node.as_ref().filter(|_| node != adopts) {
-                        return Err(fatal(format!(
-                            "the host is node {node} of a Swarm; run `kitc apply` to check it"
-                        )));
-                    }
-                    self.host
-                        .claim_data(&VolumeRecord {
-                            uid,
-                            address,
-                            node,
-                            discarded_by: None,
-                        })
-                        .map_err(failed)?;
-                    record.volume = Some(tags);
-                    self.write_json(HOST_RECORD, &record).map_err(failed)
-                }
-            },
+            Change::CreateVolume(tags) => self.create_volume(record, tags),
             Change::MarkFormed(id) if is_current(&id) => {
                 record
                     .volume
@@ -333,13 +277,28 @@ impl Agent<'_> {
         }
     }
 
+    /// Returns the record of this host, or a new one for an enrollment. Fails if the host is not
+    /// part of the cluster `uid`.
+    fn record_to_change(&self, uid: &ClusterUid, change: &Change) -> Result<HostRecord, CallError> {
+        match (self.record().map_err(failed)?, change) {
+            (Some(record), _) if record.enrollment.uid == *uid => Ok(record),
+            (Some(record), _) => Err(fatal(format!(
+                "it belongs to another cluster, {}",
+                record.enrollment.cluster
+            ))),
+            (None, Change::Enroll(enrollment)) => Ok(HostRecord {
+                enrollment: enrollment.clone(),
+                volume: None,
+                machine: None,
+            }),
+            (None, _) => Err(not_enrolled()),
+        }
+    }
+
     /// Keeps the `setup` script from starting while the lock is held. Fails if it is running.
-    fn lock_setup(&self) -> Result<FileLock, String> {
-        let lock = self
-            .host
-            .lock_setup()
-            .map_err(|error| format!("cannot check if the setup script runs: {error}"))?;
-        lock.ok_or_else(|| HostWork::Setup.to_string())
+    fn lock_setup(&self) -> Result<FileLock, AgentError> {
+        let lock = self.host.lock_setup().map_err(AgentError::SetupLock)?;
+        lock.ok_or(AgentError::Busy(HostWork::Setup))
     }
 
     async fn enroll(
@@ -396,7 +355,7 @@ impl Agent<'_> {
         .map_err(failed)
     }
 
-    async fn set_list(&self, record: HostRecord, list: &HostList) -> Result<(), String> {
+    async fn set_list(&self, record: HostRecord, list: &HostList) -> Result<(), AgentError> {
         if self
             .list()?
             .is_some_and(|known| known.version > list.version)
@@ -420,9 +379,44 @@ impl Agent<'_> {
         self.write_json(HOST_LIST, list)
     }
 
+    fn create_volume(&self, mut record: HostRecord, tags: VolumeTags) -> Result<(), CallError> {
+        match &record.volume {
+            Some(volume) if volume.token == tags.token => return Ok(()),
+            Some(_) => {
+                return Err(refusal(
+                    ErrorClass::Conflict,
+                    "the host has a volume already",
+                ));
+            }
+            None => {}
+        }
+        let Enrollment {
+            uid,
+            address,
+            adopts,
+            ..
+        } = record.enrollment.clone();
+        let node = self.host.node().map_err(failed)?;
+        if let Some(node) = node.as_ref().filter(|_| node != adopts) {
+            return Err(fatal(format!(
+                "the host is node {node} of a Swarm; run `kitc apply` to check it"
+            )));
+        }
+        self.host
+            .claim_data(&VolumeRecord {
+                uid,
+                address,
+                node,
+                discarded_by: None,
+            })
+            .map_err(failed)?;
+        record.volume = Some(tags);
+        self.write_json(HOST_RECORD, &record).map_err(failed)
+    }
+
     async fn retire_volume(&self, record: &mut HostRecord) -> Result<(), CallError> {
         if record.live_machine().is_some() {
-            return Err(failed("Docker still uses its data".to_owned()));
+            return Err(failed("Docker still uses its data"));
         }
         // Without an earlier machine, a node on the disk is not Kit's, and its Docker may run.
         if record.volume.take().is_some() && record.machine.is_some() {
@@ -502,7 +496,7 @@ impl Agent<'_> {
         self.host.start().await.map_err(failed)
     }
 
-    async fn terminate(&self, mut record: HostRecord) -> Result<(), String> {
+    async fn terminate(&self, mut record: HostRecord) -> Result<(), AgentError> {
         self.host.stop().await?;
         record
             .machine
@@ -512,7 +506,7 @@ impl Agent<'_> {
     }
 
     /// Deletes Kit's data in the Swarm. Without a leader it stays, which does no harm.
-    async fn delete_cluster(&self, own: &Enrollment) -> Result<(), String> {
+    async fn delete_cluster(&self, own: &Enrollment) -> Result<(), AgentError> {
         if !own.is_manager
             || Engine::at(&self.host.paths.socket)
                 .swarm_pin()
@@ -521,15 +515,15 @@ impl Agent<'_> {
         {
             return Ok(());
         }
-        self.swarm(own)?.delete_cluster().await
+        Ok(self.swarm(own)?.delete_cluster().await?)
     }
 
-    fn swarm(&self, own: &Enrollment) -> Result<ManagerEngine, String> {
-        ManagerEngine::without_service(Engine::at(&self.host.paths.socket), own.uid.clone())
-            .map_err(|error| error.to_string())
+    fn swarm(&self, own: &Enrollment) -> Result<ManagerEngine, AgentError> {
+        let engine = Engine::at(&self.host.paths.socket);
+        Ok(ManagerEngine::without_service(engine, own.uid.clone())?)
     }
 
-    async fn uninstall(&self, record: &HostRecord) -> Result<(), String> {
+    async fn uninstall(&self, record: &HostRecord) -> Result<(), AgentError> {
         self.host.uninstall().await?;
         if record.machine.is_some() && self.host.node()?.is_none() {
             self.host.enable_engine().await?;
@@ -539,7 +533,8 @@ impl Agent<'_> {
             .paths
             .document
             .parent()
-            .map_or(Ok(()), atomic_file::remove)
+            .map_or(Ok(()), atomic_file::remove)?;
+        Ok(())
     }
 }
 
@@ -553,7 +548,6 @@ mod tests {
 
     use super::*;
     use crate::host_list::tests::ip;
-    use crate::protocol::VolumeTags;
 
     #[tokio::test]
     async fn late_request_leaves_the_next_volume_alone() {

@@ -7,23 +7,25 @@ use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, chown, fchown};
 use std::path::Path;
 
 use kit_swarm::run_command;
+use kit_system::PathError;
 use kit_system::own_program::KITC;
 
+use super::error::AgentError;
 use super::host_list::HostList;
 
 /// Comment of Kit's lines.
 const COMMENT: &str = " kit-manager";
 
 /// Lets exactly the managers of `list` log in as `user`. All other lines of the file stay.
-pub(super) async fn update(user: &str, list: Option<&HostList>) -> Result<(), String> {
+pub(super) async fn update(user: &str, list: Option<&HostList>) -> Result<(), AgentError> {
     let entry = run_command(&["getent", "passwd", "--", user]).await?;
     let fields: Vec<&str> = entry.trim_end().split(':').collect();
     let number = |at: usize| fields.get(at)?.parse().ok();
     let (Some(uid), Some(gid), Some(home)) = (number(2), number(3), fields.get(5)) else {
-        return Err(format!("cannot find the home directory of {user}"));
+        return Err(AgentError::NoHome(user.to_owned()));
     };
     let path = Path::new(home).join(".ssh/authorized_keys");
-    write(&path, (uid, gid), list).map_err(|error| format!("{}: {error}", path.display()))
+    Ok(write(&path, (uid, gid), list).map_err(PathError::at(&path))?)
 }
 
 fn write(path: &Path, (uid, gid): (u32, u32), list: Option<&HostList>) -> io::Result<()> {

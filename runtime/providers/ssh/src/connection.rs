@@ -1,5 +1,6 @@
 //! Connections to `kitc host`, through the `ssh` program.
 
+use std::io;
 use std::net::IpAddr;
 use std::path::Path;
 use std::process::{Command, Stdio};
@@ -14,10 +15,11 @@ use kit_system::process::{MAX_FILE_BYTES, MAX_STDERR_BYTES, all_of, last_error_l
 use kit_system::ssh::{AS_ROOT, InvalidLogin, SshLogin};
 use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
+use thiserror::Error;
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::process::{Child, ChildStdin, ChildStdout};
 use tokio::runtime::Runtime;
-use tokio::task::JoinHandle;
+use tokio::task::{JoinError, JoinHandle};
 use tokio::time::timeout;
 
 use super::host_list::HostEntry;
@@ -53,13 +55,44 @@ const FAILURE_LASTS: Duration = Duration::from_secs(20);
 const MAX_REPORT_BYTES: u64 = 64 << 10;
 
 /// Event loop of open connections. A command may use several event loops, one after another.
-static CONNECTIONS: LazyLock<Result<Runtime, String>> = LazyLock::new(|| {
-    let runtime = tokio::runtime::Builder::new_multi_thread()
+static CONNECTIONS: LazyLock<io::Result<Runtime>> = LazyLock::new(|| {
+    tokio::runtime::Builder::new_multi_thread()
         .worker_threads(1)
         .enable_all()
-        .build();
-    runtime.map_err(|error| format!("cannot start an event loop: {error}"))
+        .build()
 });
+
+/// Reason why a request to `kitc host` has no result.
+#[derive(Debug, Error)]
+pub(super) enum ConnectionError {
+    #[error("cannot start an event loop: {0}")]
+    Runtime(#[source] &'static io::Error),
+    #[error("cannot run {0}: {1}")]
+    Spawn(String, #[source] io::Error),
+    #[error("cannot talk to ssh")]
+    NoPipes,
+    #[error("no login within {} s", LOGIN_TIMEOUT.as_secs())]
+    LoginTimeout,
+    #[error("no answer within {} s", .0.as_secs())]
+    NoAnswer(Duration),
+    #[error("{last_line}")]
+    Closed { last_line: String },
+    #[error("the answer has more than {0} bytes")]
+    TooLarge(u64),
+    #[error("invalid answer: {0}")]
+    InvalidAnswer(#[source] serde_json::Error),
+    #[error("{}", .0.message)]
+    Refused(CallError),
+    #[error(transparent)]
+    InvalidRequest(#[from] serde_json::Error),
+    #[error(transparent)]
+    Io(#[from] io::Error),
+    #[error(transparent)]
+    Task(#[from] JoinError),
+    /// An error that later requests return too, for [`FAILURE_LASTS`].
+    #[error(transparent)]
+    Cached(#[from] Arc<Self>),
+}
 
 /// Way to start `kitc host` on a host.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -146,12 +179,15 @@ pub(super) struct Session {
     _process: Child,
     input: ChildStdin,
     output: BufReader<ChildStdout>,
-    errors: JoinHandle<std::io::Result<Vec<u8>>>,
+    errors: JoinHandle<io::Result<Vec<u8>>>,
 }
 
 impl Session {
     /// Connects to a host. None if it is not enrolled, unless this connection `enrolls` it.
-    pub(super) async fn open(route: &Route, enrolls: bool) -> Result<Option<Self>, String> {
+    pub(super) async fn open(
+        route: &Route,
+        enrolls: bool,
+    ) -> Result<Option<Self>, ConnectionError> {
         let mut command = tokio::process::Command::from(route.command(enrolls));
         command
             .stdin(Stdio::piped())
@@ -161,13 +197,13 @@ impl Session {
         let program = command.as_std().get_program().display().to_string();
         let mut process = command
             .spawn()
-            .map_err(|error| format!("cannot run {program}: {error}"))?;
+            .map_err(|error| ConnectionError::Spawn(program, error))?;
         let errors = tokio::spawn(all_of(process.stderr.take(), MAX_STDERR_BYTES));
         let (input, output) = process
             .stdin
             .take()
             .zip(process.stdout.take())
-            .ok_or("cannot talk to ssh")?;
+            .ok_or(ConnectionError::NoPipes)?;
         let mut session = Self {
             _process: process,
             input,
@@ -175,8 +211,7 @@ impl Session {
             errors,
         };
         let first = timeout(LOGIN_TIMEOUT, session.line(MAX_REPORT_BYTES)).await;
-        let first =
-            first.map_err(|_| format!("no login within {} s", LOGIN_TIMEOUT.as_secs()))??;
+        let first = first.map_err(|_| ConnectionError::LoginTimeout)??;
         Ok((first == READY).then_some(session))
     }
 
@@ -185,10 +220,8 @@ impl Session {
     pub(super) async fn send_request<T: DeserializeOwned>(
         &mut self,
         request: &Request,
-    ) -> Result<Result<T, CallError>, String> {
-        let mut line = zeroize::Zeroizing::new(
-            serde_json::to_vec(request).map_err(|error| error.to_string())?,
-        );
+    ) -> Result<Result<T, CallError>, ConnectionError> {
+        let mut line = zeroize::Zeroizing::new(serde_json::to_vec(request)?);
         line.push(b'\n');
         // After an error, the read returns the reason.
         let _ = self.input.write_all(&line).await;
@@ -204,21 +237,20 @@ impl Session {
                 MAX_REPORT_BYTES
             }),
         );
-        let answer = answer.await.map_err(|_| no_answer(CHANGE_TIMEOUT))??;
-        serde_json::from_str(&answer).map_err(|error| format!("invalid answer: {error}"))
+        let answer = answer
+            .await
+            .map_err(|_| ConnectionError::NoAnswer(CHANGE_TIMEOUT))??;
+        serde_json::from_str(&answer).map_err(ConnectionError::InvalidAnswer)
     }
 
     /// Returns the next line of `kitc host`, within `limit` bytes of output.
-    async fn line(&mut self, limit: u64) -> Result<String, String> {
+    async fn line(&mut self, limit: u64) -> Result<String, ConnectionError> {
         let mut output = (&mut self.output).take(limit);
         loop {
             let mut line = Vec::new();
-            output
-                .read_until(b'\n', &mut line)
-                .await
-                .map_err(|error| error.to_string())?;
+            output.read_until(b'\n', &mut line).await?;
             if output.limit() == 0 {
-                return Err(format!("the answer has more than {limit} bytes"));
+                return Err(ConnectionError::TooLarge(limit));
             }
             if line.is_empty() {
                 let errors = timeout(Duration::from_secs(1), &mut self.errors).await;
@@ -226,7 +258,8 @@ impl Session {
                     .ok()
                     .and_then(|errors| errors.ok()?.ok())
                     .unwrap_or_default();
-                return Err(last_error_line(&String::from_utf8_lossy(&errors)));
+                let last_line = last_error_line(&String::from_utf8_lossy(&errors));
+                return Err(ConnectionError::Closed { last_line });
             }
             if let Some(text) = String::from_utf8_lossy(&line).strip_prefix(PREFIX) {
                 return Ok(text.trim_end().to_owned());
@@ -235,17 +268,13 @@ impl Session {
     }
 }
 
-fn no_answer(within: Duration) -> String {
-    format!("no answer within {} s", within.as_secs())
-}
-
 /// Connection for requests that only read. It stays open, because a login every few seconds would
 /// fill the host's log.
 pub(super) struct Connection {
     pub(super) route: Route,
     session: tokio::sync::Mutex<Option<Session>>,
     /// The last error with its time, unless a later request succeeded.
-    failure: Mutex<Option<(Instant, String)>>,
+    failure: Mutex<Option<(Instant, Arc<ConnectionError>)>>,
     background: tokio::sync::Mutex<()>,
 }
 
@@ -260,13 +289,16 @@ impl Connection {
     }
 
     /// Returns the host's report. None if it is not enrolled.
-    pub(super) async fn report(self: Arc<Self>) -> Result<Option<Report>, String> {
+    pub(super) async fn report(self: Arc<Self>) -> Result<Option<Report>, ConnectionError> {
         self.read(Request::Report).await
     }
 
     /// Returns the answer to a request. None if the host is not enrolled. After a recent failure,
     /// returns that at once, and tries again in the background.
-    pub(super) async fn read<T>(self: Arc<Self>, request: Request) -> Result<Option<T>, String>
+    pub(super) async fn read<T>(
+        self: Arc<Self>,
+        request: Request,
+    ) -> Result<Option<T>, ConnectionError>
     where
         T: DeserializeOwned + Send + 'static,
     {
@@ -276,24 +308,28 @@ impl Connection {
             .clone()
             .filter(|(at, _)| at.elapsed() < FAILURE_LASTS);
         let is_retry = failure.is_some();
-        let task = CONNECTIONS.as_ref()?.spawn(async move {
+        let runtime = CONNECTIONS.as_ref().map_err(ConnectionError::Runtime)?;
+        let task = runtime.spawn(async move {
             let mut session = match self.session.try_lock() {
                 Ok(session) => session,
                 Err(_) if is_retry => return Ok(None),
                 Err(_) => self.session.lock().await,
             };
-            let answer = self.send_request(&mut session, &request).await;
+            let answer = self
+                .send_request(&mut session, &request)
+                .await
+                .map_err(Arc::new);
             *self.failure.lock() = answer
                 .as_ref()
                 .err()
-                .map(|why| (Instant::now(), why.clone()));
+                .map(|why| (Instant::now(), Arc::clone(why)));
             answer
         });
         match failure {
-            Some((_, why)) => Err(why),
+            Some((_, why)) => Err(why.into()),
             None => match timeout(REPORT_TIMEOUT, task).await {
-                Ok(answer) => answer.map_err(|error| error.to_string())?,
-                Err(_) => Err(no_answer(REPORT_TIMEOUT)),
+                Ok(answer) => Ok(answer??),
+                Err(_) => Err(ConnectionError::NoAnswer(REPORT_TIMEOUT)),
             },
         }
     }
@@ -319,7 +355,7 @@ impl Connection {
         &self,
         open_session: &mut Option<Session>,
         request: &Request,
-    ) -> Result<Option<T>, String> {
+    ) -> Result<Option<T>, ConnectionError> {
         loop {
             let is_new = open_session.is_none();
             let session = if is_new {
@@ -333,12 +369,12 @@ impl Connection {
             match timeout(READ_TIMEOUT, session.send_request(request)).await {
                 Ok(Ok(answer)) => {
                     *open_session = Some(session);
-                    return answer.map_err(|error| error.message);
+                    return answer.map_err(ConnectionError::Refused);
                 }
                 Ok(Err(why)) if is_new => return Err(why),
                 // The host restarted, or got another kitc.
                 Ok(Err(_)) => {}
-                Err(_) => return Err(no_answer(READ_TIMEOUT)),
+                Err(_) => return Err(ConnectionError::NoAnswer(READ_TIMEOUT)),
             }
         }
     }

@@ -11,13 +11,14 @@ use std::path::Path;
 use futures_util::future::join_all;
 use kit_graph::{Secrets, Value};
 use kit_model::{Address, ClusterUid, Generation, HostProblem, Spec, StepLog, Token};
-use kit_system::machine_program;
 use kit_system::own_program::{INSTALL, KITC};
 use kit_system::process::{is_plain, output_of};
 use kit_system::random::random_uid;
-use kit_system::ssh::{AS_ROOT, SshLogin};
+use kit_system::ssh::{AS_ROOT, SshError, SshLogin};
+use kit_system::{PathError, machine_program};
 
-use super::connection::{Route, Session};
+use super::connection::{ConnectionError, Route, Session};
+use super::error::HostError;
 use super::host_list::{HostEntry, HostList};
 use super::inspect::{Facts, FoundSwarm, run_script};
 use super::preflight::{Candidate, check_takeover};
@@ -48,9 +49,9 @@ pub(super) struct HostComparison {
 async fn on_all<T, Work>(
     items: impl IntoIterator<Item = T>,
     work: impl Fn(T) -> Work,
-) -> Result<(), String>
+) -> Result<(), HostError>
 where
-    Work: Future<Output = Result<(), String>>,
+    Work: Future<Output = Result<(), HostError>>,
 {
     all_errors(
         join_all(items.into_iter().map(work))
@@ -61,16 +62,12 @@ where
     )
 }
 
-fn all_errors(errors: Vec<String>) -> Result<(), String> {
+fn all_errors(errors: Vec<HostError>) -> Result<(), HostError> {
     if errors.is_empty() {
         Ok(())
     } else {
-        Err(errors.join("; "))
+        Err(HostError::Several(errors))
     }
-}
-
-fn about(ip: IpAddr, target: &Target, why: &str) -> String {
-    format!("{} ({ip}): {why}", target.address)
 }
 
 /// Copies the `kitc` at `program` to a host. On a manager with a controller, waits until that runs
@@ -80,18 +77,19 @@ pub(super) async fn install_kitc(
     program: &Path,
     sha256: &str,
     has_controller: bool,
-) -> Result<(), String> {
-    let file = File::open(program).map_err(|error| format!("{}: {error}", program.display()))?;
+) -> Result<(), SshError> {
+    let file = File::open(program).map_err(PathError::at(program))?;
     let mut ssh = login.batch_command(&[]);
     let waits = if has_controller { "" } else { "no-controller" };
     ssh.arg(format!(
         "{AS_ROOT} sh -c '{INSTALL}' sh {KITC} {sha256} {waits}"
     ));
-    output_of(ssh, file.into()).await.map(drop)
+    output_of(ssh, file.into()).await?;
+    Ok(())
 }
 
 /// Returns the power command of a member as a shell script.
-fn power_of(spec: &Spec, address: &Address) -> Result<Option<String>, String> {
+fn power_of(spec: &Spec, address: &Address) -> Result<Option<String>, HostError> {
     let Some(Value::Script(script)) = spec
         .machine_of(address)
         .and_then(|it| it.properties.get("power"))
@@ -100,14 +98,92 @@ fn power_of(spec: &Spec, address: &Address) -> Result<Option<String>, String> {
     };
     let rendered = script
         .render("", &Secrets::default())
-        .map_err(|why| format!("{address}: `power`: {why}"))?;
+        .map_err(|error| HostError::InvalidPower(address.clone(), error))?;
     Ok(Some(rendered.script))
+}
+
+/// Returns the Swarm of the managers, if one of the `new` hosts is a node of any Swarm.
+async fn find_swarm(
+    targets: &BTreeMap<IpAddr, Target>,
+    new: &BTreeMap<IpAddr, Candidate>,
+    is_formed: impl Fn(&IpAddr) -> bool,
+) -> Option<FoundSwarm> {
+    if new.values().all(|host| host.node().is_none()) {
+        return None;
+    }
+    let mut managers: Vec<_> = targets
+        .iter()
+        .filter(|(_, target)| target.is_manager)
+        .collect();
+    // A formed cluster knows its Swarm. A new manager may be in another one.
+    if managers.iter().any(|(ip, _)| is_formed(ip)) {
+        managers.retain(|(ip, _)| is_formed(ip));
+    }
+    for (ip, target) in managers {
+        let swarm = match new.get(ip) {
+            Some(host) => host.facts.swarm(),
+            None => Facts::of(&target.login)
+                .await
+                .ok()
+                .and_then(|facts| facts.swarm()),
+        };
+        if swarm.is_some() {
+            return swarm;
+        }
+    }
+    None
+}
+
+/// Writes the host at `ip` into `list`, with the login and the keys of its report.
+fn update_entry(
+    list: &mut HostList,
+    spec: &Spec,
+    ip: IpAddr,
+    target: Target,
+    reports: &Reports,
+) -> Result<(), HostError> {
+    let report = reports
+        .get(&ip)
+        .and_then(|report| report.as_ref().ok()?.as_ref());
+    let power = power_of(spec, &target.address)?;
+    let former = list.hosts.remove(&ip);
+    // The member may have been removed, and returns on another host.
+    list.hosts.retain(|_, host| host.address != target.address);
+    let Target {
+        address,
+        login,
+        is_manager,
+    } = target;
+    let entry = match (report, former) {
+        (Some(report), former) if is_plain(&report.record.enrollment.user, "@") => HostEntry {
+            address,
+            login,
+            user: report.record.enrollment.user.clone(),
+            port: report.record.enrollment.port,
+            host_keys: report.host_keys.clone(),
+            manager_key: report.manager_key.clone().filter(|_| is_manager),
+            power,
+            fenced_at: former.map_or(0, |former| former.fenced_at),
+            is_removed: false,
+        },
+        // Its login stays, so that a later `apply` still finds the change.
+        (_, Some(former)) => HostEntry {
+            power,
+            is_removed: false,
+            ..former
+        },
+        (_, None) => {
+            return Err(HostError::UnsupportedUser.on_member(&address, ip));
+        }
+    };
+    list.hosts.insert(ip, entry);
+    Ok(())
 }
 
 impl SshProvider {
     /// Finds the hosts of `spec` that Kit is not running on yet, and checks them. Changes nothing.
-    pub(super) async fn compare_hosts(&self, spec: &Spec) -> Result<HostComparison, String> {
-        let targets = targets_of(spec).map_err(|error| error.to_string())?;
+    pub(super) async fn compare_hosts(&self, spec: &Spec) -> Result<HostComparison, HostError> {
+        let targets = targets_of(spec)?;
         self.targets.lock().extend(targets.clone());
         let (list, reports) = match self.observe().await? {
             Some((list, reports)) => (Some(list), reports),
@@ -156,47 +232,27 @@ impl SshProvider {
                     );
                 }
                 Err(_) if is_down(&ip) => {}
-                Err(why) => errors.push(about(
-                    ip,
-                    &target,
-                    &format!("cannot log in as root or with sudo: {why}"),
-                )),
-            }
-        }
-        let mut swarm = None;
-        if new.values().any(|host| host.node().is_some()) {
-            let is_formed = |ip: &IpAddr| {
-                report(ip)
-                    .and_then(|it| it.record.volume.as_ref())
-                    .is_some_and(|it| it.formed)
-            };
-            let mut managers: Vec<_> = targets
-                .iter()
-                .filter(|(_, target)| target.is_manager)
-                .collect();
-            // A formed cluster knows its Swarm. A new manager may be in another one.
-            if managers.iter().any(|(ip, _)| is_formed(ip)) {
-                managers.retain(|(ip, _)| is_formed(ip));
-            }
-            for (ip, target) in managers {
-                swarm = match new.get(ip) {
-                    Some(host) => host.facts.swarm(),
-                    None => Facts::of(&target.login)
-                        .await
-                        .ok()
-                        .and_then(|facts| facts.swarm()),
-                };
-                if swarm.is_some() {
-                    break;
+                Err(error) => {
+                    errors.push(HostError::NoRootLogin(error).on_member(&target.address, ip))
                 }
             }
         }
+        let has_formed_volume = |ip: &IpAddr| {
+            report(ip)
+                .and_then(|it| it.record.volume.as_ref())
+                .is_some_and(|it| it.formed)
+        };
+        let swarm = find_swarm(&targets, &new, has_formed_volume).await;
         let uid = list.as_ref().map(|list| &list.uid);
         for host in new.values() {
             let checked = host
                 .check(&self.cluster, uid)
                 .and_then(|()| host.check_node(swarm.as_ref()));
-            errors.extend(checked.err().map(|why| about(host.ip, &host.target, &why)));
+            errors.extend(
+                checked.err().map(|finding| {
+                    HostError::Check(finding).on_member(&host.target.address, host.ip)
+                }),
+            );
         }
         errors.extend(
             targets
@@ -205,7 +261,7 @@ impl SshProvider {
         );
         let takeover = swarm.filter(|_| !is_formed(list.as_ref(), &reports));
         if let (Some(swarm), true) = (&takeover, errors.is_empty()) {
-            check_takeover(swarm, &targets, &new)?;
+            check_takeover(swarm, &targets, &new).map_err(HostError::Check)?;
         }
         all_errors(errors)?;
         Ok(HostComparison {
@@ -222,7 +278,7 @@ impl SshProvider {
         &self,
         spec: &Spec,
         step: StepLog<'_>,
-    ) -> Result<Vec<Address>, String> {
+    ) -> Result<Vec<Address>, HostError> {
         let HostComparison {
             list: before,
             mut reports,
@@ -236,9 +292,7 @@ impl SshProvider {
                 let enrolled = new
                     .values()
                     .find_map(|host| Some(host.facts.record()?.enrollment.uid));
-                let uid = enrolled
-                    .map_or_else(random_uid, Ok)
-                    .map_err(|error| error.to_string())?;
+                let uid = enrolled.map_or_else(random_uid, Ok)?;
                 HostList {
                     cluster: self.cluster.clone(),
                     uid,
@@ -252,7 +306,7 @@ impl SshProvider {
         for (host, report) in new.values().zip(enrolled) {
             match report {
                 Ok(report) => drop(reports.insert(host.ip, Ok(Some(report)))),
-                Err(why) => errors.push(about(host.ip, &host.target, &why)),
+                Err(error) => errors.push(error.on_member(&host.target.address, host.ip)),
             }
         }
         all_errors(errors)?;
@@ -260,7 +314,7 @@ impl SshProvider {
         list.hosts
             .values_mut()
             .for_each(|host| host.is_removed = true);
-        for (ip, target) in targets_of(spec).map_err(|error| error.to_string())? {
+        for (ip, target) in targets_of(spec)? {
             let has_other_login = list
                 .hosts
                 .get(&ip)
@@ -284,48 +338,10 @@ impl SshProvider {
                         changed.push(ip);
                     }
                     Err(_) if own_report(&list, ip, &reports).is_none() => {}
-                    Err(why) => return Err(about(ip, &target, &why)),
+                    Err(error) => return Err(error.on_member(&target.address, ip)),
                 }
             }
-            let report = reports
-                .get(&ip)
-                .and_then(|report| report.as_ref().ok()?.as_ref());
-            let power = power_of(spec, &target.address)?;
-            let former = list.hosts.remove(&ip);
-            // The member may have been removed, and returns on another host.
-            list.hosts.retain(|_, host| host.address != target.address);
-            let Target {
-                address,
-                login,
-                is_manager,
-            } = target;
-            let entry = match (report, former) {
-                (Some(report), former) if is_plain(&report.record.enrollment.user, "@") => {
-                    HostEntry {
-                        address,
-                        login,
-                        user: report.record.enrollment.user.clone(),
-                        port: report.record.enrollment.port,
-                        host_keys: report.host_keys.clone(),
-                        manager_key: report.manager_key.clone().filter(|_| is_manager),
-                        power,
-                        fenced_at: former.map_or(0, |former| former.fenced_at),
-                        is_removed: false,
-                    }
-                }
-                // Its login stays, so that a later `apply` still finds the change.
-                (_, Some(former)) => HostEntry {
-                    power,
-                    is_removed: false,
-                    ..former
-                },
-                (_, None) => {
-                    return Err(format!(
-                        "{address} ({ip}): the name of its user has unsupported characters"
-                    ));
-                }
-            };
-            list.hosts.insert(ip, entry);
+            update_entry(&mut list, spec, ip, target, &reports)?;
         }
         if before.as_ref() != Some(&list) {
             list.raise_version();
@@ -357,18 +373,18 @@ impl SshProvider {
         uid: &ClusterUid,
         host: &Candidate,
         step: StepLog<'_>,
-    ) -> Result<Report, String> {
+    ) -> Result<Report, HostError> {
         let (Target { address, login, .. }, facts) = (&host.target, &host.facts);
         if !host.has_docker() {
             step(&format!("{address}: install Docker on {}", host.ip));
             run_script(login, INSTALL_DOCKER)
                 .await
-                .map_err(|why| format!("cannot install Docker: {why}"))?;
+                .map_err(HostError::InstallDocker)?;
         }
-        let sha256 = machine_program::sha256().map_err(|error| error.to_string())?;
+        let sha256 = machine_program::sha256()?;
         if facts.one("kitc") != sha256 {
             step(&format!("{address}: install kitc on {}", host.ip));
-            let path = machine_program::path().map_err(|error| error.to_string())?;
+            let path = machine_program::path()?;
             install_kitc(login, &path, sha256, false).await?;
         }
         if let Some(machine) = host.removed_machine() {
@@ -391,7 +407,7 @@ impl SshProvider {
         ip: IpAddr,
         target: &Target,
         facts: &Facts,
-    ) -> Result<Report, String> {
+    ) -> Result<Report, HostError> {
         let Target {
             address,
             login,
@@ -412,21 +428,25 @@ impl SshProvider {
         };
         let mut session = Session::open(&Route::Operator(login.clone()), true)
             .await?
-            .ok_or("kitc is missing")?;
+            .ok_or(HostError::NoKitc)?;
         let enroll = Request::Change(uid.clone(), Box::new(Change::Enroll(enrollment)));
         session
             .send_request::<()>(&enroll)
             .await?
-            .map_err(|error| error.message)?;
+            .map_err(ConnectionError::Refused)?;
         session
             .send_request(&Request::Report)
             .await?
-            .map_err(|error| error.message)
+            .map_err(|error| ConnectionError::Refused(error).into())
     }
 
     /// Sends `list` to the hosts that answered and have an older one. The managers bring the others
     /// up to date later, and also workers that fail.
-    pub(super) async fn publish(&self, list: &HostList, reports: &Reports) -> Result<(), String> {
+    pub(super) async fn publish(
+        &self,
+        list: &HostList,
+        reports: &Reports,
+    ) -> Result<(), HostError> {
         let is_behind = |ip: &IpAddr| {
             own_report(list, *ip, reports).is_some_and(|it| it.list_version < list.version)
         };
@@ -443,9 +463,7 @@ impl SshProvider {
                 self.change(&route, &list.uid, change).await,
                 &list.hosts[&ip],
             ) {
-                (Err(why), host) if host.is_manager() => {
-                    Err(format!("{} ({ip}): {why}", host.address))
-                }
+                (Err(error), host) if host.is_manager() => Err(error.on_member(&host.address, ip)),
                 _ => Ok(()),
             }
         };
@@ -460,7 +478,7 @@ impl SshProvider {
         list: &HostList,
         reports: &Reports,
         new: &[IpAddr],
-    ) -> Result<(), String> {
+    ) -> Result<(), HostError> {
         let answers = |ip: &IpAddr| own_report(list, *ip, reports).is_some();
         let check = async |manager: IpAddr| {
             let errors = self.login_errors_of(manager).await?;
@@ -470,10 +488,10 @@ impl SshProvider {
                 .find(|(ip, _)| matters(ip))
                 .map_or(Ok(()), |(ip, why)| {
                     let (from, to) = (&list.hosts[&manager].address, &list.hosts[ip]);
-                    Err(format!(
+                    Err(HostError::Check(format!(
                         "{from} cannot log in to {} at {ip}, port {}: {why}",
                         to.address, to.port
-                    ))
+                    )))
                 })
         };
         on_all(list.managers().into_iter().filter(answers), check).await
@@ -488,7 +506,7 @@ impl SshProvider {
         swarm: &FoundSwarm,
         new: &BTreeMap<IpAddr, Candidate>,
         step: StepLog<'_>,
-    ) -> Result<(), String> {
+    ) -> Result<(), HostError> {
         let mut managers: Vec<&Candidate> =
             new.values().filter(|host| host.target.is_manager).collect();
         // The leader is last, because its controller would adopt the others at the same time.
@@ -510,8 +528,7 @@ impl SshProvider {
                 .await?;
             let token = Token::of_generation(uid, address, generation);
             let request = kit_planner::machine_request(uid, spec, address, generation, token);
-            let mut request =
-                request.ok_or_else(|| format!("the revision has no member {address}"))?;
+            let mut request = request.ok_or_else(|| HostError::UnknownMember(address.clone()))?;
             // Any of them may lead. None initializes a Swarm, because each has a node.
             request.boot.seed = true;
             self.change_host(
@@ -531,7 +548,7 @@ impl SshProvider {
         spec: &Spec,
         list: &HostList,
         reports: &Reports,
-    ) -> Result<(), String> {
+    ) -> Result<(), HostError> {
         let failed = spec
             .seed()
             .filter(|_| !is_formed(Some(list), reports))
@@ -555,7 +572,11 @@ impl SshProvider {
 
     /// Removes the hosts of `members` from the list, if an operator marked them and they have
     /// stopped or do not answer. The leader and an operator may do this at the same time.
-    pub(super) async fn prune(&self, members: &[Address], step: StepLog<'_>) -> Result<(), String> {
+    pub(super) async fn prune(
+        &self,
+        members: &[Address],
+        step: StepLog<'_>,
+    ) -> Result<(), HostError> {
         let Some((before, reports)) = self.observe().await? else {
             return Ok(());
         };
@@ -575,7 +596,7 @@ impl SshProvider {
             let address = &host.address;
             let left = match own_report(&before, *ip, &reports) {
                 Some(_) => self.change_host(*ip, &list.uid, Change::Leave).await,
-                None => Err(format!("{ip} does not answer")),
+                None => Err(HostError::Silent(*ip)),
             };
             let has_no_kit = async || matches!(self.reports([*ip]).await.get(ip), Some(Ok(None)));
             step(&match left {
@@ -592,11 +613,8 @@ impl SshProvider {
 
     /// Makes sure that these managers stop, now or when they answer again: the Swarm is about to
     /// start again without them.
-    pub(super) async fn fence(&self, managers: &[Address]) -> Result<(), String> {
-        let (mut list, reports) = self
-            .observe()
-            .await?
-            .ok_or("no manager has the list of hosts")?;
+    pub(super) async fn fence(&self, managers: &[Address]) -> Result<(), HostError> {
+        let (mut list, reports) = self.observe().await?.ok_or(HostError::NoList)?;
         list.raise_version();
         for host in list
             .hosts
@@ -612,7 +630,7 @@ impl SshProvider {
     /// and the errors of those that do not answer.
     pub(super) async fn enrolled_hosts(
         &self,
-    ) -> Result<(Vec<(IpAddr, Enrollment)>, Vec<String>), String> {
+    ) -> Result<(Vec<(IpAddr, Enrollment)>, Vec<String>), HostError> {
         let (list, _) = self.newest_list().await?;
         let of_file: Vec<IpAddr> = self.targets.lock().keys().copied().collect();
         let listed = list
@@ -631,7 +649,7 @@ impl SshProvider {
     }
 
     /// Removes Kit from all hosts that answer. Docker and the Swarm keep running.
-    pub(super) async fn release(&self, step: StepLog<'_>) -> Result<(), String> {
+    pub(super) async fn release(&self, step: StepLog<'_>) -> Result<(), HostError> {
         // A controller that only this process cannot reach would continue.
         self.check_lost_managers().await?;
         let (mut hosts, _) = self.enrolled_hosts().await?;

@@ -7,13 +7,14 @@ use kit_model::{Address, Node, NodeId, StepLog};
 use kit_system::process::is_plain;
 use thiserror::Error;
 
+use super::error::HostError;
 use super::host_list::HostList;
 use super::inspect::run_script;
 use super::provider::{SshProvider, own_report};
 
 /// Reason why a member cannot be evicted.
 #[derive(Debug, PartialEq, Eq, Error)]
-enum NotEvictable {
+pub(super) enum NotEvictable {
     #[error("the cluster has no host and no node of it")]
     Unknown,
     #[error(
@@ -79,10 +80,10 @@ impl SshProvider {
         address: &Address,
         nodes: &[Node],
         step: StepLog<'_>,
-    ) -> Result<(), String> {
+    ) -> Result<(), HostError> {
         let (list, reports) = self.newest_list().await?;
-        let mut list = list.ok_or("no manager has the list of hosts")?;
-        let eviction = Eviction::plan(&list, nodes, address).map_err(|error| error.to_string())?;
+        let mut list = list.ok_or(HostError::NoList)?;
+        let eviction = Eviction::plan(&list, nodes, address)?;
         // First, because the leader gives join tokens only to listed hosts.
         if let Some(ip) = eviction.ip {
             list.hosts.remove(&ip);
@@ -105,13 +106,12 @@ impl SshProvider {
                     ));
                     return Ok(());
                 }
-                Err(why) => errors.push(format!("{ip}: {why}")),
+                Err(error) => errors.push(HostError::OnHost(ip, Box::new(error.into()))),
             }
         }
-        Err(format!(
-            "no manager has removed its node: {}",
-            errors.join("; ")
-        ))
+        Err(HostError::NodeNotRemoved(Box::new(HostError::Several(
+            errors,
+        ))))
     }
 }
 

@@ -1,14 +1,15 @@
 //! State of a host before Kit is installed on it. A shell script reads it, and changes nothing.
 
-use std::io::{Seek as _, Write as _};
+use std::io::{self, Seek as _, Write as _};
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use kit_model::{IpNet, NodeId};
-use kit_system::process::output_of;
+use kit_system::process::{ProcessError, output_of};
 use kit_system::ssh::SshLogin;
 use kit_system::{OperatorError, codes};
 use serde_json::Value;
+use thiserror::Error;
 use tokio::time::timeout;
 
 use super::protocol::HostRecord;
@@ -22,15 +23,28 @@ const RUN_SCRIPT: &str = r#"sh -c 'set -- sh -s "$(id -un)" "$SSH_CONNECTION"; t
 /// Timeout of the script. Docker waits 20 s for a leader of the Swarm, in each of three requests.
 const INSPECT_TIMEOUT: Duration = Duration::from_secs(90);
 
+/// Error of a shell script on a host.
+#[derive(Debug, Error)]
+pub(super) enum InspectError {
+    #[error("cannot write a temporary file: {0}")]
+    TemporaryFile(#[source] io::Error),
+    #[error(transparent)]
+    Ssh(#[from] ProcessError),
+    #[error("no answer within {} s", INSPECT_TIMEOUT.as_secs())]
+    Timeout,
+    #[error("its login does not run shell commands")]
+    NoShell,
+}
+
 /// Runs a shell script as root on a host, and returns its output.
-pub(super) async fn run_script(login: &SshLogin, script: &str) -> Result<String, String> {
+pub(super) async fn run_script(login: &SshLogin, script: &str) -> Result<String, InspectError> {
     let write = || {
         let mut file = tempfile::tempfile()?;
         // The shell reads the whole script before a command can read standard input.
         write!(file, "{{\n{script}\n}} </dev/null\n")?;
         file.rewind().map(|()| file)
     };
-    let input = write().map_err(|error| format!("cannot write a temporary file: {error}"))?;
+    let input = write().map_err(InspectError::TemporaryFile)?;
     let mut ssh = login.batch_command(&[]);
     ssh.arg(RUN_SCRIPT);
     Ok(String::from_utf8_lossy(&output_of(ssh, input.into()).await?).into_owned())
@@ -71,26 +85,28 @@ pub struct FoundNode {
 }
 
 impl Facts {
-    pub(super) async fn of(login: &SshLogin) -> Result<Self, String> {
+    pub(super) async fn of(login: &SshLogin) -> Result<Self, InspectError> {
         Self::with_route(login, None).await
     }
 
     /// Also finds the source address of the host's connections to `peer`.
-    pub(super) async fn with_route(login: &SshLogin, peer: Option<IpAddr>) -> Result<Self, String> {
+    pub(super) async fn with_route(
+        login: &SshLogin,
+        peer: Option<IpAddr>,
+    ) -> Result<Self, InspectError> {
         let script = format!(
             "peer={}\n{SCRIPT}",
             peer.map(|ip| ip.to_string()).unwrap_or_default()
         );
-        let late = |_| format!("no answer within {} s", INSPECT_TIMEOUT.as_secs());
         let facts = Self(
             timeout(INSPECT_TIMEOUT, run_script(login, &script))
                 .await
-                .map_err(late)??,
+                .map_err(|_| InspectError::Timeout)??,
         );
         if facts.has("end", "done") {
             Ok(facts)
         } else {
-            Err("its login does not run shell commands".to_owned())
+            Err(InspectError::NoShell)
         }
     }
 

@@ -23,6 +23,7 @@ mod agent;
 mod authorized_keys;
 mod connection;
 mod enroll;
+mod error;
 mod evict;
 mod host_list;
 mod inspect;

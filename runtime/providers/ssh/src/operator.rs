@@ -22,6 +22,7 @@ use serde::Deserialize as _;
 use serde_json::{Map, Value, json};
 
 use crate::enroll::install_kitc;
+use crate::error::HostError;
 use crate::protocol::Request;
 use crate::provider::{SshProvider, targets_of};
 
@@ -85,8 +86,8 @@ pub async fn release_hosts<E: From<OperatorError>>(
     step: StepLog<'_>,
 ) -> Result<(), E> {
     let provider = SshProvider::of(&Revision::of(graph)?.spec).map_err(OperatorError::from)?;
-    let failed = |why: String| {
-        OperatorError::new(codes::HOST_REFUSED, why)
+    let failed = |error: HostError| {
+        OperatorError::new(codes::HOST_REFUSED, error.to_string())
             .with_help("correct this, and run the same command again to continue")
     };
     let (hosts, silent) = provider.enrolled_hosts().await.map_err(failed)?;
@@ -128,19 +129,19 @@ struct SshMachines {
 
 impl SshMachines {
     /// Returns the IP address of a member's host, if it answers and Kit runs on it.
-    async fn running_ip(&self, member: &Address) -> Result<IpAddr, String> {
+    async fn running_ip(&self, member: &Address) -> Result<IpAddr, HostError> {
         let ip = self.provider.ip_of(member)?;
         let report = self
             .provider
             .connection(ip)?
             .report()
             .await?
-            .ok_or("Kit is not installed on it")?;
+            .ok_or(HostError::NotInstalled)?;
         report
             .record
             .live_machine()
             .map(|_| ip)
-            .ok_or_else(|| "Kit has not started Docker on it".to_owned())
+            .ok_or(HostError::NotStarted)
     }
 
     fn is_manager(&self, ip: IpAddr) -> bool {
@@ -153,11 +154,10 @@ impl SshMachines {
 #[async_trait]
 impl MachineAccess for SshMachines {
     async fn state(&self, member: &Address) -> HostState {
-        self.running_ip(member)
-            .await
-            .map_or_else(HostState::Down, |_| {
-                HostState::Running(BootId::from("elsewhere"))
-            })
+        self.running_ip(member).await.map_or_else(
+            |error| HostState::Down(error.to_string()),
+            |_| HostState::Running(BootId::from("elsewhere")),
+        )
     }
 
     async fn engine_socket(&self, member: &Address) -> Result<PathBuf, AccessError> {
@@ -192,7 +192,8 @@ impl MachineAccess for SshMachines {
             .read(Request::ReadFile {
                 name: name.to_owned(),
             })
-            .await?;
+            .await
+            .map_err(HostError::Connection)?;
         Ok(text.map(String::into_bytes))
     }
 

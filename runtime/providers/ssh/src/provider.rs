@@ -21,7 +21,8 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 use super::agent::{self, HOST_LIST};
-use super::connection::{Connection, Route, Session};
+use super::connection::{Connection, ConnectionError, Route, Session};
+use super::error::HostError;
 use super::host_list::{HostEntry, HostList};
 use super::protocol::{Change, HostRecord, NewMachine, Report, Request, VolumeTags, refusal};
 
@@ -74,8 +75,8 @@ pub(crate) struct SshProvider {
     pub(super) first_secrets: Mutex<Secrets>,
 }
 
-pub(super) fn error(message: impl Into<String>) -> ProviderError {
-    ProviderError::new("", message)
+pub(super) fn error(error: impl ToString) -> ProviderError {
+    ProviderError::new("", error.to_string())
 }
 
 impl SshProvider {
@@ -97,11 +98,9 @@ impl SshProvider {
     }
 
     /// Returns the provider of the manager with the boot document at `document`.
-    pub(crate) fn on_manager(document: &Path) -> Result<Self, String> {
+    pub(crate) fn on_manager(document: &Path) -> Result<Self, HostError> {
         let record: Option<HostRecord> = agent::read(&document.with_file_name(HOST_RECORD))?;
-        let own = record
-            .ok_or("this host is not part of a cluster")?
-            .enrollment;
+        let own = record.ok_or(HostError::NotEnrolled)?.enrollment;
         let list = agent::read(&document.with_file_name(HOST_LIST))?.into();
         Ok(Self {
             manager: Some((own.ip, document.to_owned())),
@@ -123,20 +122,18 @@ impl SshProvider {
     }
 
     /// Returns the operator's login to a host: from the file, or else from the list.
-    pub(super) fn login(&self, ip: IpAddr) -> Result<SshLogin, String> {
+    pub(super) fn login(&self, ip: IpAddr) -> Result<SshLogin, HostError> {
         let of_file = self
             .targets
             .lock()
             .get(&ip)
             .map(|target| target.login.clone());
         let listed = || Some(self.list.lock().as_ref()?.hosts.get(&ip)?.login.clone());
-        of_file
-            .or_else(listed)
-            .ok_or_else(|| format!("{ip} is not a host of the cluster"))
+        of_file.or_else(listed).ok_or(HostError::UnknownHost(ip))
     }
 
     /// Returns the host of a member.
-    pub(super) fn ip_of(&self, address: &Address) -> Result<IpAddr, String> {
+    pub(super) fn ip_of(&self, address: &Address) -> Result<IpAddr, HostError> {
         let listed = self
             .list
             .lock()
@@ -151,24 +148,22 @@ impl SshProvider {
         };
         listed
             .or_else(of_file)
-            .ok_or_else(|| format!("the host of {address} is not set up; run `kitc apply`"))
+            .ok_or_else(|| HostError::NotSetUp(address.clone()))
     }
 
-    fn route(&self, ip: IpAddr) -> Result<Route, String> {
+    fn route(&self, ip: IpAddr) -> Result<Route, HostError> {
         let listed = self
             .list
             .lock()
             .as_ref()
             .and_then(|list| list.hosts.get(&ip).cloned());
         Ok(match (&self.manager, listed) {
-            (Some((own, document)), Some(host)) => {
-                Route::from_manager(document, *own, ip, &host).map_err(|error| error.to_string())?
-            }
+            (Some((own, document)), Some(host)) => Route::from_manager(document, *own, ip, &host)?,
             _ => Route::Operator(self.login(ip)?),
         })
     }
 
-    pub(super) fn connection(&self, ip: IpAddr) -> Result<Arc<Connection>, String> {
+    pub(super) fn connection(&self, ip: IpAddr) -> Result<Arc<Connection>, HostError> {
         let route = self.route(ip)?;
         let mut connections = self.connections.lock();
         let known = connections
@@ -182,7 +177,8 @@ impl SshProvider {
 
     /// Asks hosts for their state, all at once.
     pub(super) async fn reports(&self, ips: impl IntoIterator<Item = IpAddr>) -> Reports {
-        let ask = async |ip| (ip, async { self.connection(ip)?.report().await }.await);
+        let report = async |ip| Ok::<_, HostError>(self.connection(ip)?.report().await?);
+        let ask = async |ip| (ip, report(ip).await.map_err(|error| error.to_string()));
         join_all(ips.into_iter().map(ask))
             .await
             .into_iter()
@@ -191,7 +187,7 @@ impl SshProvider {
 
     /// Returns the newest list among those of the managers, and their reports. Lists of workers
     /// never count.
-    pub(super) async fn newest_list(&self) -> Result<(Option<HostList>, Reports), String> {
+    pub(super) async fn newest_list(&self) -> Result<(Option<HostList>, Reports), HostError> {
         let of_file: Vec<IpAddr> = self
             .targets
             .lock()
@@ -214,7 +210,7 @@ impl SshProvider {
     }
 
     /// Reads the list of a manager in `reports` if it is newer. Returns true if it was.
-    async fn follow_list(&self, reports: &Reports) -> Result<bool, String> {
+    async fn follow_list(&self, reports: &Reports) -> Result<bool, HostError> {
         let known = self.known_list();
         let is_manager = |ip: &IpAddr| match known.as_ref().and_then(|list| list.hosts.get(ip)) {
             Some(host) => host.is_manager(),
@@ -239,7 +235,7 @@ impl SshProvider {
             return Ok(false);
         };
         let list: Option<HostList> = self.connection(ip)?.read(Request::GetList).await?;
-        let list = list.ok_or_else(|| format!("{ip} has no list of hosts"))?;
+        let list = list.ok_or(HostError::NoListOn(ip))?;
         if let Some((own, _)) = &self.manager {
             // Its file `known_hosts` needs the new hosts.
             self.change(
@@ -254,7 +250,7 @@ impl SshProvider {
     }
 
     /// Returns the newest list, and the reports of all its hosts.
-    pub(super) async fn observe(&self) -> Result<Option<(HostList, Reports)>, String> {
+    pub(super) async fn observe(&self) -> Result<Option<(HostList, Reports)>, HostError> {
         if self.known_list().is_none() {
             self.newest_list().await?;
         }
@@ -273,7 +269,7 @@ impl SshProvider {
     }
 
     /// Returns the errors of this manager's logins to the other hosts.
-    pub(super) async fn login_errors(&self) -> Result<BTreeMap<IpAddr, String>, String> {
+    pub(super) async fn login_errors(&self) -> Result<BTreeMap<IpAddr, String>, HostError> {
         let reports = self
             .observe()
             .await?
@@ -289,19 +285,19 @@ impl SshProvider {
     pub(super) async fn login_errors_of(
         &self,
         manager: IpAddr,
-    ) -> Result<BTreeMap<IpAddr, String>, String> {
+    ) -> Result<BTreeMap<IpAddr, String>, HostError> {
         let mut session = Session::open(&self.route(manager)?, false)
             .await?
-            .ok_or("kitc is missing")?;
+            .ok_or(HostError::NoKitc)?;
         session
             .send_request(&Request::CheckLogins)
             .await?
-            .map_err(|error| error.message)
+            .map_err(|error| ConnectionError::Refused(error).into())
     }
 
     /// Checks that the managers that do not answer this process do not answer another manager
     /// either.
-    pub(super) async fn check_lost_managers(&self) -> Result<(), String> {
+    pub(super) async fn check_lost_managers(&self) -> Result<(), HostError> {
         let Some((list, reports)) = self.observe().await? else {
             return Ok(());
         };
@@ -319,9 +315,9 @@ impl SshProvider {
                 .find(|(ip, _)| silent.contains(ip) && !errors.contains_key(ip))
             {
                 let (from, to) = (&list.hosts[&manager].address, &list.hosts[ip].address);
-                return Err(format!(
+                return Err(HostError::Check(format!(
                     "{to} ({ip}) runs and answers {from}, but this computer cannot log in: {why}"
-                ));
+                )));
             }
         }
         Ok(())
@@ -333,15 +329,15 @@ impl SshProvider {
         route: &Route,
         uid: &ClusterUid,
         change: Change,
-    ) -> Result<(), String> {
+    ) -> Result<(), HostError> {
         let enrolls = matches!(change, Change::Enroll(_));
         let mut session = Session::open(route, enrolls)
             .await?
-            .ok_or("Kit is not installed on it")?;
+            .ok_or(HostError::NotInstalled)?;
         session
             .send_request(&Request::Change(uid.clone(), Box::new(change)))
             .await?
-            .map_err(|error| error.message)
+            .map_err(|error| ConnectionError::Refused(error).into())
     }
 
     /// Sends a change to the host at `ip`. The error names the host.
@@ -350,15 +346,16 @@ impl SshProvider {
         ip: IpAddr,
         uid: &ClusterUid,
         change: Change,
-    ) -> Result<(), String> {
+    ) -> Result<(), HostError> {
         self.change(&self.route(ip)?, uid, change)
             .await
-            .map_err(|why| format!("{ip}: {why}"))
+            .map_err(|error| HostError::OnHost(ip, Box::new(error)))
     }
 
     /// Sends a request once, after the login and the check of the lease.
     async fn send_to(&self, ip: IpAddr, request: &Request, admission: Admission<'_>) -> Outcome {
-        let mut session = match async { Session::open(&self.route(ip)?, false).await }.await {
+        let open = async { Ok::<_, HostError>(Session::open(&self.route(ip)?, false).await?) };
+        let mut session = match open.await {
             Ok(Some(session)) => session,
             Ok(None) => {
                 return Outcome::Refused(refusal(
@@ -366,7 +363,7 @@ impl SshProvider {
                     "Kit is not installed; run `kitc apply`",
                 ));
             }
-            Err(why) => return Outcome::Refused(refusal(ErrorClass::NotYet, why)),
+            Err(why) => return Outcome::Refused(refusal(ErrorClass::NotYet, why.to_string())),
         };
         if let Err(why) = admission() {
             return Outcome::NotSent(why);
@@ -374,7 +371,7 @@ impl SshProvider {
         match session.send_request(request).await {
             Ok(Ok(())) => Outcome::Done,
             Ok(Err(error)) => Outcome::Refused(error),
-            Err(why) => Outcome::Unknown(why),
+            Err(why) => Outcome::Unknown(why.to_string()),
         }
     }
 
@@ -386,7 +383,7 @@ impl SshProvider {
     ) -> Result<(IpAddr, Request), CallError> {
         let ip = self
             .ip_of(&call.address)
-            .map_err(|why| refusal(ErrorClass::NotYet, why))?;
+            .map_err(|why| refusal(ErrorClass::NotYet, why.to_string()))?;
         let change = match &call.action {
             Action::CreateVolume {
                 generation,
@@ -698,7 +695,7 @@ impl Provider for SshProvider {
             .await
             .map_err(error)?
             .filter(|(list, _)| list.uid == *uid);
-        let (list, reports) = observed.ok_or_else(|| error("no manager has the list of hosts"))?;
+        let (list, reports) = observed.ok_or_else(|| error(HostError::NoList))?;
         if self.is_on_manager() {
             // A host that was off has missed changes, such as the key of a new manager. After an
             // error, the next listing tries again.

@@ -1,5 +1,6 @@
 //! Error output of a program, copied to standard error. Events quote its last line.
 
+use std::fmt;
 use std::io::Write;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -51,12 +52,30 @@ impl ErrorOutput {
 
     /// Returns `why` with the last line of the output, once the program has ended.
     pub async fn explain(self, why: String) -> String {
-        let _ = timeout(TIME_LIMIT, self.copying).await;
-        let tail = self.tail.lock().unwrap_or_else(PoisonError::into_inner);
+        format!("{why}{}", LastLine::read(Some(self)).await)
+    }
+}
+
+/// Last line of a program's error output, as the end of a message: `: LINE`, or nothing.
+#[derive(Debug)]
+pub struct LastLine(Option<String>);
+
+impl LastLine {
+    /// Reads the line, once the program has ended.
+    pub async fn read(output: Option<ErrorOutput>) -> Self {
+        let Some(output) = output else {
+            return Self(None);
+        };
+        let _ = timeout(TIME_LIMIT, output.copying).await;
+        let tail = output.tail.lock().unwrap_or_else(PoisonError::into_inner);
         let text = String::from_utf8_lossy(&tail);
-        match text.lines().rfind(|line| !line.trim().is_empty()) {
-            Some(line) => format!("{why}: {}", line.trim()),
-            None => why,
-        }
+        let line = text.lines().map(str::trim).rfind(|line| !line.is_empty());
+        Self(line.map(str::to_owned))
+    }
+}
+
+impl fmt::Display for LastLine {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.iter().try_for_each(|line| write!(f, ": {line}"))
     }
 }

@@ -6,8 +6,9 @@ mod script;
 use std::io;
 use std::process::{Command, Stdio};
 
-pub use error_output::ErrorOutput;
-pub use script::{Output, run_script};
+pub use error_output::{ErrorOutput, LastLine};
+pub use script::{Output, ScriptError, run_script};
+use thiserror::Error;
 use tokio::io::{AsyncRead, AsyncReadExt as _};
 
 /// Maximum size of ssh's error output that is read, in bytes.
@@ -16,28 +17,39 @@ pub const MAX_STDERR_BYTES: u64 = 4096;
 /// Maximum size of a file that is read, in bytes. The status of 10,000 members has about 10 MB.
 pub const MAX_FILE_BYTES: u64 = 64 << 20;
 
-/// Runs a command and returns its output, or the last line of its error output.
-pub async fn output_of(command: Command, input: Stdio) -> Result<Vec<u8>, String> {
+/// Error of [`output_of`].
+#[derive(Debug, Error)]
+pub enum ProcessError {
+    /// The program cannot be started, or its output cannot be read.
+    #[error(transparent)]
+    Io(#[from] io::Error),
+    /// The program failed, with this last line of its error output.
+    #[error("{0}")]
+    Failed(String),
+}
+
+/// Runs a command and returns its output.
+///
+/// # Errors
+/// If it cannot be run, or fails.
+pub async fn output_of(command: Command, input: Stdio) -> Result<Vec<u8>, ProcessError> {
     let mut command = tokio::process::Command::from(command);
     command.kill_on_drop(true);
     command
         .stdin(input)
         .stdout(Stdio::piped())
         .stderr(Stdio::piped());
-    let io_message = |error: io::Error| error.to_string();
-    let mut ssh = command.spawn().map_err(io_message)?;
+    let mut ssh = command.spawn()?;
     let (printed, error_output) = tokio::join!(
         all_of(ssh.stdout.take(), MAX_FILE_BYTES),
         all_of(ssh.stderr.take(), MAX_STDERR_BYTES)
     );
-    let (printed, error_output) = (
-        printed.map_err(io_message)?,
-        error_output.map_err(io_message)?,
-    );
-    if ssh.wait().await.map_err(io_message)?.success() {
+    let (printed, error_output) = (printed?, error_output?);
+    if ssh.wait().await?.success() {
         return Ok(printed);
     }
-    Err(last_error_line(&String::from_utf8_lossy(&error_output)))
+    let line = last_error_line(&String::from_utf8_lossy(&error_output));
+    Err(ProcessError::Failed(line))
 }
 
 /// Reads at most `limit` bytes of `pipe`. The rest is discarded, so that it does not block the

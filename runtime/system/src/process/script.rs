@@ -1,13 +1,14 @@
 //! Scripts of a cluster's file.
 
-use std::process::Stdio;
+use std::process::{ExitStatus, Stdio};
 
 use kit_graph::{Script, Secrets};
 use rustix::process::{Pid, Signal, kill_process_group};
+use thiserror::Error;
 use tokio::io::AsyncReadExt as _;
 use tokio::process::Command;
 
-use super::ErrorOutput;
+use super::{ErrorOutput, LastLine};
 
 /// Maximum size of a script's output, in bytes.
 const MAX_BYTES: usize = 64 << 10;
@@ -32,23 +33,46 @@ pub enum Output {
     Ignored,
 }
 
-/// Runs a script with these environment variables, and returns its output. Errors call it `name`,
-/// and end with its last error line. All its processes are killed when it ends, or the future is
-/// dropped.
+/// Error of [`run_script`]. The first field is the name of the script.
+#[derive(Debug, Error)]
+pub enum ScriptError {
+    /// Its text or a variable is invalid.
+    #[error("cannot run {0}: {1}")]
+    Invalid(&'static str, #[source] kit_graph::ScriptError),
+    /// Its shell cannot be started, or its output cannot be read.
+    #[error("cannot run {0}: {1}")]
+    Io(&'static str, #[source] std::io::Error),
+    /// Its output exceeds the limit.
+    #[error("{0} printed more than {MAX_BYTES} bytes")]
+    TooMuchOutput(&'static str),
+    /// It ended without success.
+    #[error("{0} failed ({1}){2}")]
+    Failed(&'static str, ExitStatus, LastLine),
+    /// It succeeded without the value that it must print.
+    #[error("{0} printed nothing{1}")]
+    NoOutput(&'static str, LastLine),
+}
+
+/// Runs a script with these environment variables, and returns its output. All its processes are
+/// killed when it ends, or the future is dropped.
+///
+/// # Errors
+/// If it cannot be run, fails, or prints too much or no value. Errors call it `name`.
 pub async fn run_script(
     script: &Script,
-    name: &str,
+    name: &'static str,
     variables: &[(&str, String)],
     output_use: Output,
-) -> Result<String, String> {
-    let cannot = |why: &dyn std::fmt::Display| format!("cannot run {name}: {why}");
-    let (shell, first_line) = kit_graph::shell_of(&script.text).map_err(|why| cannot(&why))?;
+) -> Result<String, ScriptError> {
+    let invalid = |error| ScriptError::Invalid(name, error);
+    let io_error = |error| ScriptError::Io(name, error);
+    let (shell, first_line) = kit_graph::shell_of(&script.text)
+        .map_err(kit_graph::ScriptError::Text)
+        .map_err(invalid)?;
     let options = script.text[..first_line]
         .split_whitespace()
         .filter(|word| word.starts_with('-'));
-    let rendered = script
-        .render("", &Secrets::default())
-        .map_err(|why| cannot(&why))?;
+    let rendered = script.render("", &Secrets::default()).map_err(invalid)?;
     let mut command = Command::new(shell.program());
     command
         .args(options)
@@ -65,7 +89,7 @@ pub async fn run_script(
     } else {
         Stdio::null()
     });
-    let mut child = command.spawn().map_err(|why| cannot(&why))?;
+    let mut child = command.spawn().map_err(io_error)?;
     let _group = ProcessGroup(
         child
             .id()
@@ -78,22 +102,22 @@ pub async fn run_script(
             .take(MAX_BYTES as u64 + 1)
             .read_to_end(&mut output)
             .await
-            .map_err(|why| cannot(&why))?;
+            .map_err(io_error)?;
     }
     if output.len() > MAX_BYTES {
-        return Err(format!("{name} printed more than {MAX_BYTES} bytes"));
+        return Err(ScriptError::TooMuchOutput(name));
     }
     let output = String::from_utf8_lossy(&output);
-    let why = match child.wait().await.map_err(|why| cannot(&why))? {
-        status if !status.success() => format!("{name} failed ({status})"),
+    match child.wait().await.map_err(io_error)? {
+        status if !status.success() => Err(ScriptError::Failed(
+            name,
+            status,
+            LastLine::read(errors).await,
+        )),
         // A pipeline succeeds although its first command failed.
         _ if output_use == Output::Value && output.trim().is_empty() => {
-            format!("{name} printed nothing")
+            Err(ScriptError::NoOutput(name, LastLine::read(errors).await))
         }
-        _ => return Ok(output.into_owned()),
-    };
-    Err(match errors {
-        Some(errors) => errors.explain(why).await,
-        None => why,
-    })
+        _ => Ok(output.into_owned()),
+    }
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-use super::SshLogin;
+use super::{SshError, SshLogin};
 use crate::process::output_of;
 
 /// Time after which the next login is tried while the earlier ones still connect. A firewall that
@@ -18,16 +18,18 @@ const NEXT_ATTEMPT_AFTER: Duration = Duration::from_secs(3);
 ///
 /// # Errors
 /// The error of ssh for the first login.
-pub async fn working_login(logins: Vec<SshLogin>) -> Result<SshLogin, String> {
+pub async fn working_login(logins: Vec<SshLogin>) -> Result<SshLogin, SshError> {
     let attempts = logins.into_iter().map(|login| async move {
         let mut ssh = login.batch_command(&[]);
         ssh.arg("true");
         output_of(ssh, Stdio::null()).await.map(|_| login)
     });
-    let no_address = || "no running machine has a login".to_owned();
-    first_success(attempts)
-        .await
-        .map_err(|errors| errors.into_iter().next().unwrap_or_else(no_address))
+    first_success(attempts).await.map_err(|errors| {
+        errors
+            .into_iter()
+            .next()
+            .map_or(SshError::NoLogin, SshError::Process)
+    })
 }
 
 /// Starts one attempt after the other, until one succeeds. Slow ones continue in parallel, as in

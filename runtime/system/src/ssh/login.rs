@@ -8,13 +8,14 @@ use kit_model::MemberSpec;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
+use super::SshError;
 use super::command::{
     AS_ROOT, NO_CREDENTIALS, NO_FORWARDINGS, PinnedKey, batch_mode, require_key, ssh_program,
 };
 use super::destination::{Destination, destination};
 use crate::own_program::{INSTALL, KITC};
 use crate::process::{is_plain, output_of};
-use crate::{OperatorError, codes};
+use crate::{OperatorError, PathError, codes};
 
 /// Options of ssh for a login to a machine. `None` leaves an option to the configuration of ssh.
 ///
@@ -250,17 +251,16 @@ impl SshLogin {
     }
 
     /// Runs a command as root, and returns its output or the last line of its error output.
-    pub async fn run_as_root(&self, line: &str, input: Stdio) -> Result<Vec<u8>, String> {
+    pub async fn run_as_root(&self, line: &str, input: Stdio) -> Result<Vec<u8>, SshError> {
         let mut ssh = self.batch_command(&[]);
         ssh.arg(format!("{AS_ROOT} {line}"));
-        output_of(ssh, input).await
+        Ok(output_of(ssh, input).await?)
     }
 
     /// Installs the `kitc` at `program`, with this SHA-256, on a machine that has none. See
     /// [`INSTALL`].
-    pub async fn install_kitc(&self, program: &Path, sha256: &str) -> Result<(), String> {
-        let file = std::fs::File::open(program)
-            .map_err(|error| format!("{}: {error}", program.display()))?;
+    pub async fn install_kitc(&self, program: &Path, sha256: &str) -> Result<(), SshError> {
+        let file = std::fs::File::open(program).map_err(PathError::at(program))?;
         self.run_as_root(
             &format!("sh -c '{INSTALL}' sh {KITC} {sha256} no-controller"),
             file.into(),

@@ -8,7 +8,7 @@ use std::process::{Command, Stdio};
 
 use super::SshLogin;
 use super::command::ssh_program;
-use crate::process::output_of;
+use crate::process::{ProcessError, output_of};
 
 impl SshLogin {
     /// Adds the verified host key of this login to the user's `known_hosts`, so that `ssh`,
@@ -37,7 +37,7 @@ pub struct SshSettings(String);
 
 impl SshSettings {
     /// Asks ssh, without a connection. The error is the message of ssh about its configuration.
-    pub async fn of(host: &str) -> Result<Self, String> {
+    pub async fn of(host: &str) -> Result<Self, ProcessError> {
         let mut ssh = Command::new(ssh_program());
         ssh.args(["-G", "--", host]);
         let output = output_of(ssh, Stdio::null()).await?;

@@ -13,14 +13,15 @@ use std::{io, thread};
 
 use parking_lot::Mutex;
 use tempfile::TempDir;
+use thiserror::Error;
 
 use super::command::{AS_ROOT, NO_FORWARDINGS, ssh_program, ssh_to};
 use super::destination::{Destination, destination};
-use super::{SshLogin, working_login};
+use super::{SshError, SshLogin, working_login};
 use crate::clock::{Clock as _, SystemClock};
 use crate::own_program::{INSTALL, KITC};
-use crate::process::{MAX_STDERR_BYTES, is_plain, last_error_line, output_of};
-use crate::{OperatorError, codes, private_directory};
+use crate::process::{MAX_STDERR_BYTES, ProcessError, is_plain, last_error_line, output_of};
+use crate::{OperatorError, PathError, codes, private_directory};
 
 /// Timeout for opening the tunnel: 10 s for the connection, and time for a slow login.
 const TIME_LIMIT: Duration = Duration::from_secs(20);
@@ -73,6 +74,24 @@ impl std::fmt::Debug for Others {
             .field("current", &self.current)
             .finish_non_exhaustive()
     }
+}
+
+/// Reason why a tunnel does not open.
+#[derive(Debug, Error)]
+enum OpenError {
+    #[error("cannot create a temporary directory: {0}")]
+    Directory(#[source] io::Error),
+    #[error("cannot run {}: {source}", program.to_string_lossy())]
+    Spawn {
+        program: OsString,
+        source: io::Error,
+    },
+    #[error("cannot read the output of ssh")]
+    NoPipes,
+    #[error("no connection within {} s", .0.as_secs())]
+    Timeout(Duration),
+    #[error("{last_line}")]
+    Ended { last_line: String },
 }
 
 /// An ssh process that keeps the tunnel open.
@@ -128,7 +147,7 @@ impl SshTunnel {
             .port
             .map(|port| format!("-p {port} "))
             .unwrap_or_default();
-        let failed = |why: String| {
+        let failed = |why: OpenError| {
             OperatorError::new(
                 codes::NOT_REACHABLE,
                 format!("cannot connect to {to}: {why}"),
@@ -138,8 +157,8 @@ impl SshTunnel {
                 destination.host
             ))
         };
-        let directory = private_directory::temporary()
-            .map_err(|error| failed(format!("cannot create a temporary directory: {error}")))?;
+        let directory =
+            private_directory::temporary().map_err(|error| failed(OpenError::Directory(error)))?;
         let socket = directory.path().join("docker.sock");
         let (line, far_s) =
             SshProcess::open(program, &destination, &socket, time_limit).map_err(failed)?;
@@ -245,7 +264,7 @@ impl SshTunnel {
     /// # Errors
     /// If ssh cannot connect, its user may not become root, or `kitc` fails; the error message of
     /// that program.
-    pub async fn run_kitc(&self, ip: IpAddr, arguments: &[&str]) -> Result<Vec<u8>, String> {
+    pub async fn run_kitc(&self, ip: IpAddr, arguments: &[&str]) -> Result<Vec<u8>, SshError> {
         self.run(
             Some(ip),
             &format!("{KITC} {}", arguments.join(" ")),
@@ -265,9 +284,8 @@ impl SshTunnel {
         ip: Option<IpAddr>,
         program: &Path,
         sha256: &str,
-    ) -> Result<(), String> {
-        let file = std::fs::File::open(program)
-            .map_err(|error| format!("{}: {error}", program.display()))?;
+    ) -> Result<(), SshError> {
+        let file = std::fs::File::open(program).map_err(PathError::at(program))?;
         self.run(
             ip,
             &format!("sh -c '{INSTALL}' sh {KITC} {sha256}"),
@@ -284,15 +302,13 @@ impl SshTunnel {
         ip: IpAddr,
         command: &str,
         input: Stdio,
-    ) -> Result<Vec<u8>, String> {
+    ) -> Result<Vec<u8>, SshError> {
         // After an error, the next call searches again: the machine may have been replaced.
         let known = self.others.lock().working.remove(&ip);
         let login = match known {
             Some(login) => login,
             None => {
-                let managers = tokio::task::spawn_blocking(move || find())
-                    .await
-                    .map_err(|error| error.to_string())?;
+                let managers = tokio::task::spawn_blocking(move || find()).await?;
                 working_login(
                     managers
                         .into_iter()
@@ -315,7 +331,7 @@ impl SshTunnel {
         ip: Option<IpAddr>,
         command: &str,
         input: Stdio,
-    ) -> Result<Vec<u8>, String> {
+    ) -> Result<Vec<u8>, SshError> {
         let find = self.others.lock().find.clone();
         if let Some((find, ip)) = find.zip(ip) {
             return self.run_found(find, ip, command, input).await;
@@ -328,15 +344,13 @@ impl SshTunnel {
             ssh.args(["-J", &format!("{}{port}", end.host)]);
             host = end.at(ip).host;
         }
-        remote_output(ssh, &host, &format!("{AS_ROOT} {command}"), input).await
+        Ok(remote_output(ssh, &host, &format!("{AS_ROOT} {command}"), input).await?)
     }
 
     /// Reads the file at `path` on the manager at `ip`.
-    pub async fn file_on(&self, ip: IpAddr, path: &str) -> Result<Vec<u8>, String> {
+    pub async fn file_on(&self, ip: IpAddr, path: &str) -> Result<Vec<u8>, SshError> {
         if !is_plain(path, "/") {
-            return Err(format!(
-                "cannot read {path:?}: unsupported characters in the path"
-            ));
+            return Err(SshError::UnsupportedPath(path.to_owned()));
         }
         self.run(Some(ip), &format!("cat {path}"), Stdio::null())
             .await
@@ -346,18 +360,16 @@ impl SshTunnel {
     ///
     /// # Errors
     /// If ssh cannot connect, or its user may not become root; the error message of that program.
-    pub async fn file(&self, path: &str) -> Result<Option<Vec<u8>>, String> {
+    pub async fn file(&self, path: &str) -> Result<Option<Vec<u8>>, SshError> {
         if !is_plain(path, "/") {
-            return Err(format!(
-                "cannot read {path:?}: unsupported characters in the path"
-            ));
+            return Err(SshError::UnsupportedPath(path.to_owned()));
         }
         let end = self.end();
         let mut command = ssh_to(&self.program, &end);
         command.arg("-C");
         let read = format!("{AS_ROOT} sh -c 'test ! -e \"$1\" || exec cat \"$1\"' sh {path}");
         let content = remote_output(command, &end.host, &read, Stdio::null()).await;
-        let content = content.map_err(|why| format!("cannot read {path}: {why}"))?;
+        let content = content.map_err(|error| SshError::RemoteFile(path.to_owned(), error))?;
         Ok(Some(content).filter(|content| !content.is_empty()))
     }
 }
@@ -368,7 +380,7 @@ async fn remote_output(
     host: &str,
     program: &str,
     input: Stdio,
-) -> Result<Vec<u8>, String> {
+) -> Result<Vec<u8>, ProcessError> {
     ssh.args(NO_FORWARDINGS).args(["--", host, program]);
     output_of(ssh, input).await
 }
@@ -381,7 +393,7 @@ impl SshProcess {
         to: &Destination,
         socket: &Path,
         time_limit: Duration,
-    ) -> Result<(Self, i64), String> {
+    ) -> Result<(Self, i64), OpenError> {
         // An earlier ssh process may have left it.
         let _ = std::fs::remove_file(socket);
         let mut command = ssh_to(program, to);
@@ -405,12 +417,13 @@ impl SshProcess {
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .stderr(Stdio::piped());
-        let mut ssh = command
-            .spawn()
-            .map_err(|error| format!("cannot run {}: {error}", program.to_string_lossy()))?;
+        let mut ssh = command.spawn().map_err(|source| OpenError::Spawn {
+            program: program.to_owned(),
+            source,
+        })?;
         let pipes = (ssh.stdin.take(), ssh.stdout.take(), ssh.stderr.take());
         let (Some(stdin), Some(stdout), Some(stderr)) = pipes else {
-            return Err("cannot read the output of ssh".to_owned());
+            return Err(OpenError::NoPipes);
         };
         let line = Self { ssh, _open: stdin };
         let (line_sender, line_receiver) = mpsc::channel();
@@ -447,14 +460,16 @@ impl SshProcess {
             return Ok((line, far_s));
         }
         drop(line);
-        let late = outcome
-            .is_err()
-            .then(|| format!("no connection within {} s", time_limit.as_secs()));
         // A child process of ssh may keep the pipe open.
         let stderr_text = error_output
             .recv_timeout(STDERR_TIMEOUT)
             .unwrap_or_default();
-        Err(late.unwrap_or_else(|| last_error_line(&stderr_text)))
+        Err(match outcome {
+            Ok(_) => OpenError::Ended {
+                last_line: last_error_line(&stderr_text),
+            },
+            Err(_) => OpenError::Timeout(time_limit),
+        })
     }
 }
 
@@ -617,15 +632,16 @@ mod tests {
         std::fs::write(far.path().join("events"), "a\nb").unwrap();
         let path = |name: &str| far.path().join(name).display().to_string();
         assert_eq!(
-            tunnel.file(&path("events")).await,
-            Ok(Some(b"a\nb".to_vec()))
+            tunnel.file(&path("events")).await.unwrap(),
+            Some(b"a\nb".to_vec())
         );
-        assert_eq!(tunnel.file(&path("nothing")).await, Ok(None));
+        assert_eq!(tunnel.file(&path("nothing")).await.unwrap(), None);
         assert!(
             tunnel
                 .file("/tmp/$(id)")
                 .await
                 .unwrap_err()
+                .to_string()
                 .contains("unsupported characters")
         );
 
@@ -634,7 +650,7 @@ mod tests {
             "sudo",
             "echo 'sudo: a password is required' >&2; exit 1",
         );
-        let refused = tunnel.file(&path("events")).await.unwrap_err();
+        let refused = tunnel.file(&path("events")).await.unwrap_err().to_string();
         assert!(refused.contains("a password is required"), "{refused}");
     }
 

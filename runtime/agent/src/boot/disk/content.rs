@@ -6,11 +6,12 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
 use kit_planner::FoundDisk;
+use thiserror::Error;
 use tokio::process::Command;
 use tokio::time::timeout;
 
 use super::superblock::{self, Backup};
-use super::tools::TIME_LIMIT;
+use super::tools::{TIME_LIMIT, ToolError};
 
 /// Number of bytes that are read at the beginning and at the end of a disk, where partition tables
 /// and file systems have their signatures.
@@ -31,7 +32,20 @@ pub(super) struct Content {
     pub(super) copy: Option<Backup>,
 }
 
-pub(super) async fn observe(device: &Path) -> Result<Content, String> {
+/// Reason why the content of a disk is unknown.
+#[derive(Debug, Error)]
+pub(super) enum ContentError {
+    #[error(transparent)]
+    Probe(#[from] ToolError),
+    #[error("it cannot be read: {0}")]
+    Read(#[source] io::Error),
+    #[error("it cannot be read: the disk does not answer")]
+    Timeout,
+    #[error(transparent)]
+    Reader(#[from] tokio::task::JoinError),
+}
+
+pub(super) async fn observe(device: &Path) -> Result<Content, ContentError> {
     let device_name = device.display().to_string();
     let probed = probe(&device_name).await?;
     let value = |name: &str| {
@@ -53,9 +67,8 @@ pub(super) async fn observe(device: &Path) -> Result<Content, String> {
     let read = tokio::task::spawn_blocking(move || read(&path, probe_result));
     let read = timeout(TIME_LIMIT, read)
         .await
-        .map_err(|_| "it cannot be read: the disk does not answer".to_owned())?;
-    read.map_err(|error| error.to_string())?
-        .map_err(|error| format!("it cannot be read: {error}"))
+        .map_err(|_| ContentError::Timeout)?;
+    read?.map_err(ContentError::Read)
 }
 
 /// Reads the disk. `probe_result` is the result of `blkid`.
@@ -85,7 +98,7 @@ fn read(device: &PathBuf, probe_result: Option<FoundDisk>) -> io::Result<Content
 }
 
 /// Returns the output of `blkid` as lines of names and values. Empty without a signature.
-async fn probe(device: &str) -> Result<String, String> {
+async fn probe(device: &str) -> Result<String, ToolError> {
     const NOTHING_FOUND: i32 = 2;
     const CONTRADICTION: i32 = 8;
     let mut command = Command::new("blkid");
@@ -95,17 +108,18 @@ async fn probe(device: &str) -> Result<String, String> {
         .kill_on_drop(true);
     let output = timeout(TIME_LIMIT, command.output())
         .await
-        .map_err(|_| "`blkid` timed out".to_owned())?;
-    let output = output.map_err(|error| format!("cannot run `blkid`: {error}"))?;
+        .map_err(|_| ToolError::Timeout("blkid"))?;
+    let output = output.map_err(|error| ToolError::Spawn("blkid", error))?;
     match output.status.code() {
         Some(0) => Ok(String::from_utf8_lossy(&output.stdout).into_owned()),
         Some(NOTHING_FOUND) => Ok(String::new()),
         // The disk is not blank.
         Some(CONTRADICTION) => Ok("USAGE=signatures that contradict each other".to_owned()),
-        _ => {
-            let printed = String::from_utf8_lossy(&output.stderr).trim().to_owned();
-            Err(format!("`blkid` failed ({}): {printed}", output.status))
-        }
+        _ => Err(ToolError::Failed {
+            program: "blkid",
+            status: output.status.to_string(),
+            output: String::from_utf8_lossy(&output.stderr).trim().to_owned(),
+        }),
     }
 }
 

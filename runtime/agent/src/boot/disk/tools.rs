@@ -1,14 +1,31 @@
 //! Programs that create, check and mount a file system.
 
+use std::io;
 use std::process::Stdio;
 use std::time::Duration;
 
+use thiserror::Error;
 use tokio::process::Command;
 use tokio::sync::Mutex;
 use tokio::time::timeout;
 
 /// Timeout of these programs. Checking a large file system reads all its metadata.
 pub(super) const TIME_LIMIT: Duration = Duration::from_secs(1800);
+
+/// Error of a program that reads or changes a disk.
+#[derive(Debug, Error)]
+pub(super) enum ToolError {
+    #[error("cannot run `{0}`: {1}")]
+    Spawn(&'static str, #[source] io::Error),
+    #[error("`{0}` timed out")]
+    Timeout(&'static str),
+    #[error("`{program}` failed ({status}): {output}")]
+    Failed {
+        program: &'static str,
+        status: String,
+        output: String,
+    },
+}
 
 /// Result of a check.
 pub(super) enum Check {
@@ -27,7 +44,7 @@ pub(in crate::boot) async fn wait_for_mkfs() {
     drop(MAKING.lock().await);
 }
 
-pub(super) async fn make(device: &str, label: &str, uuid: &str) -> Result<(), String> {
+pub(super) async fn make(device: &str, label: &str, uuid: &str) -> Result<(), ToolError> {
     let _making = MAKING.lock().await;
     let (code, printed) = run("mkfs.ext4", &["-q", "-L", label, "-U", uuid, device]).await?;
     if code == Some(0) {
@@ -38,7 +55,7 @@ pub(super) async fn make(device: &str, label: &str, uuid: &str) -> Result<(), St
 }
 
 /// Checks the file system on a device, and repairs what can be repaired automatically.
-pub(super) async fn check(device: &str) -> Result<Check, String> {
+pub(super) async fn check(device: &str) -> Result<Check, ToolError> {
     // Bits: 1 and 2 after repairs, 4 for remaining errors, 8 and higher if the check failed.
     let (code, printed) = run("e2fsck", &["-p", device]).await?;
     match code {
@@ -48,7 +65,7 @@ pub(super) async fn check(device: &str) -> Result<Check, String> {
     }
 }
 
-pub(super) async fn mount(device: &str, place: &str) -> Result<(), String> {
+pub(super) async fn mount(device: &str, place: &str) -> Result<(), ToolError> {
     let (code, printed) = run("mount", &["-t", "ext4", device, place]).await?;
     if code == Some(0) {
         Ok(())
@@ -58,7 +75,7 @@ pub(super) async fn mount(device: &str, place: &str) -> Result<(), String> {
 }
 
 /// Grows a mounted file system to the size of its device. Returns true if it was smaller.
-pub(super) async fn grow(device: &str) -> Result<bool, String> {
+pub(super) async fn grow(device: &str) -> Result<bool, ToolError> {
     let (code, printed) = run("resize2fs", &[device]).await?;
     if code == Some(0) {
         Ok(!printed.contains("Nothing to do"))
@@ -67,7 +84,10 @@ pub(super) async fn grow(device: &str) -> Result<bool, String> {
     }
 }
 
-async fn run(program: &str, arguments: &[&str]) -> Result<(Option<i32>, String), String> {
+async fn run(
+    program: &'static str,
+    arguments: &[&str],
+) -> Result<(Option<i32>, String), ToolError> {
     let mut command = Command::new(program);
     command
         .args(arguments)
@@ -77,8 +97,8 @@ async fn run(program: &str, arguments: &[&str]) -> Result<(Option<i32>, String),
     command.process_group(0);
     let output = timeout(TIME_LIMIT, command.output())
         .await
-        .map_err(|_| format!("`{program}` timed out"))?;
-    let output = output.map_err(|error| format!("cannot run `{program}`: {error}"))?;
+        .map_err(|_| ToolError::Timeout(program))?;
+    let output = output.map_err(|error| ToolError::Spawn(program, error))?;
     let printed = format!(
         "{}{}",
         String::from_utf8_lossy(&output.stderr),
@@ -96,10 +116,14 @@ fn first_line(printed: &str) -> String {
         .to_owned()
 }
 
-fn failed(program: &str, code: Option<i32>, printed: &str) -> String {
-    let code = code.map_or_else(
+fn failed(program: &'static str, code: Option<i32>, printed: &str) -> ToolError {
+    let status = code.map_or_else(
         || "a signal".to_owned(),
         |code| format!("exit status {code}"),
     );
-    format!("`{program}` failed ({code}): {}", first_line(printed))
+    ToolError::Failed {
+        program,
+        status,
+        output: first_line(printed),
+    }
 }
