@@ -9,7 +9,6 @@ use std::net::IpAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use kit_graph::Graph;
 use kit_model::{
     Action, Address, Authority, BootId, Call, ClusterClaim, ClusterState, ClusterUid, CommitResult,
     ControllerIdentity, Effect, EffectId, Event, Host, HostState, Inventory, LeaderDetector,
@@ -29,6 +28,7 @@ use tracing::{Instrument as _, debug, info_span};
 use crate::hook;
 use crate::hook::Hooks;
 use crate::request_log::logged;
+use crate::revision::{RevisionError, spec_of};
 use crate::state_directory::StateDirectory;
 use crate::status_file::{MemoryFile, StatusFile};
 
@@ -165,13 +165,9 @@ impl Controller {
             .unwrap_or(HostState::Frozen)
     }
 
-    /// The work of one boot of the machine, with a reconciler of its own.
-    async fn work(
-        self: Arc<Self>,
-        boot_id: BootId,
-        log: Arc<EventLog>,
-        mut stop: watch::Receiver<bool>,
-    ) -> BootEnd {
+    /// Returns the reconciler and the executor of one boot, with the cached cluster state if it is
+    /// still valid.
+    async fn restore(&self, boot_id: &BootId) -> (Reconciler, Arc<Executor>) {
         let time_limit = Duration::from_millis(self.policy.call_timeout_ms);
         // After a timeout, the cluster's ID comes from the cluster state.
         let document = timeout(time_limit, self.context.host.boot_document())
@@ -218,6 +214,17 @@ impl Controller {
         {
             reconciler.restore(cluster_state, spec, self.context.clock.now());
         }
+        (reconciler, executor)
+    }
+
+    /// The work of one boot of the machine, with a reconciler of its own.
+    async fn work(
+        self: Arc<Self>,
+        boot_id: BootId,
+        log: Arc<EventLog>,
+        mut stop: watch::Receiver<bool>,
+    ) -> BootEnd {
+        let (mut reconciler, executor) = self.restore(&boot_id).await;
         let mut status_file = StatusFile::new(
             Arc::clone(&self.state),
             self.member.clone(),
@@ -383,7 +390,9 @@ impl RunningEffects {
                 let limit = Duration::from_millis(kit_model::HOOK_TIMEOUT_MS);
                 let answer = async move {
                     let value = match hooks {
-                        Hooks::Run => hook::run(&run, limit).await,
+                        Hooks::Run => hook::run(&run, limit)
+                            .await
+                            .map_err(|error| error.to_string()),
                         Hooks::Refuse => Err(hook::REFUSED.to_owned()),
                     };
                     Event::HookAnswered(id, value)
@@ -692,7 +701,7 @@ impl Executor {
             .await
             .map_err(|_| timeout_message("the Swarm", time_limit))?
             .map_err(|error| error.to_string())?;
-        let spec = spec_of(&bytes, revision)?;
+        let spec = spec_of(&bytes, revision).map_err(|error| error.to_string())?;
         // After an error, it is read again after a restart.
         let _ = self.state.revisions().put_revision(revision, &bytes).await;
         if let Some(cluster_state) = self.state.cached_state() {
@@ -704,13 +713,11 @@ impl Executor {
     }
 
     /// Returns the specification of a revision in the cache.
-    pub(crate) async fn cached_spec(&self, revision: &RevisionId) -> Result<Arc<Spec>, String> {
-        let bytes = self
-            .state
-            .revisions()
-            .revision(revision)
-            .await
-            .map_err(|error| error.to_string())?;
+    pub(crate) async fn cached_spec(
+        &self,
+        revision: &RevisionId,
+    ) -> Result<Arc<Spec>, RevisionError> {
+        let bytes = self.state.revisions().revision(revision).await?;
         Ok(self.track_member_ips(spec_of(&bytes, revision)?))
     }
 
@@ -875,15 +882,6 @@ impl Executor {
         fail_point(Point::EngineStarted, "");
         Event::EngineStarted(id, started)
     }
-}
-
-/// Returns the specification in `bytes`, if they are the graph of `revision`.
-pub fn spec_of(bytes: &[u8], revision: &RevisionId) -> Result<Spec, String> {
-    let graph = Graph::from_bytes(bytes).map_err(|error| error.to_string())?;
-    if graph.hash != revision.as_str() {
-        return Err(format!("expected graph {revision}, found {}", graph.hash));
-    }
-    Spec::from_graph(&graph).map_err(|error| error.to_string())
 }
 
 fn timeout_message(who: &str, time_limit: Duration) -> String {

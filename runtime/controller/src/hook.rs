@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use kit_graph::Script;
 use kit_model::{Hook, HookRun};
-use kit_system::process::{Output, run_script};
-use reqwest::{Client, Url, redirect};
+use kit_system::process::{Output, ScriptError, run_script};
+use reqwest::{Client, StatusCode, Url, redirect};
 use serde_json::Value;
 use tokio::time::timeout;
 
@@ -31,13 +31,46 @@ pub enum Hooks {
 pub(crate) const REFUSED: &str =
     "its hook would run on your computer; add --run-hooks to `kitc apply` to allow that";
 
+/// Reason why a hook has no value.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum HookError {
+    #[error(transparent)]
+    Script(ScriptError),
+    #[error("{hook} did not answer within {} s", limit.as_secs())]
+    Timeout { hook: String, limit: Duration },
+    #[error("cannot query {server}: {}", root_cause(source.as_ref()))]
+    Request {
+        server: String,
+        source: Box<dyn Error + Send + Sync>,
+    },
+    #[error("{endpoint} is not the API of Prometheus: it answered {status}")]
+    NotPrometheus {
+        endpoint: String,
+        status: StatusCode,
+    },
+    #[error("the query failed: {0}")]
+    QueryFailed(String),
+    #[error("the query returned more than {MAX_BYTES} bytes: expected one series")]
+    TooLarge,
+    #[error("the query returned no series")]
+    NoSeries,
+    #[error("the query returned {0} series: expected one")]
+    SeveralSeries(usize),
+    #[error("the query returned neither a scalar nor an instant vector of numbers")]
+    NotNumber,
+}
+
+fn root_cause<'a>(error: &'a (dyn Error + 'static)) -> &'a dyn Error {
+    error.source().map_or(error, root_cause)
+}
+
 /// Runs a hook for at most `limit`. Returns its value, or the error for `kitc status`.
-pub(crate) async fn run(run: &HookRun, limit: Duration) -> Result<String, String> {
-    let too_long = |what: &str| {
-        Err(format!(
-            "{what} did not answer within {} s",
-            limit.as_secs()
-        ))
+pub(crate) async fn run(run: &HookRun, limit: Duration) -> Result<String, HookError> {
+    let too_long = |hook: &str| {
+        Err(HookError::Timeout {
+            hook: hook.to_owned(),
+            limit,
+        })
     };
     match &run.autoscale.hook {
         Hook::Command(script) => timeout(limit, command(script, run))
@@ -49,7 +82,7 @@ pub(crate) async fn run(run: &HookRun, limit: Duration) -> Result<String, String
     }
 }
 
-async fn command(script: &Script, run: &HookRun) -> Result<String, String> {
+async fn command(script: &Script, run: &HookRun) -> Result<String, HookError> {
     let numbers = [
         ("KIT_COUNT", run.count),
         ("KIT_MIN", run.autoscale.min),
@@ -59,19 +92,17 @@ async fn command(script: &Script, run: &HookRun) -> Result<String, String> {
     variables.push(("KIT_GROUP", run.group.clone()));
     run_script(script, "the command", &variables, Output::Value)
         .await
-        .map_err(|error| error.to_string())
+        .map_err(HookError::Script)
 }
 
-async fn prometheus(server: &str, query: &str) -> Result<String, String> {
-    let cannot = |error: &(dyn Error + 'static)| {
-        let cause = std::iter::successors(Some(error), |error| (*error).source())
-            .last()
-            .unwrap_or(error);
-        format!("cannot query {server}: {cause}")
+async fn prometheus(server: &str, query: &str) -> Result<String, HookError> {
+    let cannot = |source| HookError::Request {
+        server: server.to_owned(),
+        source,
     };
     let endpoint = format!("{}/api/v1/query", server.trim_end_matches('/'));
-    let url =
-        Url::parse_with_params(&endpoint, [("query", query)]).map_err(|error| cannot(&error))?;
+    let url = Url::parse_with_params(&endpoint, [("query", query)])
+        .map_err(|error| cannot(error.into()))?;
     // Fails if a provider is already installed, which is then the same one.
     let _ = rustls::crypto::ring::default_provider().install_default();
     let mut client = Client::builder()
@@ -81,33 +112,37 @@ async fn prometheus(server: &str, query: &str) -> Result<String, String> {
         // The machine may have no certificate authorities.
         client = client.tls_certs_only([]);
     }
-    let request = client.build().map_err(|error| cannot(&error))?.get(url);
-    let mut response = request.send().await.map_err(|error| cannot(&error))?;
+    let request = client
+        .build()
+        .map_err(|error| cannot(error.into()))?
+        .get(url);
+    let mut response = request.send().await.map_err(|error| cannot(error.into()))?;
     let mut body = Vec::new();
-    while let Some(chunk) = response.chunk().await.map_err(|error| cannot(&error))? {
+    while let Some(chunk) = response
+        .chunk()
+        .await
+        .map_err(|error| cannot(error.into()))?
+    {
         body.extend_from_slice(&chunk);
         if body.len() > MAX_BYTES {
-            return Err(format!(
-                "the query returned more than {MAX_BYTES} bytes: expected one series"
-            ));
+            return Err(HookError::TooLarge);
         }
     }
     let answer: Value = serde_json::from_slice(&body).unwrap_or_default();
     match (answer["status"].as_str(), answer["error"].as_str()) {
         (Some("success"), _) => only_value(&answer["data"]),
-        (_, Some(why)) => Err(format!(
-            "the query failed: {}",
-            why.chars().take(MAX_ERROR_CHARS).collect::<String>()
+        (_, Some(why)) => Err(HookError::QueryFailed(
+            why.chars().take(MAX_ERROR_CHARS).collect(),
         )),
-        _ => Err(format!(
-            "{endpoint} is not the API of Prometheus: it answered {}",
-            response.status()
-        )),
+        _ => Err(HookError::NotPrometheus {
+            endpoint,
+            status: response.status(),
+        }),
     }
 }
 
 /// Returns the value of a scalar, or of a vector with one series.
-fn only_value(data: &Value) -> Result<String, String> {
+fn only_value(data: &Value) -> Result<String, HookError> {
     let result = &data["result"];
     let sample = match (
         data["resultType"].as_str(),
@@ -115,19 +150,14 @@ fn only_value(data: &Value) -> Result<String, String> {
     ) {
         (Some("scalar"), _) => result,
         (Some("vector"), Some([series])) => &series["value"],
-        (Some("vector"), Some([])) => return Err("the query returned no series".to_owned()),
+        (Some("vector"), Some([])) => return Err(HookError::NoSeries),
         (Some("vector"), Some(all)) => {
-            return Err(format!(
-                "the query returned {} series: expected one",
-                all.len()
-            ));
+            return Err(HookError::SeveralSeries(all.len()));
         }
         _ => &Value::Null,
     };
     let value = sample[1].as_str().map(str::to_owned);
-    value.ok_or_else(|| {
-        "the query returned neither a scalar nor an instant vector of numbers".to_owned()
-    })
+    value.ok_or(HookError::NotNumber)
 }
 
 #[cfg(test)]

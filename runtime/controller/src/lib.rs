@@ -21,15 +21,17 @@ mod file_store;
 mod hook;
 mod join_service;
 mod request_log;
+mod revision;
 mod state_directory;
 mod status_file;
 mod this_machine;
 
-pub use controller::{Context, Controller, ControllerExit, IfRunning, spec_of};
+pub use controller::{Context, Controller, ControllerExit, IfRunning};
 pub use file_store::{FileStore, RETAINED_REVISIONS, envelope, open_envelope};
 pub use hook::Hooks;
 pub use join_service::JoinService;
 pub use request_log::{describe_failure, logged};
+pub use revision::{RevisionError, spec_of};
 pub use state_directory::StateDirectory;
 pub use status_file::{
     MEMORY, PublishedState, PublishedStatus, STATUS, STATUS_AT_LEAST_EVERY_MS, memory_in, status_in,

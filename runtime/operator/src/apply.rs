@@ -511,7 +511,7 @@ impl Operator {
     pub async fn stored_revision(&self, revision: &RevisionId) -> Result<Revision, OperatorError> {
         let reached = self.reach_for(None).await?;
         let bytes = self.revision_at(&reached, revision).await?;
-        let spec = spec_of(&bytes, revision).map_err(|why| damaged(revision, &why))?;
+        let spec = spec_of(&bytes, revision).map_err(|why| damaged(revision, &why.to_string()))?;
         Ok(Revision {
             spec: Arc::new(spec),
             bytes,
@@ -709,7 +709,8 @@ impl Operator {
         revision: &RevisionId,
     ) -> Result<Arc<Spec>, OperatorError> {
         let bytes = self.revision_at(reached, revision).await?;
-        let spec = Arc::new(spec_of(&bytes, revision).map_err(|why| damaged(revision, &why))?);
+        let spec =
+            Arc::new(spec_of(&bytes, revision).map_err(|why| damaged(revision, &why.to_string()))?);
         Ok(reached
             .cluster_state
             .as_ref()

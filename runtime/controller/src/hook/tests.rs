@@ -23,6 +23,7 @@ async fn answer_of(hook: Hook, limit_s: u64) -> Result<String, String> {
         Duration::from_secs(limit_s),
     )
     .await
+    .map_err(|error| error.to_string())
 }
 
 fn script(text: &str) -> Hook {

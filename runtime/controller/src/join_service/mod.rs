@@ -4,6 +4,7 @@
 //! never written to a file.
 
 mod boot_reports;
+mod error;
 mod peer_events;
 mod refusals;
 mod worker;
@@ -17,8 +18,10 @@ use async_trait::async_trait;
 pub(crate) use boot_reports::BootReports;
 use kit_graph::SecretText;
 use kit_join::{Answer, JoinHandler, PORT, Rejected, Request};
-use kit_model::{Address, BootDocument, Level, NodeRole, Policy, Role, Spec, SwarmPin, TicketKey};
-use kit_swarm::ManagerEngine;
+use kit_model::{
+    Address, BootDocument, Level, NodeRole, Policy, Role, Spec, StoreError, SwarmPin, TicketKey,
+};
+use kit_swarm::{EngineError, ManagerEngine};
 use kit_system::event_log::{EventLog, EventRecord, EventSink, report};
 use kit_system::machine::ENGINE_STATE;
 use kit_system::own_program::{OWN_PROGRAM, own_sha256};
@@ -48,54 +51,45 @@ const MAX_WAITING: usize = 512;
 #[async_trait]
 pub(crate) trait Tokens: Send + Sync {
     /// Returns the key of the join tickets.
-    async fn ticket_key(&self) -> Result<TicketKey, String>;
+    async fn ticket_key(&self) -> Result<TicketKey, StoreError>;
 
     /// Returns the certificates by which machines recognize the managers.
-    async fn pin(&self) -> Result<SwarmPin, String>;
+    async fn pin(&self) -> Result<SwarmPin, EngineError>;
 
     /// Returns the Swarm's join token for a role.
-    async fn token(&self, role: NodeRole) -> Result<SecretText, String>;
+    async fn token(&self, role: NodeRole) -> Result<SecretText, EngineError>;
 
     /// Rotates the join tokens of `roles`.
-    async fn change(&self, roles: &std::collections::BTreeSet<NodeRole>) -> Result<(), String>;
+    async fn change(&self, roles: &std::collections::BTreeSet<NodeRole>)
+    -> Result<(), EngineError>;
 
     /// Returns the secret with this fingerprint, if the Swarm has it.
-    async fn secret(&self, fingerprint: &str) -> Result<Option<SecretText>, String>;
+    async fn secret(&self, fingerprint: &str) -> Result<Option<SecretText>, StoreError>;
 }
 
 #[async_trait]
 impl Tokens for ManagerEngine {
-    async fn ticket_key(&self) -> Result<TicketKey, String> {
-        ManagerEngine::ticket_key(self)
-            .await
-            .map_err(|error| error.to_string())
+    async fn ticket_key(&self) -> Result<TicketKey, StoreError> {
+        ManagerEngine::ticket_key(self).await
     }
 
-    async fn pin(&self) -> Result<SwarmPin, String> {
-        self.engine()
-            .swarm_pin()
-            .await
-            .map_err(|error| error.to_string())
+    async fn pin(&self) -> Result<SwarmPin, EngineError> {
+        self.engine().swarm_pin().await
     }
 
-    async fn token(&self, role: NodeRole) -> Result<SecretText, String> {
-        self.engine()
-            .join_token(role)
-            .await
-            .map_err(|error| error.to_string())
+    async fn token(&self, role: NodeRole) -> Result<SecretText, EngineError> {
+        self.engine().join_token(role).await
     }
 
-    async fn change(&self, roles: &std::collections::BTreeSet<NodeRole>) -> Result<(), String> {
-        self.engine()
-            .rotate_join_tokens(roles)
-            .await
-            .map_err(|error| error.to_string())
+    async fn change(
+        &self,
+        roles: &std::collections::BTreeSet<NodeRole>,
+    ) -> Result<(), EngineError> {
+        self.engine().rotate_join_tokens(roles).await
     }
 
-    async fn secret(&self, fingerprint: &str) -> Result<Option<SecretText>, String> {
-        ManagerEngine::secret(self, fingerprint)
-            .await
-            .map_err(|error| error.to_string())
+    async fn secret(&self, fingerprint: &str) -> Result<Option<SecretText>, StoreError> {
+        ManagerEngine::secret(self, fingerprint).await
     }
 }
 

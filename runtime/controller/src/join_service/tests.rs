@@ -179,11 +179,11 @@ fn key() -> TicketKey {
 
 #[async_trait]
 impl Tokens for World {
-    async fn ticket_key(&self) -> Result<TicketKey, String> {
+    async fn ticket_key(&self) -> Result<TicketKey, StoreError> {
         Ok(key())
     }
 
-    async fn pin(&self) -> Result<SwarmPin, String> {
+    async fn pin(&self) -> Result<SwarmPin, EngineError> {
         Ok(SwarmPin {
             swarm: "s".to_owned(),
             ca: Vec::new(),
@@ -192,19 +192,19 @@ impl Tokens for World {
         })
     }
 
-    async fn token(&self, role: NodeRole) -> Result<SecretText, String> {
+    async fn token(&self, role: NodeRole) -> Result<SecretText, EngineError> {
         Ok(SecretText::new(format!(
             "{TOKEN}-{role:?}-{}",
             self.changed.lock().unwrap().len()
         )))
     }
 
-    async fn change(&self, roles: &BTreeSet<NodeRole>) -> Result<(), String> {
+    async fn change(&self, roles: &BTreeSet<NodeRole>) -> Result<(), EngineError> {
         self.changed.lock().unwrap().push(roles.clone());
         Ok(())
     }
 
-    async fn secret(&self, fingerprint: &str) -> Result<Option<SecretText>, String> {
+    async fn secret(&self, fingerprint: &str) -> Result<Option<SecretText>, StoreError> {
         Ok((fingerprint == FINGERPRINT).then(|| SecretText::new(SECRET.to_owned())))
     }
 }

@@ -11,8 +11,8 @@ use kit_graph::{Graph, Script, Secrets};
 use kit_join::{Answer, JoinGrant, Request};
 use kit_model::{
     Address, BootReport, BootStage, ClusterState, CommitResult, Generation, Inventory, Leadership,
-    Level, NodeRole, OperationKind, Policy, RevisionId, ServiceOrders, ServiceReport, Spec,
-    StoppedUpdate, SwarmPin, SwarmView, TicketKey, Versioned,
+    Level, Machine, NodeRole, OperationKind, Policy, RevisionId, ServiceOrders, ServiceReport,
+    Spec, StoppedUpdate, StoreError, SwarmPin, SwarmView, TicketKey, Versioned,
 };
 use kit_planner::{
     JoinDenied, JoinPurpose, JoinRequest, TicketRejected, identify_nodes, membership, precheck,
@@ -23,6 +23,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::boot_reports::BootReports;
+use super::error::JoinServiceError;
 use super::refusals::Refusals;
 use super::{EventReporter, Tokens};
 use crate::controller::Context;
@@ -67,8 +68,8 @@ enum RequestResult {
 /// Observations that the reports of one batch share. Each is made once, when it is needed.
 #[derive(Default)]
 struct BatchContext {
-    cluster_state: Option<Result<Versioned<ClusterState>, String>>,
-    seen: Option<Result<(Inventory, SwarmView), String>>,
+    cluster_state: Option<Result<Versioned<ClusterState>, Arc<JoinServiceError>>>,
+    seen: Option<Result<(Inventory, SwarmView), Arc<JoinServiceError>>>,
     pin: Option<SwarmPin>,
 }
 
@@ -137,7 +138,11 @@ impl JoinWorker {
             // Before the requests, so that constant requests do not prevent the rotation.
             if Instant::now() >= tokens_at {
                 // After an error, it is tried again later.
-                let failed = self.change_tokens().await.err();
+                let failed = self
+                    .change_tokens()
+                    .await
+                    .err()
+                    .map(|error| error.to_string());
                 if let Some(why) = failed.as_ref().filter(|why| trouble.as_ref() != Some(*why)) {
                     let what = format!("cannot rotate the Swarm's join tokens yet: {why}");
                     self.reporter.emit(Level::Warn, "tokens", None, what);
@@ -193,7 +198,7 @@ impl JoinWorker {
             Ok(found) => found,
             Err(why) => waiting
                 .iter()
-                .map(|_| RequestResult::Failed(why.clone()))
+                .map(|_| RequestResult::Failed(why.to_string()))
                 .collect(),
         };
         for (queued, found) in waiting.into_iter().zip(found) {
@@ -212,7 +217,7 @@ impl JoinWorker {
     }
 
     /// Returns the key of the join tickets.
-    async fn key(&mut self) -> Result<TicketKey, String> {
+    async fn key(&mut self) -> Result<TicketKey, JoinServiceError> {
         Ok(match &self.key {
             Some(key) => key.clone(),
             None => self.key.insert(self.tokens.ticket_key().await?).clone(),
@@ -225,9 +230,9 @@ impl JoinWorker {
         for queued in reports {
             let answer = match self.handle_report(&queued, &mut context).await {
                 Ok(answer) => answer,
-                Err(message) => Answer::Refused {
+                Err(error) => Answer::Refused {
                     code: "not-known".to_owned(),
-                    message,
+                    message: error.to_string(),
                     passes: true,
                 },
             };
@@ -241,7 +246,7 @@ impl JoinWorker {
         &mut self,
         queued: &QueuedRequest,
         context: &mut BatchContext,
-    ) -> Result<Answer, String> {
+    ) -> Result<Answer, JoinServiceError> {
         let key = self.key().await?;
         let join_request = join_request_of(queued, &key);
         if let Some(why) = self.report_refusal(&join_request, queued, context).await? {
@@ -336,13 +341,13 @@ impl JoinWorker {
         &mut self,
         address: &Address,
         context: &mut BatchContext,
-    ) -> Result<Answer, String> {
+    ) -> Result<Answer, JoinServiceError> {
         if context.pin.is_none() {
             context.pin = Some(self.tokens.pin().await?);
         }
         let (Some(Ok(cluster_state)), Some(pin)) = (&context.cluster_state, context.pin.clone())
         else {
-            return Err("cannot read the cluster state".to_owned());
+            return Err(JoinServiceError::StateNotRead);
         };
         let services = service_reports(&self.boot_reports.all());
         let membership = membership(&cluster_state.value, &self.spec, &services, address);
@@ -365,9 +370,7 @@ impl JoinWorker {
             .group_of(address)
             .and_then(|group| group.service.as_ref());
         let (Some(membership), Some(service)) = (membership, service) else {
-            return Err(
-                "the cluster state does not have the members of this service yet".to_owned(),
-            );
+            return Err(JoinServiceError::NoMembers);
         };
         let scripts = service.scripts.clone();
         Ok(Answer::Orders(Box::new(ServiceOrders {
@@ -385,20 +388,17 @@ impl JoinWorker {
         join_request: &JoinRequest,
         queued: &QueuedRequest,
         context: &mut BatchContext,
-    ) -> Result<Option<TicketRejected>, String> {
+    ) -> Result<Option<TicketRejected>, JoinServiceError> {
         if !join_request.has_valid_ticket {
             return Ok(Some(TicketRejected::WrongTicket));
         }
-        if context.cluster_state.is_none() {
-            let cluster_state = self.cluster_state().await;
-            context.cluster_state = Some(cluster_state.and_then(|cluster_state| {
-                cluster_state.ok_or_else(|| "the cluster state does not exist yet".to_owned())
-            }));
-        }
-        let Some(cluster_state) = &context.cluster_state else {
-            return Err("cannot read the cluster state".to_owned());
+        let cluster_state = match &context.cluster_state {
+            Some(result) => result,
+            None => context
+                .cluster_state
+                .insert(self.existing_state().await.map_err(Arc::new)),
         };
-        let cluster_state = &cluster_state.as_ref().map_err(Clone::clone)?.value;
+        let cluster_state = &cluster_state.as_ref().map_err(Arc::clone)?.value;
         if join_request.uid != cluster_state.uid {
             return Ok(Some(TicketRejected::WrongTicket));
         }
@@ -458,52 +458,43 @@ impl JoinWorker {
         {
             return Ok(None);
         }
-        if context.seen.is_none() {
-            context.seen = Some(self.observe(cluster_state).await);
-        }
-        let Some(seen) = &context.seen else {
-            return Err("cannot list the machines".to_owned());
+        let seen = match &context.seen {
+            Some(result) => result,
+            None => context
+                .seen
+                .insert(self.observe(cluster_state).await.map_err(Arc::new)),
         };
-        let (inventory, _) = seen.as_ref().map_err(Clone::clone)?;
+        let (inventory, _) = seen.as_ref().map_err(Arc::clone)?;
         if needs_listing {
-            let mut machines = inventory.machines_of(&join_request.address);
-            if !machines.any(|machine| {
+            let is_sender = |machine: &Machine| {
                 machine
                     .ip
                     .is_some_and(|ip| (machine.ownership.generation, ip) == sender)
-            }) {
+            };
+            if !inventory.machines_of(&join_request.address).any(is_sender) {
                 return Ok(Some(TicketRejected::OtherAddress));
             }
             self.listed_senders
                 .insert(join_request.address.clone(), sender);
         }
-        Ok(
-            match (
-                is_listed(inventory, &join_request.address, join_request.generation),
-                inventory.complete,
-            ) {
-                (true, _) => None,
-                (false, true) => Some(TicketRejected::NoMachine),
-                (false, false) => Some(TicketRejected::PartialListing),
-            },
-        )
+        Ok(unlisted_refusal(inventory, join_request))
     }
 
     /// Decides about join requests, and writes the cluster state before it returns.
-    async fn found(&mut self, waiting: &[QueuedRequest]) -> Result<Vec<RequestResult>, String> {
+    async fn found(
+        &mut self,
+        waiting: &[QueuedRequest],
+    ) -> Result<Vec<RequestResult>, JoinServiceError> {
         let key = self.key().await?;
         let requests: Vec<JoinRequest> = waiting
             .iter()
             .map(|queued| join_request_of(queued, &key))
             .collect();
         for _ in 0..MAX_WRITES {
-            let Some(Versioned {
+            let Versioned {
                 version,
                 value: before,
-            }) = self.cluster_state().await?
-            else {
-                return Err("the cluster state does not exist yet".to_owned());
-            };
+            } = self.existing_state().await?;
             let (found, after) = self.judged(&before, &requests).await?;
             if after == before {
                 return Ok(found);
@@ -516,13 +507,11 @@ impl JoinWorker {
                 }
                 CommitResult::Stale => {}
                 CommitResult::Unknown(why) => {
-                    return Err(format!(
-                        "cannot tell if the cluster state was written: {why}"
-                    ));
+                    return Err(JoinServiceError::UnknownCommit(why));
                 }
             }
         }
-        Err("other processes changed the cluster state at the same time".to_owned())
+        Err(JoinServiceError::Conflict)
     }
 
     /// Decides about join requests. Returns the results and the new cluster state.
@@ -530,7 +519,7 @@ impl JoinWorker {
         &mut self,
         cluster_state: &ClusterState,
         requests: &[JoinRequest],
-    ) -> Result<(Vec<RequestResult>, ClusterState), String> {
+    ) -> Result<(Vec<RequestResult>, ClusterState), JoinServiceError> {
         // The committed revision has the managers. If it cannot be read, the last known one is
         // used.
         if let Ok(spec) = self.spec_of(&cluster_state.revision).await {
@@ -560,7 +549,7 @@ impl JoinWorker {
             let spec = match self.spec_of(&revision).await {
                 Ok(spec) => spec,
                 Err(why) => {
-                    found.push(RequestResult::Failed(why));
+                    found.push(RequestResult::Failed(why.to_string()));
                     continue;
                 }
             };
@@ -610,7 +599,7 @@ impl JoinWorker {
                             .emit(Level::Info, "secrets", Some(address), event_text);
                         Answer::Secrets(secrets)
                     }
-                    Err(why) => failed(why),
+                    Err(error) => failed(error.to_string()),
                 };
             }
             RequestResult::Refused(why) => {
@@ -652,7 +641,7 @@ impl JoinWorker {
                     ip: queued.from,
                 })
             }
-            Err(why) => failed(why),
+            Err(error) => failed(error.to_string()),
         }
     }
 
@@ -660,18 +649,14 @@ impl JoinWorker {
     async fn secrets(
         &self,
         fingerprints: &BTreeMap<String, Option<String>>,
-    ) -> Result<Secrets, String> {
+    ) -> Result<Secrets, JoinServiceError> {
         let mut secrets = Vec::new();
         for (name, fingerprint) in fingerprints {
             let secret = match fingerprint {
                 Some(fingerprint) => self.tokens.secret(fingerprint).await?,
                 None => None,
             };
-            let missing = || {
-                format!(
-                    "the Swarm does not have the secret {name}; commit the file again with `--secret {name}=@FILE`"
-                )
-            };
+            let missing = || JoinServiceError::MissingSecret(name.clone());
             secrets.push((name.clone(), secret.ok_or_else(missing)?));
         }
         Ok(secrets.into_iter().collect())
@@ -679,7 +664,7 @@ impl JoinWorker {
 
     /// Rotates join tokens that were used, once no machine is joining with them. If a machine still
     /// is, it has to ask again.
-    async fn change_tokens(&self) -> Result<(), String> {
+    async fn change_tokens(&self) -> Result<(), JoinServiceError> {
         if self.context.detector.observe().await != Leadership::Leader {
             return Ok(());
         }
@@ -740,18 +725,18 @@ impl JoinWorker {
         }
     }
 
-    async fn cluster_state(&self) -> Result<Option<Versioned<ClusterState>>, String> {
-        self.context
-            .store
-            .cluster_state()
-            .await
-            .map_err(|error| error.to_string())
+    async fn cluster_state(&self) -> Result<Option<Versioned<ClusterState>>, StoreError> {
+        self.context.store.cluster_state().await
+    }
+
+    async fn existing_state(&self) -> Result<Versioned<ClusterState>, JoinServiceError> {
+        self.cluster_state().await?.ok_or(JoinServiceError::NoState)
     }
 
     async fn observe(
         &self,
         cluster_state: &ClusterState,
-    ) -> Result<(Inventory, SwarmView), String> {
+    ) -> Result<(Inventory, SwarmView), JoinServiceError> {
         let time_limit = Duration::from_millis(self.policy.call_timeout_ms);
         let listed = timeout(time_limit, async {
             tokio::join!(
@@ -761,8 +746,8 @@ impl JoinWorker {
         });
         let (inventory, nodes) = listed
             .await
-            .map_err(|_| "the provider did not answer in time".to_owned())?;
-        let inventory = inventory.map_err(|error| error.to_string())?;
+            .map_err(|_| JoinServiceError::ProviderTimeout)?;
+        let inventory = inventory?;
         if inventory.complete {
             // Reports of machines that were replaced are deleted.
             self.boot_reports.retain(|address, generation| {
@@ -772,27 +757,33 @@ impl JoinWorker {
                 intended || is_listed(&inventory, address, generation)
             });
         }
-        let nodes = identify_nodes(&nodes?, &inventory);
+        let nodes = identify_nodes(&nodes.map_err(JoinServiceError::Nodes)?, &inventory);
         Ok((inventory, nodes))
     }
 
-    async fn spec_of(&mut self, revision: &RevisionId) -> Result<Arc<Spec>, String> {
+    async fn spec_of(&mut self, revision: &RevisionId) -> Result<Arc<Spec>, JoinServiceError> {
         if let Some((_, spec)) = self.specs.iter().find(|(cached, _)| cached == revision) {
             return Ok(Arc::clone(spec));
         }
-        let bytes = self
-            .context
-            .store
-            .revision(revision)
-            .await
-            .map_err(|error| error.to_string())?;
-        let graph = Graph::from_bytes(&bytes).map_err(|error| error.to_string())?;
-        let spec = Arc::new(Spec::from_graph(&graph).map_err(|error| error.to_string())?);
+        let bytes = self.context.store.revision(revision).await?;
+        let graph = Graph::from_bytes(&bytes)?;
+        let spec = Arc::new(Spec::from_graph(&graph)?);
         if self.specs.len() >= MAX_SPECS {
             self.specs.remove(0);
         }
         self.specs.push((revision.clone(), Arc::clone(&spec)));
         Ok(spec)
+    }
+}
+
+/// Returns the reason to refuse a machine that the provider does not list.
+fn unlisted_refusal(inventory: &Inventory, request: &JoinRequest) -> Option<TicketRejected> {
+    if is_listed(inventory, &request.address, request.generation) {
+        None
+    } else if inventory.complete {
+        Some(TicketRejected::NoMachine)
+    } else {
+        Some(TicketRejected::PartialListing)
     }
 }
 

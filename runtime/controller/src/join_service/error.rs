@@ -1,0 +1,45 @@
+//! Temporary errors of the join service.
+
+use std::sync::Arc;
+
+use kit_graph::GraphError;
+use kit_model::{ProviderError, SpecError, StoreError};
+use kit_swarm::EngineError;
+use thiserror::Error;
+
+/// Reason why the join service cannot decide now. The machine asks again.
+#[derive(Debug, Error)]
+pub(crate) enum JoinServiceError {
+    #[error(transparent)]
+    Store(#[from] StoreError),
+    #[error(transparent)]
+    Engine(#[from] EngineError),
+    #[error(transparent)]
+    Provider(#[from] ProviderError),
+    #[error(transparent)]
+    Graph(#[from] GraphError),
+    #[error(transparent)]
+    Spec(#[from] SpecError),
+    /// Error of an observation that the reports of a batch share.
+    #[error(transparent)]
+    Shared(#[from] Arc<Self>),
+    /// Error of [`kit_model::SwarmControl::nodes`].
+    #[error("{0}")]
+    Nodes(String),
+    #[error("the provider did not answer in time")]
+    ProviderTimeout,
+    #[error("the cluster state does not exist yet")]
+    NoState,
+    #[error("cannot read the cluster state")]
+    StateNotRead,
+    #[error("the cluster state does not have the members of this service yet")]
+    NoMembers,
+    #[error("cannot tell if the cluster state was written: {0}")]
+    UnknownCommit(String),
+    #[error("other processes changed the cluster state at the same time")]
+    Conflict,
+    #[error(
+        "the Swarm does not have the secret {0}; commit the file again with `--secret {0}=@FILE`"
+    )]
+    MissingSecret(String),
+}
