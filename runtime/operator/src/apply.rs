@@ -97,15 +97,8 @@ impl Operator {
                 // Checked before each request: once the Swarm is initialized, the operator creates
                 // nothing more.
                 Ok(inventory) if kit_planner::is_formed(&inventory) => {
-                    if let Some(store) = self
-                        .connection
-                        .provider()
-                        .secret_store()
-                        .filter(|_| is_prepared && !revision.spec.fingerprints.is_empty())
-                    {
-                        // The first manager usually deleted them already. After an error, they are
-                        // deleted with the cluster.
-                        let _ = store.forget_secrets(&uid).await;
+                    if is_prepared {
+                        self.forget_first_secrets(&uid, &revision.spec).await;
                     }
                     return Ok(Bootstrapped {
                         uid,
@@ -117,28 +110,7 @@ impl Operator {
                         self.prepare_first_manager(&seed.address, revision).await?;
                         is_prepared = true;
                     }
-                    let now = self.connection.clock_now();
-                    let mut plan = kit_planner::bootstrap(
-                        &revision.spec,
-                        &uid,
-                        &inventory,
-                        &mut attempts,
-                        now,
-                    );
-                    // The operator may have corrected the file since an earlier attempt, such as
-                    // the addresses in a firewall.
-                    let changes = kit_planner::update_resources(
-                        &revision.spec,
-                        &revision.spec,
-                        &uid,
-                        &inventory,
-                    )
-                    .steps;
-                    let is_change = |step: &Step| {
-                        matches!(step.action, Action::CreateResource { changes: true, .. })
-                    };
-                    plan.steps
-                        .splice(..0, changes.into_iter().filter(is_change));
+                    let plan = self.plan_bootstrap(&revision.spec, &uid, &inventory, &mut attempts);
                     // Members count once they are ready, which is later.
                     let done = inventory.resources.iter().filter(|live| live.ready).count();
                     let mut sends = false;
@@ -182,21 +154,62 @@ impl Operator {
                 Err(error) => waits_for = error.in_one_line(),
             }
             if Instant::now() >= deadline {
-                let message = format!(
-                    "the Swarm of {} was not initialized within {} s (--timeout)",
-                    self.connection.cluster(),
-                    timeout.as_secs()
-                );
-                let waits_for = self.translate(&waits_for);
-                return Err(OperatorError::new(codes::NOT_FORMED, format!("{message}; waiting for {waits_for}"))
-                    .with_help(if self.connection.route() == Route::ProviderOnly {
-                        "run the same command again to continue; if the first manager runs, `kitc logs MEMBER` shows its boot"
-                    } else {
-                        "run the same command again to continue"
-                    }));
+                return Err(self.bootstrap_timed_out(timeout, &waits_for));
             }
             sleep(self.connection.poll_interval()).await;
         }
+    }
+
+    fn plan_bootstrap(
+        &self,
+        spec: &Spec,
+        uid: &ClusterUid,
+        inventory: &Inventory,
+        attempts: &mut RetryTracker,
+    ) -> Plan {
+        let now = self.connection.clock_now();
+        let mut plan = kit_planner::bootstrap(spec, uid, inventory, attempts, now);
+        // The operator may have corrected the file since an earlier attempt, such as
+        // the addresses in a firewall.
+        let changes = kit_planner::update_resources(spec, spec, uid, inventory).steps;
+        let is_change =
+            |step: &Step| matches!(step.action, Action::CreateResource { changes: true, .. });
+        plan.steps
+            .splice(..0, changes.into_iter().filter(is_change));
+        plan
+    }
+
+    /// Deletes the secrets that the provider stored for the first manager.
+    async fn forget_first_secrets(&self, uid: &ClusterUid, spec: &Spec) {
+        if let Some(store) = self
+            .connection
+            .provider()
+            .secret_store()
+            .filter(|_| !spec.fingerprints.is_empty())
+        {
+            // The first manager usually deleted them already. After an error, they are
+            // deleted with the cluster.
+            let _ = store.forget_secrets(uid).await;
+        }
+    }
+
+    fn bootstrap_timed_out(&self, timeout: Duration, waits_for: &str) -> OperatorError {
+        let message = format!(
+            "the Swarm of {} was not initialized within {} s (--timeout)",
+            self.connection.cluster(),
+            timeout.as_secs()
+        );
+        let waits_for = self.translate(waits_for);
+        let help = if self.connection.route() == Route::ProviderOnly {
+            "run the same command again to continue; if the first manager runs, `kitc logs MEMBER` shows its boot"
+        } else {
+            "run the same command again to continue"
+        };
+        OperatorError::new(
+            codes::NOT_FORMED,
+            format!("{message}; waiting for {waits_for}"),
+        )
+        .with_help(help)
     }
 
     /// Returns the revision to create the cluster with: `revision`, or the part of it that fits

@@ -1,6 +1,8 @@
 //! Changes that a revision makes to a cluster, as `kitc plan` lists them.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+use std::sync::Arc;
 
 use kit_graph::{Properties, Value};
 use kit_model::{Address, ClusterState, GroupSpec, Inventory, Machine, MachineState, Spec};
@@ -64,152 +66,28 @@ pub(crate) fn changes(
         .filter(|one| one.state == MachineState::ShuttingDown)
         .map(|one| &one.ownership.address)
         .collect();
-    let volume = |address: &Address| {
-        inventory
-            .volume_of(address)
-            .map(|volume| volume.id.as_str())
+    let mut list = ChangeList {
+        spec,
+        committed,
+        inventory,
+        cluster_state,
+        has_hosts,
+        pinned: spec.pinned_ips(),
+        terminating,
+        changes: Vec::new(),
     };
-    let mut changes = Vec::new();
-    let mut add = |address: &Address, change, why: String| {
-        // Operations of another revision are not those of `spec`.
-        let intent = cluster_state
-            .filter(|cluster_state| cluster_state.revision == spec.revision)
-            .and_then(|cluster_state| cluster_state.intent(address));
-        let under_way =
-            intent.is_some() || change == ChangeKind::Delete && terminating.contains(address);
-        changes.push(PlannedChange {
-            address: address.clone(),
-            change,
-            why,
-            under_way,
-        });
-    };
-    for resource in &spec.resources {
-        match inventory
-            .resources
-            .iter()
-            .find(|found| found.address == resource.address)
-        {
-            None => add(
-                &resource.address,
-                ChangeKind::Create,
-                format!("create {}", resource.instance.kind),
-            ),
-            Some(found) if found.content != resource.content => {
-                let mut before = committed.iter().flat_map(|committed| &committed.resources);
-                let before = before.find(|before| before.address == resource.address);
-                let after = &resource.instance.properties;
-                let fields = before
-                    .map(|it| changed_fields(&it.instance.properties, after))
-                    .unwrap_or_default();
-                add(&resource.address, ChangeKind::Update, fields.join(", "));
-            }
-            Some(_) => {}
-        }
-    }
-    for after in spec.volumes() {
-        let address = &after.address;
-        let is_data = address.owner().is_some();
-        match committed.and_then(|committed| committed.volume(address)) {
-            Some(before) if before.properties != after.properties => {
-                let address = if is_data {
-                    address.clone()
-                } else {
-                    Address::new(format!("{address}.volume"))
-                };
-                add(
-                    &address,
-                    ChangeKind::Update,
-                    changed_fields(before.properties, after.properties).join(", "),
-                );
-            }
-            None if is_data && volume(address).is_none() => {
-                add(address, ChangeKind::Create, "create volume".to_owned())
-            }
-            _ => {}
-        }
-    }
-    let pinned = spec.pinned_ips();
+    list.add_resources();
+    list.add_volumes();
     for group in spec.groups.values() {
         let before = committed.and_then(|committed| committed.groups.get(&group.name));
         let node_changes = before
             .map(|before| node_changes(before, group))
             .unwrap_or_default();
         for address in &Vec::from_iter(group.addresses()) {
-            let member = spec.members.get(address);
-            let has_left = cluster_state
-                .and_then(|cluster_state| cluster_state.services.get(&group.name))
-                .is_some_and(|members| {
-                    address
-                        .within_group()
-                        .is_some_and(|id| !members.contains_key(id))
-                });
-            // A member that joins a service again gets the data of the others.
-            let fate = if has_left { "retires" } else { "keeps" };
-            let keeps = volume(address)
-                .map(|id| format!("; {fate} volume {id}"))
-                .unwrap_or_default();
             let gone = gone.remove(address);
-            let Some(machines) = live.remove(address) else {
-                let lost = gone
-                    .map(|machine| format!("; machine {} is gone", machine.id))
-                    .unwrap_or_default();
-                let new = member.is_some_and(|member| member.volume.is_some()) && keeps.is_empty();
-                let new = if new { " and volume" } else { "" };
-                add(
-                    address,
-                    ChangeKind::Create,
-                    format!("create machine{new}{lost}{keeps}"),
-                );
-                continue;
-            };
-            let own = member.and_then(|member| member.ip);
-            let mut ips = machines.iter().filter_map(|machine| machine.ip);
-            let of_another = ips.find(|ip| Some(*ip) != own && pinned.contains(ip));
-            let is_outdated = |machine: &&Machine| match inventory.is_unreachable(&machine.id) {
-                true => committed.is_some_and(|committed| {
-                    committed.content_of(address) != spec.content_of(address)
-                }),
-                false => Some(&machine.ownership.content) != spec.content_of(address),
-            };
-            if let (Some(surplus), Some(survivor)) = (
-                machines.iter().find(|it| is_outdated(it)),
-                machines
-                    .iter()
-                    .find(|it| member.is_none() && !is_outdated(it)),
-            ) {
-                add(
-                    address,
-                    ChangeKind::Replace,
-                    format!("delete machine {}, and keep {}", surplus.id, survivor.id),
-                );
-            } else if machines.iter().any(is_outdated) {
-                let differs = machine_changes(committed, spec, address);
-                let why = match has_hosts {
-                    true => format!("stop Docker, run `setup` and start Docker again: {differs}"),
-                    false if group.max_surge.of(group.count) > 0 => {
-                        format!("replace machine, the new one first: {differs}")
-                    }
-                    false => format!("replace machine: {differs}{keeps}"),
-                };
-                add(address, ChangeKind::Replace, why);
-            } else if let Some(ip) = of_another {
-                let why = format!("replace machine: its IP {ip} belongs to another member{keeps}");
-                add(address, ChangeKind::Replace, why);
-            } else if !node_changes.is_empty() {
-                add(
-                    address,
-                    ChangeKind::Update,
-                    format!("update node: {node_changes}"),
-                );
-            } else if let Some(fields) =
-                committed.and_then(|committed| changes_in_place(committed, spec, address))
-            {
-                add(
-                    address,
-                    ChangeKind::Update,
-                    format!("update machine: {fields} changed"),
-                );
+            match live.remove(address) {
+                None => list.add_missing_member(group, address, gone),
+                Some(machines) => list.add_live_member(group, address, &machines, &node_changes),
             }
         }
     }
@@ -218,22 +96,216 @@ pub(crate) fn changes(
         .filter(|(_, machine)| machine.state == MachineState::ShuttingDown);
     let leaving = leaving.map(|(address, machine)| (address, vec![machine]));
     for (address, machines) in live.into_iter().chain(leaving) {
-        if spec.content_of(address).is_some() {
-            continue;
+        if spec.content_of(address).is_none() {
+            list.add_removed_member(address, &machines);
         }
+    }
+    list.changes
+}
+
+/// The changes found so far, and the inputs of [`changes`].
+struct ChangeList<'a> {
+    spec: &'a Spec,
+    committed: Option<&'a Spec>,
+    inventory: &'a Inventory,
+    cluster_state: Option<&'a ClusterState>,
+    has_hosts: bool,
+    pinned: Arc<BTreeSet<IpAddr>>,
+    terminating: BTreeSet<&'a Address>,
+    changes: Vec<PlannedChange>,
+}
+
+impl ChangeList<'_> {
+    fn add(&mut self, address: &Address, change: ChangeKind, why: String) {
+        // Operations of another revision are not those of `spec`.
+        let intent = self
+            .cluster_state
+            .filter(|state| state.revision == self.spec.revision)
+            .and_then(|state| state.intent(address));
+        let under_way =
+            intent.is_some() || change == ChangeKind::Delete && self.terminating.contains(address);
+        self.changes.push(PlannedChange {
+            address: address.clone(),
+            change,
+            why,
+            under_way,
+        });
+    }
+
+    fn volume_id(&self, address: &Address) -> Option<&str> {
+        self.inventory
+            .volume_of(address)
+            .map(|volume| volume.id.as_str())
+    }
+
+    fn add_resources(&mut self) {
+        for resource in &self.spec.resources {
+            match self
+                .inventory
+                .resources
+                .iter()
+                .find(|found| found.address == resource.address)
+            {
+                None => self.add(
+                    &resource.address,
+                    ChangeKind::Create,
+                    format!("create {}", resource.instance.kind),
+                ),
+                Some(found) if found.content != resource.content => {
+                    let mut before = self
+                        .committed
+                        .iter()
+                        .flat_map(|committed| &committed.resources);
+                    let before = before.find(|before| before.address == resource.address);
+                    let after = &resource.instance.properties;
+                    let fields = before
+                        .map(|it| changed_fields(&it.instance.properties, after))
+                        .unwrap_or_default();
+                    self.add(&resource.address, ChangeKind::Update, fields.join(", "));
+                }
+                Some(_) => {}
+            }
+        }
+    }
+
+    fn add_volumes(&mut self) {
+        for after in self.spec.volumes() {
+            let address = &after.address;
+            let is_data = address.owner().is_some();
+            match self
+                .committed
+                .and_then(|committed| committed.volume(address))
+            {
+                Some(before) if before.properties != after.properties => {
+                    let address = if is_data {
+                        address.clone()
+                    } else {
+                        Address::new(format!("{address}.volume"))
+                    };
+                    self.add(
+                        &address,
+                        ChangeKind::Update,
+                        changed_fields(before.properties, after.properties).join(", "),
+                    );
+                }
+                None if is_data && self.volume_id(address).is_none() => {
+                    self.add(address, ChangeKind::Create, "create volume".to_owned())
+                }
+                _ => {}
+            }
+        }
+    }
+
+    /// Says what a new machine does with the volume of its member. Empty without a volume.
+    fn volume_note(&self, group: &GroupSpec, address: &Address) -> String {
+        let has_left = self
+            .cluster_state
+            .and_then(|cluster_state| cluster_state.services.get(&group.name))
+            .is_some_and(|members| {
+                address
+                    .within_group()
+                    .is_some_and(|id| !members.contains_key(id))
+            });
+        // A member that joins a service again gets the data of the others.
+        let fate = if has_left { "retires" } else { "keeps" };
+        self.volume_id(address)
+            .map(|id| format!("; {fate} volume {id}"))
+            .unwrap_or_default()
+    }
+
+    fn add_missing_member(&mut self, group: &GroupSpec, address: &Address, gone: Option<&Machine>) {
+        let member = self.spec.members.get(address);
+        let keeps = self.volume_note(group, address);
+        let lost = gone
+            .map(|machine| format!("; machine {} is gone", machine.id))
+            .unwrap_or_default();
+        let new = member.is_some_and(|member| member.volume.is_some()) && keeps.is_empty();
+        let new = if new { " and volume" } else { "" };
+        self.add(
+            address,
+            ChangeKind::Create,
+            format!("create machine{new}{lost}{keeps}"),
+        );
+    }
+
+    fn add_live_member(
+        &mut self,
+        group: &GroupSpec,
+        address: &Address,
+        machines: &[&Machine],
+        node_changes: &str,
+    ) {
+        let Self {
+            spec,
+            committed,
+            inventory,
+            ..
+        } = *self;
+        let member = spec.members.get(address);
+        let keeps = self.volume_note(group, address);
+        let own = member.and_then(|member| member.ip);
+        let mut ips = machines.iter().filter_map(|machine| machine.ip);
+        let of_another = ips.find(|ip| Some(*ip) != own && self.pinned.contains(ip));
+        let is_outdated = |machine: &&Machine| match inventory.is_unreachable(&machine.id) {
+            true => committed
+                .is_some_and(|committed| committed.content_of(address) != spec.content_of(address)),
+            false => Some(&machine.ownership.content) != spec.content_of(address),
+        };
+        if let (Some(surplus), Some(survivor)) = (
+            machines.iter().find(|it| is_outdated(it)),
+            machines
+                .iter()
+                .find(|it| member.is_none() && !is_outdated(it)),
+        ) {
+            self.add(
+                address,
+                ChangeKind::Replace,
+                format!("delete machine {}, and keep {}", surplus.id, survivor.id),
+            );
+        } else if machines.iter().any(is_outdated) {
+            let differs = machine_changes(committed, spec, address);
+            let why = match self.has_hosts {
+                true => format!("stop Docker, run `setup` and start Docker again: {differs}"),
+                false if group.max_surge.of(group.count) > 0 => {
+                    format!("replace machine, the new one first: {differs}")
+                }
+                false => format!("replace machine: {differs}{keeps}"),
+            };
+            self.add(address, ChangeKind::Replace, why);
+        } else if let Some(ip) = of_another {
+            let why = format!("replace machine: its IP {ip} belongs to another member{keeps}");
+            self.add(address, ChangeKind::Replace, why);
+        } else if !node_changes.is_empty() {
+            self.add(
+                address,
+                ChangeKind::Update,
+                format!("update node: {node_changes}"),
+            );
+        } else if let Some(fields) =
+            committed.and_then(|committed| changes_in_place(committed, spec, address))
+        {
+            self.add(
+                address,
+                ChangeKind::Update,
+                format!("update machine: {fields} changed"),
+            );
+        }
+    }
+
+    fn add_removed_member(&mut self, address: &Address, machines: &[&Machine]) {
         let ids: Vec<&str> = machines.iter().map(|machine| machine.id.as_str()).collect();
-        let keeps = volume(address)
+        let keeps = self
+            .volume_id(address)
             .map(|id| format!("; volume {id} is kept"))
             .unwrap_or_default();
-        let why = match has_hosts {
+        let why = match self.has_hosts {
             true => {
                 "drain its node, remove it from the Swarm and stop Docker; the host and its data are kept".to_owned()
             }
             false => format!("delete machine {}{keeps}", ids.join(", ")),
         };
-        add(address, ChangeKind::Delete, why);
+        self.add(address, ChangeKind::Delete, why);
     }
-    changes
 }
 
 /// Returns the names of the fields that change while the machine keeps running, if there are any.

@@ -340,50 +340,23 @@ impl Operator {
             spec: new.spec.scaled(state),
             ..new.clone()
         };
-        let mut unknown_versions = Vec::new();
-        let next = match view.committed() {
-            Some(committed) => {
-                let next = match kit_planner::commit_revision(
-                    cluster_state,
-                    &cluster_state.revision,
-                    committed,
-                    &new.spec,
-                ) {
-                    Ok(next) => {
-                        let needed = NeededFormat::for_change(
-                            cluster_state,
-                            &next,
-                            new.graph().ok().as_ref(),
-                        );
-                        self.check_versions(committed, needed).await.map(|unknown| {
-                            unknown_versions = unknown;
-                            next
-                        })
-                    }
-                    Err(ChangeRefused::NothingChanged) => Ok(cluster_state.clone()),
-                    Err(refusal) => Err(refused(refusal)),
-                };
-                match next {
-                    // The plan shows the steps after `kitc resume`, and the pause separately.
-                    Ok(next) => ClusterState {
-                        paused: None,
-                        ..next
-                    },
-                    Err(error) => {
-                        let mut planned = dry_run_of(
-                            &scaled(cluster_state),
-                            Some(cluster_state),
-                            Some(committed),
-                            inventory,
-                            Plan::default(),
-                            self.has_hosts(),
-                        );
-                        planned.refused = Some(error.into());
-                        return planned;
-                    }
+        let (next, unknown_versions) = match view.committed() {
+            Some(committed) => match self.state_after_commit(cluster_state, committed, new).await {
+                Ok(accepted) => accepted,
+                Err(error) => {
+                    let mut planned = dry_run_of(
+                        &scaled(cluster_state),
+                        Some(cluster_state),
+                        Some(committed),
+                        inventory,
+                        Plan::default(),
+                        self.has_hosts(),
+                    );
+                    planned.refused = Some(error.into());
+                    return planned;
                 }
-            }
-            None => cluster_state.clone(),
+            },
+            None => (cluster_state.clone(), Vec::new()),
         };
         let new = &scaled(&next);
         let policy = self.connection.policy();
@@ -422,18 +395,44 @@ impl Operator {
                  `kitc upgrade` installs this one"
             ));
         }
-        let managers = new.spec.manager_group();
-        let interrupts = |change: &PlannedChange| {
-            matches!(change.change, ChangeKind::Replace | ChangeKind::Delete)
-                && managers.is_some_and(|group| group.name == change.address.group())
-        };
-        let interrupts = planned.changes.iter().any(interrupts);
-        planned.quorum = Some(QuorumForecast::of(
-            swarm,
-            interrupts,
-            managers.map_or(0, |group| group.count),
-        ));
+        planned.quorum = Some(forecast_quorum(swarm, &new.spec, &planned.changes));
         planned.services = forecast_services(swarm, &new.spec, &next, &planned.changes);
+        self.check_service_forecast(view, &mut planned).await;
+        planned
+    }
+
+    /// Returns the cluster state after a commit of `new`, and the managers whose version matters
+    /// but cannot be read.
+    async fn state_after_commit(
+        &self,
+        cluster_state: &ClusterState,
+        committed: &Spec,
+        new: &Revision,
+    ) -> Result<(ClusterState, Vec<Address>), OperatorError> {
+        let (next, unknown_versions) = match kit_planner::commit_revision(
+            cluster_state,
+            &cluster_state.revision,
+            committed,
+            &new.spec,
+        ) {
+            Ok(next) => {
+                let needed =
+                    NeededFormat::for_change(cluster_state, &next, new.graph().ok().as_ref());
+                (next, self.check_versions(committed, needed).await?)
+            }
+            Err(ChangeRefused::NothingChanged) => (cluster_state.clone(), Vec::new()),
+            Err(refusal) => return Err(refused(refusal)),
+        };
+        // The plan shows the steps after `kitc resume`, and the pause separately.
+        let next = ClusterState {
+            paused: None,
+            ..next
+        };
+        Ok((next, unknown_versions))
+    }
+
+    /// Drops a forecast that the managers cannot honor, and conditions that the forecast repeats.
+    async fn check_service_forecast(&self, view: &ClusterView, planned: &mut DryRun) {
         if let Some(committed) = view.committed().filter(|_| planned.services.is_some())
             && self
                 .check_versions(committed, Some(NeededFormat::SERVICE_BUDGETS))
@@ -455,8 +454,20 @@ impl Operator {
                 .conditions
                 .retain(|condition| condition.code != would_end);
         }
-        planned
     }
+}
+
+fn forecast_quorum(swarm: &SwarmView, spec: &Spec, changes: &[PlannedChange]) -> QuorumForecast {
+    let managers = spec.manager_group();
+    let interrupts = |change: &PlannedChange| {
+        matches!(change.change, ChangeKind::Replace | ChangeKind::Delete)
+            && managers.is_some_and(|group| group.name == change.address.group())
+    };
+    QuorumForecast::of(
+        swarm,
+        changes.iter().any(interrupts),
+        managers.map_or(0, |group| group.count),
+    )
 }
 
 fn dry_run_of(

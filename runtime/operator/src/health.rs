@@ -308,15 +308,6 @@ impl Report {
     /// come first.
     #[must_use]
     pub fn causes(&self) -> Vec<ConditionGroup> {
-        let problem = |text: &str, command: &str| ConditionGroup {
-            text: text.to_owned(),
-            action_required: true,
-            commands: vec![command.to_owned()],
-        };
-        let note = |text: &str, command: &str| ConditionGroup {
-            action_required: false,
-            ..problem(text, command)
-        };
         let mut causes = Vec::new();
         match self.health {
             Health::Destroyed => {
@@ -340,25 +331,7 @@ impl Report {
                 ));
             }
             _ if self.needs_recovery => {}
-            _ => {
-                let down = self.controller_down.as_ref().map(|why| {
-                    let text = format!("controller {why}: changes and repairs are on hold");
-                    match self.controllers_elsewhere {
-                        false => problem(
-                            &format!("{text}. The managers are simulated, so their controllers run in this command"),
-                            "kitc apply FILE --watch",
-                        ),
-                        true => ConditionGroup {
-                            text: format!(
-                                "{text}. Its machine restarts the service `kit`; the service's log has the reason"
-                            ),
-                            action_required: true,
-                            commands: Vec::new(),
-                        },
-                    }
-                });
-                causes.extend(down);
-            }
+            _ => causes.extend(self.controller_cause()),
         }
         // The headline says that the Swarm has no leader.
         let is_new =
@@ -370,34 +343,57 @@ impl Report {
             ));
         }
         causes.extend(grouped(self.all_conditions().filter(is_new)));
-        if let Some(leader) = &self.conditions_on {
-            let ip = self
-                .members
-                .iter()
-                .find(|member| member.address == *leader)
-                .and_then(|member| member.ip.as_ref());
-            causes.push(ConditionGroup {
-                text: format!("the reasons are known on {leader}, the Swarm leader"),
-                action_required: false,
-                commands: vec![format!(
-                    "kitc status --via ssh://USER@{}",
-                    ip.map_or("MANAGER", String::as_str)
-                )],
-            });
-        }
+        causes.extend(self.leader_cause());
         for resource in self.resources.iter().filter(|resource| !resource.ready) {
             let state = if resource.id.is_some() {
                 "is being created"
             } else {
                 "is not created yet"
             };
-            let text = format!("{}: {state}", resource.address);
-            causes.push(ConditionGroup {
-                text,
-                action_required: false,
-                commands: Vec::new(),
-            });
+            causes.push(remark(format!("{}: {state}", resource.address)));
         }
+        causes.extend(self.service_causes());
+        causes.extend(self.next_step().map(|next| remark(next.to_string())));
+        causes
+    }
+
+    fn controller_cause(&self) -> Option<ConditionGroup> {
+        let why = self.controller_down.as_ref()?;
+        let text = format!("controller {why}: changes and repairs are on hold");
+        let cause = match self.controllers_elsewhere {
+            false => note(
+                &format!(
+                    "{text}. The managers are simulated, so their controllers run in this command"
+                ),
+                "kitc apply FILE --watch",
+            ),
+            true => remark(format!(
+                "{text}. Its machine restarts the service `kit`; the service's log has the reason"
+            )),
+        };
+        Some(ConditionGroup {
+            action_required: true,
+            ..cause
+        })
+    }
+
+    /// Points to the leader if only it knows why changes wait.
+    fn leader_cause(&self) -> Option<ConditionGroup> {
+        let leader = self.conditions_on.as_ref()?;
+        let ip = self
+            .members
+            .iter()
+            .find(|member| member.address == *leader)
+            .and_then(|member| member.ip.as_ref());
+        let ip = ip.map_or("MANAGER", String::as_str);
+        Some(note(
+            &format!("the reasons are known on {leader}, the Swarm leader"),
+            &format!("kitc status --via ssh://USER@{ip}"),
+        ))
+    }
+
+    fn service_causes(&self) -> Vec<ConditionGroup> {
+        let mut causes = Vec::new();
         for shortage in self.lacking_services().iter().take(MAX_ROWS_PER_GROUP) {
             // Docker allows no character in the name that a shell would interpret.
             let commands = shortage
@@ -421,12 +417,6 @@ impl Report {
                 "kitc status --format json",
             ));
         }
-        let next_step = self.next_step().map(|next| ConditionGroup {
-            text: next.to_string(),
-            action_required: false,
-            commands: Vec::new(),
-        });
-        causes.extend(next_step);
         causes
     }
 
@@ -478,6 +468,22 @@ impl Report {
     }
 }
 
+/// Returns a cause that needs no action and has no command.
+fn remark(text: String) -> ConditionGroup {
+    ConditionGroup {
+        text,
+        action_required: false,
+        commands: Vec::new(),
+    }
+}
+
+/// Returns a cause that needs no action, with a command that may help.
+fn note(text: &str, command: &str) -> ConditionGroup {
+    ConditionGroup {
+        commands: vec![command.to_owned()],
+        ..remark(text.to_owned())
+    }
+}
 /// A group with many nodes in one row: `web (40)`, `26 Ready, 14 Pending`.
 fn summary(group: &str, members: &[&MemberReport]) -> Row {
     let mut counts: BTreeMap<String, usize> = BTreeMap::new();

@@ -40,6 +40,20 @@ fn refused(error: ProviderError) -> OperatorError {
     OperatorError::new(codes::HOST_REFUSED, error.message)
 }
 
+/// `newest` is the manager that answers and has the newest state of the Swarm.
+fn lost_managers_help(newest: Option<&Address>) -> String {
+    let or_else = newest.map(|member| {
+                format!(
+                    ". If they are lost, `kitc recover --force-new-cluster {member}` starts the Swarm again from the newest state that \
+                     is left; its last changes may be missing"
+                )
+            });
+    format!(
+        "turn the other hosts on; the Swarm then recovers by itself{}",
+        or_else.unwrap_or_default()
+    )
+}
+
 impl Operator {
     /// Checks the new hosts of `spec`, and describes in `changes` what happens to them.
     pub(crate) async fn plan_hosts(
@@ -149,15 +163,7 @@ impl Operator {
         if left.len() >= needed {
             return Ok(None);
         }
-        let mut logs = BTreeMap::new();
-        for member in &left {
-            logs.extend(
-                self.state_of(spec, member, recovery)
-                    .await
-                    .ok()
-                    .and_then(|it| Some((member, it.committed?))),
-            );
-        }
+        let logs = self.raft_positions(spec, &left, recovery).await;
         let newest = logs.iter().max_by_key(|(_, committed)| **committed);
         let is_newest = |member: &&Address| {
             logs.get(member)
@@ -171,16 +177,7 @@ impl Operator {
                 "{} of {voters} managers answer, and the Swarm needs {needed}",
                 left.len()
             );
-            let or_else = newest.map(|(member, _)| {
-                format!(
-                    ". If they are lost, `kitc recover --force-new-cluster {member}` starts the Swarm again from the newest state that \
-                     is left; its last changes may be missing"
-                )
-            });
-            let help = format!(
-                "turn the other hosts on; the Swarm then recovers by itself{}",
-                or_else.unwrap_or_default()
-            );
+            let help = lost_managers_help(newest.map(|(member, _)| *member));
             return Err(OperatorError::new(codes::MANAGERS_LOST, why)
                 .with_causes(problems.collect())
                 .with_help(help));
@@ -207,6 +204,25 @@ impl Operator {
             sleep(self.connection.poll_interval()).await;
         }
         Ok(Some(others))
+    }
+
+    /// Returns how far the Raft log of each member is committed, if its host tells.
+    async fn raft_positions<'a>(
+        &self,
+        spec: &Spec,
+        members: &'a [Address],
+        recovery: &Recovery,
+    ) -> BTreeMap<&'a Address, u64> {
+        let mut logs = BTreeMap::new();
+        for member in members {
+            logs.extend(
+                self.state_of(spec, member, recovery)
+                    .await
+                    .ok()
+                    .and_then(|it| Some((member, it.committed?))),
+            );
+        }
+        logs
     }
 
     /// Returns one of `managers` whose Docker reports a leader, by asking the `kitc` on their

@@ -51,6 +51,247 @@ pub enum Recovered {
     StartedAgain(Vec<Address>),
 }
 
+/// State of a recovery of managers, between its rounds.
+struct RecoveryRun<'a> {
+    operator: &'a Operator,
+    uid: &'a ClusterUid,
+    spec: &'a Spec,
+    recovery: &'a Recovery,
+    progress: &'a dyn Progress,
+    /// True if the cluster was destroyed.
+    restarts: bool,
+    boot_ms: u64,
+    election_ms: u64,
+    attempts: RetryTracker,
+    boots: BootWatch,
+    /// Boot time since which enough managers run without interruption and none answers.
+    enough_since_ms: Option<u64>,
+    first_absent: BTreeMap<Address, u64>,
+    /// Members whose machine this recovery created.
+    created: BTreeSet<Address>,
+    electing: ElectionAbility,
+    /// Time of the first check of the managers' certificates.
+    running_since: Option<Instant>,
+}
+
+/// Result of one round of a recovery.
+enum Round {
+    Done(Recovered),
+    /// The next round follows without a pause.
+    Repeat,
+    WaitsFor(String),
+}
+
+impl RecoveryRun<'_> {
+    async fn round(&mut self) -> Result<Round, OperatorError> {
+        let Self {
+            operator,
+            uid,
+            spec,
+            progress,
+            ..
+        } = *self;
+        if let Some(recovered) = self.try_managers().await {
+            return Ok(Round::Done(recovered));
+        }
+        let inventory = match operator.list(uid, Some(spec)).await {
+            Ok(inventory) => inventory,
+            Err(error) => return Ok(Round::WaitsFor(error.in_one_line())),
+        };
+        let absent = operator.confirmed_absent(spec, &inventory, &mut self.first_absent);
+        // Once enough managers run, they elect a leader, and its controller repairs the
+        // others.
+        let electors = electors(spec, &inventory);
+        let boot_problem = match operator
+            .watch_boots(spec, &inventory, &mut self.boots, progress)
+            .await
+        {
+            // The other managers may be enough for a leader.
+            Err(error) if error.code == codes::NOT_FORMED => Some(error.in_one_line()),
+            problem => problem?,
+        };
+        let boot_problem =
+            boot_problem.or(operator.supply_managers(spec, &inventory, progress).await);
+        if electors.is_some()
+            && let Some(recovered) = self
+                .check_logins_and_certificates(&inventory, boot_problem.is_some())
+                .await?
+        {
+            return Ok(Round::Done(recovered));
+        }
+        if let Some(recovered) = self.election_result() {
+            return Ok(Round::Done(recovered));
+        }
+        let now = operator.connection.clock_now();
+        self.enough_since_ms = electors
+            .as_ref()
+            .and(self.enough_since_ms.or(Some(now.boot_ms)));
+        let is_late = self
+            .enough_since_ms
+            .is_some_and(|since_ms| now.since(since_ms) >= self.election_ms);
+        if is_late
+            && matches!(
+                self.electing,
+                ElectionAbility::Unknown(_) | ElectionAbility::Able
+            )
+        {
+            self.force_new_cluster(&inventory).await?;
+            return Ok(Round::Repeat);
+        }
+        let plan = if electors.is_some() {
+            Plan::default()
+        } else {
+            self.election_ms = self.boot_ms;
+            let plan = if self.restarts {
+                kit_planner::restart
+            } else {
+                kit_planner::recover
+            };
+            plan(spec, uid, &inventory, &absent, &mut self.attempts, now)
+        };
+        self.send_steps(&plan).await?;
+        Ok(Round::WaitsFor(match plan.blocked.first() {
+            Some(blocked) => match &blocked.address {
+                Some(address) => format!("{address}: {}", blocked.reason),
+                None => blocked.reason.to_string(),
+            },
+            None => boot_problem.unwrap_or_else(|| {
+                self.electing
+                    .waits(electors.as_deref().unwrap_or("the managers"))
+            }),
+        }))
+    }
+
+    /// Returns the result of the recovery if a manager answers.
+    async fn try_managers(&mut self) -> Option<Recovered> {
+        let managers = candidates(Some(self.spec), None);
+        let reached = self.operator.reach(&managers).await.ok()?;
+        self.enough_since_ms = None;
+        // The first leader commits that the destruction is over.
+        let is_over = reached
+            .cluster_state
+            .as_ref()
+            .is_some_and(|cluster_state| !cluster_state.value.destroying);
+        (is_over || !self.restarts).then(|| match &self.electing {
+            ElectionAbility::StartedAgain(lost) => Recovered::StartedAgain(lost.clone()),
+            ElectionAbility::Unknown(_) | ElectionAbility::Able | ElectionAbility::Elected => {
+                Recovered::Answers
+            }
+        })
+    }
+
+    /// Checks managers that are enough for an election. Ends the recovery if no login works.
+    async fn check_logins_and_certificates(
+        &mut self,
+        inventory: &Inventory,
+        has_boot_problem: bool,
+    ) -> Result<Option<Recovered>, OperatorError> {
+        let Self {
+            operator,
+            spec,
+            recovery,
+            progress,
+            ..
+        } = *self;
+        if self
+            .running_since
+            .is_some_and(|since| since.elapsed() >= LOGIN_TIMEOUT)
+            && !has_boot_problem
+            && operator
+                .login_errors(spec, inventory, recovery)
+                .await
+                .is_some()
+        {
+            return Ok(Some(Recovered::Runs));
+        }
+        // Only this check shows a leader of managers that are reached over SSH.
+        if self.is_api_only() || matches!(self.electing, ElectionAbility::Unknown(_)) {
+            let since = *self.running_since.get_or_insert_with(Instant::now);
+            self.electing = operator
+                .check_certificates(spec, inventory, since, recovery, progress)
+                .await?;
+        }
+        Ok(None)
+    }
+
+    fn is_api_only(&self) -> bool {
+        self.operator.connection.route() == Route::ProviderOnly
+    }
+
+    /// Returns the result of the recovery for an operator that reaches only the provider.
+    fn election_result(&self) -> Option<Recovered> {
+        if !self.is_api_only() {
+            return None;
+        }
+        match &self.electing {
+            ElectionAbility::Unknown(_) | ElectionAbility::Able => None,
+            // A slow machine of this recovery may still need `kitc`. The leader
+            // replaces one that never self.boots.
+            ElectionAbility::Elected
+                if self
+                    .created
+                    .iter()
+                    .any(|member| !self.boots.has_started(member))
+                    && self
+                        .running_since
+                        .is_some_and(|since| since.elapsed() < LOGIN_TIMEOUT) =>
+            {
+                None
+            }
+            ElectionAbility::Elected => Some(Recovered::Answers),
+            ElectionAbility::StartedAgain(lost) => Some(Recovered::StartedAgain(lost.clone())),
+        }
+    }
+
+    /// Starts the Swarm again after an election has timed out, if the operator has named the only
+    /// manager that still has its volume.
+    async fn force_new_cluster(&mut self, inventory: &Inventory) -> Result<(), OperatorError> {
+        let Self {
+            operator,
+            spec,
+            recovery,
+            progress,
+            ..
+        } = *self;
+        let Some(lost) = lost_volumes(spec, inventory) else {
+            return Err(operator
+                .no_election(spec, inventory, recovery, self.election_ms)
+                .await);
+        };
+        let member = recovery
+            .force_new_cluster
+            .as_ref()
+            .filter(|it| lost.survivors == [(*it).clone()]);
+        operator
+            .force_new_cluster(
+                spec,
+                member.ok_or_else(|| lost.error(spec))?,
+                recovery,
+                progress,
+            )
+            .await?;
+        self.electing = ElectionAbility::StartedAgain(Vec::new());
+        Ok(())
+    }
+
+    async fn send_steps(&mut self, plan: &Plan) -> Result<(), OperatorError> {
+        for step in &plan.steps {
+            let outcome = self
+                .operator
+                .send(self.uid, step, &mut self.attempts, self.progress)
+                .await;
+            check_not_fatal(step, outcome.as_ref())?;
+            if matches!(
+                (&step.action, outcome),
+                (Action::CreateMachine(_), Some(Outcome::Done))
+            ) {
+                self.created.insert(step.address.clone());
+            }
+        }
+        Ok(())
+    }
+}
+
 impl Operator {
     /// Starts stopped managers and creates missing ones, with their IP addresses and volumes, until
     /// one answers. The Swarm and its nodes stay the same. If enough managers run to elect a
@@ -232,10 +473,8 @@ impl Operator {
         recovery: &Recovery,
         progress: &dyn Progress,
     ) -> Result<Recovered, OperatorError> {
-        let (mut attempts, mut boots) = (RetryTracker::default(), BootWatch::default());
         let time_limit = Duration::from_millis(spec.time_for_starts_ms(TIME_LIMIT_MS));
         let deadline = Instant::now() + time_limit;
-        let restarts = start == Start::Destroyed;
         let policy = self.connection.policy();
         // Time for managers that run to elect a leader. It exceeds the minute that the check of
         // their certificates may take. Machines that this recovery starts must boot first.
@@ -247,146 +486,34 @@ impl Operator {
         let boot_ms = spec
             .manager_group()
             .map_or(boot_ms, |group| group.at_least_start_timeout(boot_ms));
-        let mut election_ms = if start == Start::AsFound {
+        let election_ms = if start == Start::AsFound {
             2 * policy.after_election_ms
         } else {
             boot_ms
         };
-        let mut enough_since_ms = None;
-        let mut first_absent: BTreeMap<Address, u64> = BTreeMap::new();
-        let mut created = BTreeSet::new();
-        let mut waits_for;
-        let (mut electing, mut running_since) = (ElectionAbility::Unknown(None), None);
+        let mut run = RecoveryRun {
+            operator: self,
+            uid,
+            spec,
+            recovery,
+            progress,
+            restarts: start == Start::Destroyed,
+            boot_ms,
+            election_ms,
+            attempts: RetryTracker::default(),
+            boots: BootWatch::default(),
+            enough_since_ms: None,
+            first_absent: BTreeMap::new(),
+            created: BTreeSet::new(),
+            electing: ElectionAbility::Unknown(None),
+            running_since: None,
+        };
         loop {
-            if let Ok(reached) = self.reach(&candidates(Some(spec), None)).await {
-                enough_since_ms = None;
-                // The first leader commits that the destruction is over.
-                let is_over = reached
-                    .cluster_state
-                    .as_ref()
-                    .is_some_and(|cluster_state| !cluster_state.value.destroying);
-                if is_over || !restarts {
-                    return Ok(match electing {
-                        ElectionAbility::StartedAgain(lost) => Recovered::StartedAgain(lost),
-                        ElectionAbility::Unknown(_)
-                        | ElectionAbility::Able
-                        | ElectionAbility::Elected => Recovered::Answers,
-                    });
-                }
-            }
-            match self.list(uid, Some(spec)).await {
-                Ok(inventory) => {
-                    let absent = self.confirmed_absent(spec, &inventory, &mut first_absent);
-                    // Once enough managers run, they elect a leader, and its controller repairs the
-                    // others.
-                    let electors = electors(spec, &inventory);
-                    let is_api_only = self.connection.route() == Route::ProviderOnly;
-                    let boot_problem = match self
-                        .watch_boots(spec, &inventory, &mut boots, progress)
-                        .await
-                    {
-                        // The other managers may be enough for a leader.
-                        Err(error) if error.code == codes::NOT_FORMED => Some(error.in_one_line()),
-                        problem => problem?,
-                    };
-                    let boot_problem =
-                        boot_problem.or(self.supply_managers(spec, &inventory, progress).await);
-                    if running_since.is_some_and(|since: Instant| since.elapsed() >= LOGIN_TIMEOUT)
-                        && electors.is_some()
-                        && boot_problem.is_none()
-                        && self
-                            .login_errors(spec, &inventory, recovery)
-                            .await
-                            .is_some()
-                    {
-                        return Ok(Recovered::Runs);
-                    }
-                    // Only this check shows a leader of managers that are reached over SSH.
-                    if electors.is_some()
-                        && (is_api_only || matches!(electing, ElectionAbility::Unknown(_)))
-                    {
-                        let since = *running_since.get_or_insert_with(Instant::now);
-                        electing = self
-                            .check_certificates(spec, &inventory, since, recovery, progress)
-                            .await?;
-                    }
-                    if is_api_only {
-                        match electing {
-                            ElectionAbility::Unknown(_) | ElectionAbility::Able => {}
-                            // A slow machine of this recovery may still need `kitc`. The leader
-                            // replaces one that never boots.
-                            ElectionAbility::Elected
-                                if created.iter().any(|member| !boots.has_started(member))
-                                    && running_since
-                                        .is_some_and(|since| since.elapsed() < LOGIN_TIMEOUT) => {}
-                            ElectionAbility::Elected => return Ok(Recovered::Answers),
-                            ElectionAbility::StartedAgain(lost) => {
-                                return Ok(Recovered::StartedAgain(lost));
-                            }
-                        }
-                    }
-                    let now = self.connection.clock_now();
-                    enough_since_ms = electors.as_ref().and(enough_since_ms.or(Some(now.boot_ms)));
-                    let is_late =
-                        enough_since_ms.is_some_and(|since_ms| now.since(since_ms) >= election_ms);
-                    if is_late
-                        && matches!(
-                            electing,
-                            ElectionAbility::Unknown(_) | ElectionAbility::Able
-                        )
-                    {
-                        let Some(lost) = lost_volumes(spec, &inventory) else {
-                            return Err(self
-                                .no_election(spec, &inventory, recovery, election_ms)
-                                .await);
-                        };
-                        let member = recovery
-                            .force_new_cluster
-                            .as_ref()
-                            .filter(|it| lost.survivors == [(*it).clone()]);
-                        self.force_new_cluster(
-                            spec,
-                            member.ok_or_else(|| lost.error(spec))?,
-                            recovery,
-                            progress,
-                        )
-                        .await?;
-                        electing = ElectionAbility::StartedAgain(Vec::new());
-                        continue;
-                    }
-                    let plan = if electors.is_some() {
-                        Plan::default()
-                    } else {
-                        election_ms = boot_ms;
-                        let plan = if restarts {
-                            kit_planner::restart
-                        } else {
-                            kit_planner::recover
-                        };
-                        plan(spec, uid, &inventory, &absent, &mut attempts, now)
-                    };
-                    for step in &plan.steps {
-                        let outcome = self.send(uid, step, &mut attempts, progress).await;
-                        check_not_fatal(step, outcome.as_ref())?;
-                        if matches!(
-                            (&step.action, outcome),
-                            (Action::CreateMachine(_), Some(Outcome::Done))
-                        ) {
-                            created.insert(step.address.clone());
-                        }
-                    }
-                    waits_for = match plan.blocked.first() {
-                        Some(blocked) => match &blocked.address {
-                            Some(address) => format!("{address}: {}", blocked.reason),
-                            None => blocked.reason.to_string(),
-                        },
-                        None => boot_problem.unwrap_or_else(|| {
-                            electing.waits(electors.as_deref().unwrap_or("the managers"))
-                        }),
-                    };
-                }
-                Err(error) => waits_for = error.in_one_line(),
-            }
+            let waits_for = match run.round().await? {
+                Round::Done(recovered) => return Ok(recovered),
+                Round::Repeat => continue,
+                Round::WaitsFor(waits_for) => waits_for,
+            };
             progress.waits_for(&self.translate(&waits_for));
             if Instant::now() >= deadline {
                 return Err(OperatorError::new(

@@ -261,102 +261,21 @@ impl Operator {
             .map(|cluster_state| &cluster_state.value);
         let cached = view.cached.as_ref().map(|(_, spec)| &**spec);
         let spec = view.committed().map(AsRef::as_ref).or(cached).or(spec);
+        let (inventory, swarm) = (view.inventory.as_ref().ok(), view.swarm.as_ref().ok());
         // A cluster whose manager answers exists.
         let destroyed = view.via.is_err()
-            && view
-                .inventory
-                .as_ref()
-                .is_ok_and(|seen| kept_volumes(seen, spec, cluster_state).is_some());
+            && inventory.is_some_and(|seen| kept_volumes(seen, spec, cluster_state).is_some());
         let outlook = outlook_of(view, spec.filter(|_| !destroyed));
-        let mut conditions = Conditions::new();
-        // The node of a terminated machine has no proven slot while the Swarm still reports it as
-        // ready.
-        let is_former = |node: &kit_model::Node| {
-            let claimed = node
-                .claim
-                .as_ref()
-                .map(|claim| &claim.address)
-                .filter(|address| address.slot().is_some());
-            claimed
-                .zip(cluster_state)
-                .is_some_and(|(address, state)| state.intent(address).is_some())
-        };
-        let nodes = || view.swarm.iter().flat_map(|swarm| &swarm.nodes);
-        let unmanaged_nodes = || nodes().filter(|node| node.address.is_none() && !is_former(node));
-        for blocked in &outlook.conditions {
-            conditions
-                .entry(blocked.address.clone())
-                .or_default()
-                .push(ConditionReport::from(blocked));
-        }
-        // The cluster state has a stop, also if the plan of the leader is not known here.
-        conditions
-            .values_mut()
-            .for_each(|all| all.retain(|condition| condition.code != SERVICE_HARMED));
-        if let Some(harm) =
-            cluster_state.and_then(|cluster_state| cluster_state.guard.stopped.clone())
-        {
-            let blocked = BlockedCondition {
-                address: None,
-                reason: Condition::ServiceHarmed(harm),
-            };
-            conditions
-                .entry(None)
-                .or_default()
-                .push(ConditionReport::from(&blocked));
-        }
-        for node in unmanaged_nodes() {
-            let reason = Condition::UnmanagedNode {
-                node: node.id.clone(),
-                ip: node.ip,
-            };
-            conditions
-                .entry(None)
-                .or_default()
-                .push(ConditionReport::from(&BlockedCondition {
-                    address: None,
-                    reason,
-                }));
-        }
-        if let (Some(spec), Ok(inventory)) = (spec, &view.inventory) {
-            add_ip_conflicts(&mut conditions, spec, inventory);
-        }
-        if let Ok(inventory) = &view.inventory {
-            add_host_problems(&mut conditions, inventory, view.leader.is_some());
-        }
-        let found = spec
-            .zip(view.inventory.as_ref().ok())
-            .map(|(spec, inventory)| {
-                drift(spec, inventory, view.swarm.as_ref().ok(), cluster_state)
-            });
+        let conditions = collect_conditions(view, spec, cluster_state, &outlook);
+        let drifts = spec
+            .zip(inventory)
+            .map(|(spec, inventory)| drift(spec, inventory, swarm, cluster_state));
         let is_known = view.cluster_state.is_some() && view.swarm.is_ok();
-        let converged = is_known && found.as_ref().is_some_and(Vec::is_empty);
-        let differences: Option<BTreeMap<Address, Drift>> = found.map(|found| {
-            found
-                .into_iter()
-                .filter_map(|one| Some((one.address.clone()?, one)))
-                .collect()
-        });
+        let converged = is_known && drifts.as_ref().is_some_and(Vec::is_empty);
+        let differences = drifts.map(drift_by_address);
         let input = ReportInput::of(view, cluster_state, &conditions, differences.as_ref());
-        let mut members: Vec<MemberReport> = Vec::new();
-        for group in spec.iter().flat_map(|spec| spec.groups.values()) {
-            members.extend(group.addresses().map(|address| {
-                let ip = spec.and_then(|spec| spec.members.get(&address)?.ip);
-                input.member(address, ip, Some(group.role))
-            }));
-        }
-        let is_wanted =
-            |address: &Address| spec.is_some_and(|spec| spec.content_of(address).is_some());
-        let surplus: Vec<Address> = input
-            .addresses()
-            .filter(|address| !is_wanted(address))
-            .cloned()
-            .collect();
-        members.extend(
-            surplus
-                .into_iter()
-                .map(|address| input.member(address, None, None)),
-        );
+        let members = input.members(spec);
+        let unreachable = view.via.as_ref().err();
         let mut report = Report {
             cluster: self.connection.cluster().to_owned(),
             health: Health::Unknown,
@@ -365,79 +284,62 @@ impl Operator {
                 .cluster_claim
                 .as_ref()
                 .map(|cluster_claim| cluster_claim.uid.to_string()),
-            formed: view.inventory.as_ref().is_ok_and(kit_planner::is_formed),
-            listed: view
-                .inventory
-                .as_ref()
-                .is_ok_and(|inventory| inventory.complete),
+            formed: inventory.is_some_and(kit_planner::is_formed),
+            listed: inventory.is_some_and(|inventory| inventory.complete),
             leader: view.leader.clone(),
-            quorum: view
-                .swarm
-                .as_ref()
-                .ok()
-                .and_then(|swarm| Quorum::of(swarm, view.inventory.as_ref().ok())),
+            quorum: swarm.and_then(|swarm| Quorum::of(swarm, inventory)),
             via: view.via.clone().ok(),
             swarm_visible: self.connection.route() != Route::ProviderOnly,
-            unreachable: view.via.as_ref().err().map(|error| error.message.clone()),
-            unreachable_causes: view
-                .via
-                .as_ref()
-                .err()
+            unreachable: unreachable.map(|error| error.message.clone()),
+            unreachable_causes: unreachable
                 .map(|error| error.causes.clone())
                 .unwrap_or_default(),
             controller_down: controller_down(view),
             controllers_elsewhere: view.remote_controllers,
-            leader_moves: view.via.is_err()
-                && self.state_changed_within(LEADER_MOVES_WITHIN)
-                && spec
-                    .zip(view.inventory.as_ref().ok())
-                    .is_some_and(|(spec, inventory)| is_rolling(spec, inventory)),
+            leader_moves: self.is_leader_moving(view, spec),
             conditions_on: conditions_on(view, &members),
             needs_recovery: outlook.needs_recovery(),
             next: outlook.next,
-            revision: cluster_state.map(|cluster_state| cluster_state.revision.clone()),
-            commit: cluster_state
-                .and_then(|cluster_state| cluster_state.commits.get(&cluster_state.revision))
-                .cloned(),
-            epoch: cluster_state.map(|cluster_state| cluster_state.epoch.0),
-            holder: cluster_state
-                .and_then(|cluster_state| cluster_state.holder.as_ref())
-                .map(|holder| holder.member.clone()),
-            lease: cluster_state.map(|cluster_state| cluster_state.lease),
-            paused: cluster_state.and_then(|cluster_state| cluster_state.paused.clone()),
-            destroying: cluster_state.is_some_and(|cluster_state| cluster_state.destroying),
+            revision: cluster_state.map(|state| state.revision.clone()),
+            commit: cluster_state.and_then(|state| state.commits.get(&state.revision).cloned()),
+            epoch: cluster_state.map(|state| state.epoch.0),
+            holder: cluster_state.and_then(|state| Some(state.holder.as_ref()?.member.clone())),
+            lease: cluster_state.map(|state| state.lease),
+            paused: cluster_state.and_then(|state| state.paused.clone()),
+            destroying: cluster_state.is_some_and(|state| state.destroying),
             destroyed,
-            volumes: view
-                .inventory
-                .iter()
-                .flat_map(Inventory::all_volumes)
-                .map(|volume| volume.id.to_string())
-                .collect(),
+            volumes: inventory.map(volume_ids).unwrap_or_default(),
             conditions: conditions_of_no_member(conditions, &members, converged),
             members,
-            unmanaged_nodes: unmanaged_nodes().map(node_report).collect(),
-            services: view
-                .swarm
-                .as_ref()
-                .ok()
-                .and_then(ServicesReport::from_swarm),
+            unmanaged_nodes: unmanaged_nodes(view, cluster_state)
+                .map(node_report)
+                .collect(),
+            services: swarm.and_then(ServicesReport::from_swarm),
             resources: resources_of(view, spec),
             autoscaling: view.autoscaling(),
-            load_balancers: view
-                .inventory
-                .as_ref()
-                .map(|seen| seen.load_balancers.clone())
+            load_balancers: inventory
+                .map(|inventory| inventory.load_balancers.clone())
                 .unwrap_or_default(),
-            unmanaged: view
-                .inventory
-                .iter()
-                .flat_map(|inventory| &inventory.unmanaged)
-                .map(|other| format!("{} uses {}", other.what, other.ip))
-                .collect(),
+            unmanaged: inventory.map(unmanaged_resources).unwrap_or_default(),
             warnings: spec.map(|spec| view.warnings(spec)).unwrap_or_default(),
             controllers: controllers_of(view),
             observed_wall_ms: view.at.wall_ms,
         };
+        self.translate_messages(&mut report);
+        report.health = report.health_of();
+        report
+    }
+
+    /// Returns true if no manager answers, probably because an update replaces the leader.
+    fn is_leader_moving(&self, view: &ClusterView, spec: Option<&Spec>) -> bool {
+        view.via.is_err()
+            && self.state_changed_within(LEADER_MOVES_WITHIN)
+            && spec
+                .zip(view.inventory.as_ref().ok())
+                .is_some_and(|(spec, inventory)| is_rolling(spec, inventory))
+    }
+
+    fn translate_messages(&self, report: &mut Report) {
         for member in &mut report.members {
             let messages = member
                 .conditions
@@ -451,12 +353,96 @@ impl Operator {
             .conditions
             .iter_mut()
             .for_each(|condition| condition.message = self.translate(&condition.message));
-        report.health = report.health_of();
-        report
     }
 }
 
 type Conditions = BTreeMap<Option<Address>, Vec<ConditionReport>>;
+
+/// Returns the conditions of the planner, and those that the operator observes itself.
+fn collect_conditions(
+    view: &ClusterView,
+    spec: Option<&Spec>,
+    cluster_state: Option<&ClusterState>,
+    outlook: &Outlook,
+) -> Conditions {
+    let mut conditions = Conditions::new();
+    for blocked in &outlook.conditions {
+        conditions
+            .entry(blocked.address.clone())
+            .or_default()
+            .push(ConditionReport::from(blocked));
+    }
+    // The cluster state has a stop, also if the plan of the leader is not known here.
+    conditions
+        .values_mut()
+        .for_each(|all| all.retain(|condition| condition.code != SERVICE_HARMED));
+    let harm = cluster_state
+        .and_then(|state| state.guard.stopped.clone())
+        .map(Condition::ServiceHarmed);
+    let unmanaged = unmanaged_nodes(view, cluster_state).map(|node| Condition::UnmanagedNode {
+        node: node.id.clone(),
+        ip: node.ip,
+    });
+    for reason in harm.into_iter().chain(unmanaged) {
+        let blocked = BlockedCondition {
+            address: None,
+            reason,
+        };
+        conditions
+            .entry(None)
+            .or_default()
+            .push(ConditionReport::from(&blocked));
+    }
+    if let (Some(spec), Ok(inventory)) = (spec, &view.inventory) {
+        add_ip_conflicts(&mut conditions, spec, inventory);
+    }
+    if let Ok(inventory) = &view.inventory {
+        add_host_problems(&mut conditions, inventory, view.leader.is_some());
+    }
+    conditions
+}
+
+fn unmanaged_nodes<'a>(
+    view: &'a ClusterView,
+    cluster_state: Option<&'a ClusterState>,
+) -> impl Iterator<Item = &'a Node> {
+    // The node of a terminated machine has no proven slot while the Swarm still reports it as
+    // ready.
+    let is_former = move |node: &Node| {
+        let claimed = node
+            .claim
+            .as_ref()
+            .map(|claim| &claim.address)
+            .filter(|address| address.slot().is_some());
+        claimed
+            .zip(cluster_state)
+            .is_some_and(|(address, state)| state.intent(address).is_some())
+    };
+    let nodes = view.swarm.iter().flat_map(|swarm| &swarm.nodes);
+    nodes.filter(move |node| node.address.is_none() && !is_former(node))
+}
+
+fn drift_by_address(drifts: Vec<Drift>) -> BTreeMap<Address, Drift> {
+    drifts
+        .into_iter()
+        .filter_map(|drift| Some((drift.address.clone()?, drift)))
+        .collect()
+}
+
+fn volume_ids(inventory: &Inventory) -> Vec<String> {
+    inventory
+        .all_volumes()
+        .map(|volume| volume.id.to_string())
+        .collect()
+}
+
+fn unmanaged_resources(inventory: &Inventory) -> Vec<String> {
+    inventory
+        .unmanaged
+        .iter()
+        .map(|other| format!("{} uses {}", other.what, other.ip))
+        .collect()
+}
 
 /// Returns what the planner says about the controllers that run. With a known leader, only its
 /// controller counts.
@@ -875,6 +861,22 @@ impl<'a> ReportInput<'a> {
             .copied()
             .collect();
         all.into_iter()
+    }
+
+    /// Reports the members of `spec`, then those that exist but are not in it.
+    fn members(&self, spec: Option<&Spec>) -> Vec<MemberReport> {
+        let mut members: Vec<MemberReport> = Vec::new();
+        for group in spec.iter().flat_map(|spec| spec.groups.values()) {
+            members.extend(group.addresses().map(|address| {
+                let ip = spec.and_then(|spec| spec.members.get(&address)?.ip);
+                self.member(address, ip, Some(group.role))
+            }));
+        }
+        let is_wanted =
+            |address: &Address| spec.is_some_and(|spec| spec.content_of(address).is_some());
+        let surplus = self.addresses().filter(|address| !is_wanted(address));
+        members.extend(surplus.map(|address| self.member(address.clone(), None, None)));
+        members
     }
 
     /// `ip` is the address in the file. `role` is none for a member that the revision no longer

@@ -8,8 +8,8 @@ use kit_controller::{
     MEMORY, PublishedState, PublishedStatus, STATUS, StateDirectory, memory_in, spec_of, status_in,
 };
 use kit_model::{
-    Address, ClusterClaim, ClusterState, ClusterUid, HostState, Inventory, IpNet, Leadership, Now,
-    Spec, StateStore as _, SwarmView, Versioned, overlap,
+    Address, ClusterClaim, ClusterState, ClusterUid, HostState, Inventory, IpNet, Leadership,
+    LeaseHolder, Now, Spec, StateStore as _, SwarmView, Versioned, overlap,
 };
 use kit_planner::{Specs, identify_nodes};
 use kit_system::OperatorError;
@@ -17,7 +17,7 @@ use tokio::time::timeout;
 
 use crate::reach::candidates;
 use crate::remote_files::CopiedFiles;
-use crate::{Operator, Route};
+use crate::{Operator, Reached, Route};
 
 /// Observed state of a cluster. A source that did not answer has an error, and never counts as
 /// empty.
@@ -146,28 +146,7 @@ impl Operator {
         let at = self.connection.clock_now();
         let cluster_claim = self.cluster_claim().await?;
         let Some(claimed) = &cluster_claim else {
-            let why = format!("cluster {} does not exist", self.connection.cluster());
-            let no_manager = OperatorError::new(kit_system::codes::NOT_FORMED, why.clone());
-            return Ok(ClusterView {
-                at,
-                cluster_claim,
-                inventory: Ok(Inventory {
-                    complete: true,
-                    at,
-                    ..Inventory::default()
-                }),
-                via: Err(no_manager),
-                leader: None,
-                cluster_state: None,
-                swarm: Err(why),
-                overlay_pools: Vec::new(),
-                specs: Specs::new(),
-                cached: None,
-                controllers: BTreeMap::new(),
-                seen_elsewhere: BTreeSet::new(),
-                remote_controllers: false,
-                memory: None,
-            });
+            return Ok(self.view_of_unclaimed(at));
         };
         // The cluster state before the machines, as in a controller.
         let first = match spec {
@@ -188,16 +167,7 @@ impl Operator {
             cluster_state.clone_from(&reached.cluster_state);
             leader.clone_from(&reached.leader);
             if let Some(cluster_state) = &cluster_state {
-                for revision in cluster_state.value.revisions() {
-                    if specs.get(revision).is_none()
-                        && let Ok(Ok(bytes)) =
-                            timeout(self.time_limit(), reached.store().revision(revision)).await
-                        && let Ok(spec) = spec_of(&bytes, revision)
-                    {
-                        specs.insert(Arc::new(spec));
-                    }
-                }
-                specs = specs.scaled(&cluster_state.value);
+                specs = self.read_specs(reached, &cluster_state.value).await;
             }
             swarm = timeout(self.time_limit(), reached.context.swarm.nodes_with_tasks())
                 .await
@@ -216,48 +186,10 @@ impl Operator {
         if let (Ok(nodes), Ok(inventory)) = (&mut swarm, &inventory) {
             *nodes = identify_nodes(nodes, inventory);
         }
-        let mut controllers = BTreeMap::new();
-        // All controllers that ever ran here: one of a simulated machine continues when that is
-        // gone.
-        for directory in self.member_directories() {
-            if let Ok(Some(published)) = status_in(&directory) {
-                controllers.insert(published.controller.clone(), published);
-            }
-        }
-        let mut seen_elsewhere = BTreeSet::new();
-        let mut memories = Vec::new();
-        if self.connection.route().reaches_other_machines()
-            && let Ok(brought) = CopiedFiles::create()
-        {
-            let through = self.connection.manager();
-            // Only the leader knows why a change waits. With `--via`, there may be no way to it.
-            let found_leader = leader
-                .as_ref()
-                .filter(|_| self.connection.found_login().is_some());
-            let reachable: BTreeSet<&Address> = through.into_iter().chain(found_leader).collect();
-            let reachable: Vec<Address> = reachable.into_iter().cloned().collect();
-            let members = if through.is_some() {
-                &reachable
-            } else {
-                &candidates
-            };
-            // The times in this state are those of the machine's boot clock, which differs from
-            // that of this machine.
-            let files: &[&str] = if through.is_some() {
-                &[STATUS]
-            } else {
-                &[STATUS, MEMORY]
-            };
-            // The report shows which controllers have no status.
-            let _ = self.bring(&brought, members, files).await;
-            for member in members {
-                if let Ok(Some(published)) = status_in(&brought.of(member)) {
-                    seen_elsewhere.insert(member.clone());
-                    controllers.insert(member.clone(), published);
-                }
-                memories.extend(memory_in(&brought.of(member)).ok().flatten());
-            }
-        }
+        let mut controllers = self.local_statuses();
+        let (remote, memories) = self.remote_statuses(&candidates, leader.as_ref()).await;
+        let seen_elsewhere = remote.keys().cloned().collect();
+        controllers.extend(remote);
         if let (Ok(swarm), Some(published)) = (
             &mut swarm,
             leader.as_ref().and_then(|leader| controllers.get(leader)),
@@ -272,19 +204,7 @@ impl Operator {
         let holder = cluster_state
             .as_ref()
             .and_then(|cluster_state| cluster_state.value.holder.as_ref());
-        let memory = holder
-            .and_then(|holder| {
-                let here = || {
-                    memory_in(&self.connection.member_directory(&holder.member))
-                        .ok()
-                        .flatten()
-                };
-                memories
-                    .into_iter()
-                    .find(|memory| memory.controller == holder.member)
-                    .or_else(here)
-            })
-            .filter(|memory| Some(&memory.boot_id) == holder.map(|holder| &holder.boot_id));
+        let memory = holder.and_then(|holder| self.memory_of(holder, memories));
         Ok(ClusterView {
             at,
             cluster_claim,
@@ -301,6 +221,116 @@ impl Operator {
             remote_controllers: self.connection.route() != Route::Simulated,
             memory,
         })
+    }
+
+    fn view_of_unclaimed(&self, at: Now) -> ClusterView {
+        let why = format!("cluster {} does not exist", self.connection.cluster());
+        let no_manager = OperatorError::new(kit_system::codes::NOT_FORMED, why.clone());
+        ClusterView {
+            at,
+            cluster_claim: None,
+            inventory: Ok(Inventory {
+                complete: true,
+                at,
+                ..Inventory::default()
+            }),
+            via: Err(no_manager),
+            leader: None,
+            cluster_state: None,
+            swarm: Err(why),
+            overlay_pools: Vec::new(),
+            specs: Specs::new(),
+            cached: None,
+            controllers: BTreeMap::new(),
+            seen_elsewhere: BTreeSet::new(),
+            remote_controllers: false,
+            memory: None,
+        }
+    }
+
+    /// Reads the revisions that `cluster_state` refers to. Skips those that cannot be read.
+    async fn read_specs(&self, reached: &Reached, cluster_state: &ClusterState) -> Specs {
+        let mut specs = Specs::new();
+        for revision in cluster_state.revisions() {
+            if specs.get(revision).is_none()
+                && let Ok(Ok(bytes)) =
+                    timeout(self.time_limit(), reached.store().revision(revision)).await
+                && let Ok(spec) = spec_of(&bytes, revision)
+            {
+                specs.insert(Arc::new(spec));
+            }
+        }
+        specs.scaled(cluster_state)
+    }
+
+    fn local_statuses(&self) -> BTreeMap<Address, PublishedStatus> {
+        let mut controllers = BTreeMap::new();
+        // All controllers that ever ran here: one of a simulated machine continues when that is
+        // gone.
+        for directory in self.member_directories() {
+            if let Ok(Some(published)) = status_in(&directory) {
+                controllers.insert(published.controller.clone(), published);
+            }
+        }
+        controllers
+    }
+
+    /// Copies the status and the planner's state of controllers on other machines.
+    async fn remote_statuses(
+        &self,
+        candidates: &[Address],
+        leader: Option<&Address>,
+    ) -> (BTreeMap<Address, PublishedStatus>, Vec<PublishedState>) {
+        let mut controllers = BTreeMap::new();
+        let mut memories = Vec::new();
+        if self.connection.route().reaches_other_machines()
+            && let Ok(copies) = CopiedFiles::create()
+        {
+            let through = self.connection.manager();
+            // Only the leader knows why a change waits. With `--via`, there may be no way to it.
+            let found_leader = leader.filter(|_| self.connection.found_login().is_some());
+            let reachable: BTreeSet<&Address> = through.into_iter().chain(found_leader).collect();
+            let reachable: Vec<Address> = reachable.into_iter().cloned().collect();
+            let members = if through.is_some() {
+                &reachable
+            } else {
+                candidates
+            };
+            // The times in this state are those of the machine's boot clock, which differs from
+            // that of this machine.
+            let files: &[&str] = if through.is_some() {
+                &[STATUS]
+            } else {
+                &[STATUS, MEMORY]
+            };
+            // The report shows which controllers have no status.
+            let _ = self.bring(&copies, members, files).await;
+            for member in members {
+                if let Ok(Some(published)) = status_in(&copies.of(member)) {
+                    controllers.insert(member.clone(), published);
+                }
+                memories.extend(memory_in(&copies.of(member)).ok().flatten());
+            }
+        }
+        (controllers, memories)
+    }
+
+    /// Returns the planner's state that the lease holder has published since its last boot.
+    fn memory_of(
+        &self,
+        holder: &LeaseHolder,
+        remote: Vec<PublishedState>,
+    ) -> Option<PublishedState> {
+        let here = || {
+            memory_in(&self.connection.member_directory(&holder.member))
+                .ok()
+                .flatten()
+        };
+        remote
+            .into_iter()
+            .find(|memory| memory.controller == holder.member)
+            .or_else(here)
+            .filter(|memory| memory.boot_id == holder.boot_id)
     }
 
     /// Returns the members that may be managers. Without `spec` and machines, those of the last

@@ -80,64 +80,7 @@ impl Connection {
                 Some(tunnel),
             ),
         };
-        let at = tunnel.as_ref().map_or_else(
-            || "this machine".to_owned(),
-            |tunnel| tunnel.to().to_owned(),
-        );
-        let silent = |why: String| match &tunnel {
-            // The error names the local end of the tunnel, which means nothing to the operator.
-            Some(tunnel) => {
-                let why = why.replace(&tunnel.socket().display().to_string(), tunnel.to());
-                OperatorError::new(codes::NO_MANAGER_ANSWERS, why).with_help(format!(
-                    "`docker --host {} info` must show a Swarm with a leader, and your user there must be in the group \
-                     docker. Without a leader, use `kitc status FILE` without --via",
-                    tunnel.to()
-                ))
-            }
-            None => OperatorError::new(codes::NO_MANAGER_ANSWERS, why)
-                .with_help("`docker info` must show a Swarm with a leader"),
-        };
-        let identity = engine
-            .identity(DOCKER_TIMEOUT)
-            .await
-            .map_err(|error| silent(error.to_string()))?;
-        let no_manager = |why: &str| {
-            OperatorError::new(codes::NOT_A_MANAGER, format!("{at} {why}"))
-                .with_help("choose a manager of the cluster with `--via ssh://USER@MANAGER`")
-        };
-        if !identity.is_manager {
-            return Err(no_manager("is not a Swarm manager"));
-        }
-        let known = engine
-            .clusters()
-            .await
-            .map_err(|error| silent(error.to_string()))?;
-        let uid = match identity
-            .uid
-            .filter(|uid| known.contains(uid))
-            .or_else(|| only(known))
-        {
-            Some(uid) => uid,
-            None => {
-                return Err(no_manager(
-                    "is a manager of a Swarm that Kit did not create",
-                ));
-            }
-        };
-        let unfit = |error: kit_swarm::InvalidUid| {
-            no_manager(&format!("has an invalid cluster state: {error}"))
-        };
-        let manager = ManagerEngine::without_service(engine, uid).map_err(unfit)?;
-        let graph = committed(&manager).await.map_err(|error| match error.code {
-            codes::NO_MANAGER_ANSWERS => silent(error.message),
-            _ => error.with_help(
-                "on a manager, `sudo kitc apply FILE` stores it again, if you give it the same file and parameters",
-            ),
-        })?;
-        // A manager without the label of its member can answer, too.
-        let member = identity
-            .address
-            .unwrap_or_else(|| Address::from("this-manager"));
+        let (manager, graph, member) = open_manager(engine, tunnel.as_deref()).await?;
         let managers = managers_of(&graph);
         if let Some(tunnel) = &tunnel {
             tunnel.add_managers(
@@ -320,6 +263,69 @@ impl Connection {
             clock: Arc::new(SystemClock),
         }
     }
+}
+
+/// Checks that `engine` is a manager of a cluster. Returns it, the committed graph and its member.
+async fn open_manager(
+    engine: Engine,
+    tunnel: Option<&SshTunnel>,
+) -> Result<(ManagerEngine, Graph, Address), OperatorError> {
+    let at = tunnel.map_or("this machine", SshTunnel::to);
+    let silent = |why: String| match tunnel {
+        // The error names the local end of the tunnel, which means nothing to the operator.
+        Some(tunnel) => {
+            let why = why.replace(&tunnel.socket().display().to_string(), tunnel.to());
+            OperatorError::new(codes::NO_MANAGER_ANSWERS, why).with_help(format!(
+                    "`docker --host {} info` must show a Swarm with a leader, and your user there must be in the group \
+                     docker. Without a leader, use `kitc status FILE` without --via",
+                    tunnel.to()
+                ))
+        }
+        None => OperatorError::new(codes::NO_MANAGER_ANSWERS, why)
+            .with_help("`docker info` must show a Swarm with a leader"),
+    };
+    let identity = engine
+        .identity(DOCKER_TIMEOUT)
+        .await
+        .map_err(|error| silent(error.to_string()))?;
+    let no_manager = |why: &str| {
+        OperatorError::new(codes::NOT_A_MANAGER, format!("{at} {why}"))
+            .with_help("choose a manager of the cluster with `--via ssh://USER@MANAGER`")
+    };
+    if !identity.is_manager {
+        return Err(no_manager("is not a Swarm manager"));
+    }
+    let known = engine
+        .clusters()
+        .await
+        .map_err(|error| silent(error.to_string()))?;
+    let uid = match identity
+        .uid
+        .filter(|uid| known.contains(uid))
+        .or_else(|| only(known))
+    {
+        Some(uid) => uid,
+        None => {
+            return Err(no_manager(
+                "is a manager of a Swarm that Kit did not create",
+            ));
+        }
+    };
+    let unfit = |error: kit_swarm::InvalidUid| {
+        no_manager(&format!("has an invalid cluster state: {error}"))
+    };
+    let manager = ManagerEngine::without_service(engine, uid).map_err(unfit)?;
+    let graph = committed(&manager).await.map_err(|error| match error.code {
+            codes::NO_MANAGER_ANSWERS => silent(error.message),
+            _ => error.with_help(
+                "on a manager, `sudo kitc apply FILE` stores it again, if you give it the same file and parameters",
+            ),
+        })?;
+    // A manager without the label of its member can answer, too.
+    let member = identity
+        .address
+        .unwrap_or_else(|| Address::from("this-manager"));
+    Ok((manager, graph, member))
 }
 
 fn managers_of(graph: &Graph) -> BTreeMap<IpAddr, Address> {
