@@ -723,12 +723,87 @@ fn group_of(
         address: group.name.clone(),
         why,
     };
+    let role = role_of(group).map_err(error)?;
+    let fields = &group.role.properties;
+    let update = fields.get("update");
+    let (max_unavailable, max_surge) = update_limits(group, role).map_err(error)?;
+    let health = match fields.get("health") {
+        Some(Value::Script(script)) if role != Role::Stateful => {
+            check_script("health", script).map_err(error)?;
+            Some(Arc::new(Script::clone(script)))
+        }
+        _ => None,
+    };
+    let duration = |value, name, default| duration_ms(value, name, default).map_err(error);
+    let default_grace = if role == Role::Manager {
+        MANAGER_GRACE_MS
+    } else {
+        WORKER_GRACE_MS
+    };
+    let start_timeout = fields
+        .get("start_timeout")
+        .filter(|value| **value != Value::Null);
+    let service = if role == Role::Stateful {
+        Some(Arc::new(service_of(fields).map_err(error)?))
+    } else {
+        None
+    };
+    let content_of = |machine: &Instance, address: &str| {
+        let content = content_of(machine, fingerprints, address)?;
+        with_service(content, service.as_deref()).map_err(error)
+    };
+    let machine = Arc::new(group.machine.clone());
+    let content = content_of(&machine, &group.name)?;
+    let addresses = add_members(group, (&machine, &content), content_of, members)?;
+    let labels = labels_of(fields).map_err(error)?;
+    let count = match &group.population {
+        Population::Members(members) => u32::try_from(members.len()).unwrap_or(u32::MAX),
+        Population::Count(count) | Population::Range { min: count, .. } => *count,
+    };
+    let autoscale = match group.population {
+        Population::Range { min, max } => {
+            Some(Autoscale::of(min, max, fields.get("autoscale")).map_err(error)?)
+        }
+        Population::Members(_) | Population::Count(_) => None,
+    };
+    Ok(GroupSpec {
+        name: group.name.clone(),
+        role,
+        content,
+        machine,
+        count,
+        members: addresses,
+        max_unavailable,
+        max_surge,
+        health,
+        drain_ms: duration(
+            update.and_then(|update| update.get("drain")),
+            "drain",
+            DRAIN_MS,
+        )?,
+        service_timeout_ms: duration(
+            update.and_then(|update| update.get("service_timeout")),
+            "service_timeout",
+            SERVICE_TIMEOUT_MS,
+        )?,
+        grace_ms: duration(fields.get("grace"), "grace", default_grace)?,
+        start_timeout_ms: start_timeout
+            .map(|value| duration(Some(value), "start_timeout", 0))
+            .transpose()?,
+        labels,
+        tasks: fields.get("tasks").and_then(Value::as_bool).unwrap_or(true),
+        service,
+        autoscale: autoscale.map(Arc::new),
+    })
+}
+
+fn role_of(group: &kit_graph::Group) -> Result<Role, String> {
     let role = match group.role.kind.as_str() {
         "swarm.Manager" => Role::Manager,
         "swarm.Worker" => Role::Worker,
         "plain.Node" => Role::Plain,
         "stateful.Member" => Role::Stateful,
-        other => return Err(error(format!("unknown role \"{other}\""))),
+        other => return Err(format!("unknown role \"{other}\"")),
     };
     let own = group.members().iter().map(|member| &member.machine);
     let secret = own
@@ -737,21 +812,25 @@ fn group_of(
         .next();
     if let Some(secret) = secret.filter(|_| role == Role::Plain) {
         // Only machines with a join ticket can get secrets.
-        return Err(error(format!(
+        return Err(format!(
             "its setup script reads the secret {secret}, which only machines of a Swarm may do"
-        )));
+        ));
     }
-    let fields = &group.role.properties;
-    let update = fields.get("update");
+    Ok(role)
+}
+
+/// Returns `max_unavailable` and `max_surge`.
+fn update_limits(group: &kit_graph::Group, role: Role) -> Result<(Amount, Amount), String> {
+    let update = group.role.properties.get("update");
     let amount = |name: &str, default: Amount| match update.and_then(|update| update.get(name)) {
         None | Some(Value::Null) => Ok(default),
         Some(Value::Int(count)) => u32::try_from(*count)
             .map(Amount::Count)
-            .map_err(|_| error(format!("{name} is out of range"))),
+            .map_err(|_| format!("{name} is out of range")),
         Some(Value::String(text)) => parse_percent(text)
             .map(Amount::Percent)
-            .map_err(|cause| error(format!("{name}: {cause}"))),
-        Some(_) => Err(error(format!("{name}: expected a number or a percentage"))),
+            .map_err(|cause| format!("{name}: {cause}")),
+        Some(_) => Err(format!("{name}: expected a number or a percentage")),
     };
     let max_unavailable = amount(
         "max_unavailable",
@@ -767,57 +846,55 @@ fn group_of(
     } else {
         Amount::Count(0)
     };
-    let health = match fields.get("health") {
-        Some(Value::Script(script)) if role != Role::Stateful => {
-            check_script("health", script).map_err(error)?;
-            Some(Arc::new(Script::clone(script)))
-        }
-        _ => None,
+    Ok((max_unavailable, max_surge))
+}
+
+fn duration_ms(value: Option<&Value>, name: &str, default: u64) -> Result<u64, String> {
+    let Some(value) = value.filter(|value| **value != Value::Null) else {
+        return Ok(default);
     };
-    let duration = |value: Option<&Value>, name: &str, default: u64| match value {
-        None | Some(Value::Null) => Ok(default),
-        Some(value) => value
-            .as_str()
-            .ok_or_else(|| error(format!("{name} is not a duration")))
-            .and_then(|text| {
-                parse_duration_ms(text).map_err(|cause| error(format!("{name}: {cause}")))
-            }),
+    let text = value
+        .as_str()
+        .ok_or_else(|| format!("{name} is not a duration"))?;
+    parse_duration_ms(text).map_err(|cause| format!("{name}: {cause}"))
+}
+
+/// Adds the service to the content of a machine: a changed service restarts one member after
+/// another, each on a new machine.
+fn with_service(
+    content: ContentHash,
+    service: Option<&ServiceSpec>,
+) -> Result<ContentHash, String> {
+    let Some(service) = service else {
+        return Ok(content);
     };
-    let default_grace = if role == Role::Manager {
-        MANAGER_GRACE_MS
-    } else {
-        WORKER_GRACE_MS
+    let scripts = ["run", "health"].map(|name| service.scripts.get(name));
+    let scripts = serde_json::to_vec(&scripts).map_err(|cause| cause.to_string())?;
+    Ok(ContentHash::of(&[
+        content.as_str().as_bytes(),
+        service.data.as_bytes(),
+        &scripts,
+    ]))
+}
+
+/// Adds the members of `group` to `members`, and returns their addresses. `shared` is the machine
+/// of the members without own fields, with its content.
+fn add_members(
+    group: &kit_graph::Group,
+    shared: (&Arc<Instance>, &ContentHash),
+    content_of: impl Fn(&Instance, &str) -> Result<ContentHash, SpecError>,
+    members: &mut BTreeMap<Address, MemberSpec>,
+) -> Result<Vec<Address>, SpecError> {
+    let (shared, shared_content) = shared;
+    let error = |why: String| SpecError {
+        address: group.name.clone(),
+        why,
     };
-    let start_timeout = fields
-        .get("start_timeout")
-        .filter(|value| **value != Value::Null);
     let mut addresses = Vec::with_capacity(group.members().len());
-    // Members without own fields share one configuration.
-    let shared = Arc::new(group.machine.clone());
-    let service = if role == Role::Stateful {
-        Some(Arc::new(service_of(fields).map_err(error)?))
-    } else {
-        None
-    };
-    // A changed service restarts one member after another, each on a new machine.
-    let content_of = |machine: &Instance, address: &str| {
-        let content = content_of(machine, fingerprints, address)?;
-        let Some(service) = &service else {
-            return Ok(content);
-        };
-        let scripts = ["run", "health"].map(|name| service.scripts.get(name));
-        let scripts = serde_json::to_vec(&scripts).map_err(|cause| error(cause.to_string()))?;
-        Ok(ContentHash::of(&[
-            content.as_str().as_bytes(),
-            service.data.as_bytes(),
-            &scripts,
-        ]))
-    };
-    let shared_content = content_of(&shared, &group.name)?;
     for member in group.members() {
         let address = Address::new(format!("{}.{}", group.name, member.id));
         let (machine, content) = if member.machine.is_empty() {
-            (Arc::clone(&shared), shared_content.clone())
+            (Arc::clone(shared), shared_content.clone())
         } else {
             let mut machine = group.machine.clone();
             machine.properties.extend(
@@ -857,56 +934,21 @@ fn group_of(
             },
         );
     }
-    let labels = match fields.get("labels") {
-        None | Some(Value::Null) => BTreeMap::new(),
+    Ok(addresses)
+}
+
+fn labels_of(fields: &Properties) -> Result<BTreeMap<String, String>, String> {
+    match fields.get("labels") {
+        None | Some(Value::Null) => Ok(BTreeMap::new()),
         Some(Value::Map(labels)) => labels
             .iter()
             .map(|(name, value)| match value {
                 Value::String(text) => Ok((name.clone(), text.clone())),
-                _ => Err(error(format!("the label \"{name}\" is not a string"))),
+                _ => Err(format!("the label \"{name}\" is not a string")),
             })
-            .collect::<Result<_, SpecError>>()?,
-        Some(_) => return Err(error("labels are not a map".to_owned())),
-    };
-    let count = match &group.population {
-        Population::Members(members) => u32::try_from(members.len()).unwrap_or(u32::MAX),
-        Population::Count(count) | Population::Range { min: count, .. } => *count,
-    };
-    let autoscale = match group.population {
-        Population::Range { min, max } => {
-            Some(Autoscale::of(min, max, fields.get("autoscale")).map_err(error)?)
-        }
-        Population::Members(_) | Population::Count(_) => None,
-    };
-    Ok(GroupSpec {
-        name: group.name.clone(),
-        role,
-        content: shared_content,
-        machine: shared,
-        count,
-        members: addresses,
-        max_unavailable,
-        max_surge,
-        health,
-        drain_ms: duration(
-            update.and_then(|update| update.get("drain")),
-            "drain",
-            DRAIN_MS,
-        )?,
-        service_timeout_ms: duration(
-            update.and_then(|update| update.get("service_timeout")),
-            "service_timeout",
-            SERVICE_TIMEOUT_MS,
-        )?,
-        grace_ms: duration(fields.get("grace"), "grace", default_grace)?,
-        start_timeout_ms: start_timeout
-            .map(|value| duration(Some(value), "start_timeout", 0))
-            .transpose()?,
-        labels,
-        tasks: fields.get("tasks").and_then(Value::as_bool).unwrap_or(true),
-        service,
-        autoscale: autoscale.map(Arc::new),
-    })
+            .collect(),
+        Some(_) => Err("labels are not a map".to_owned()),
+    }
 }
 
 /// Reads the fields of a stateful service.
