@@ -47,136 +47,176 @@ pub fn drift(
     cluster_state: Option<&ClusterState>,
 ) -> Vec<Drift> {
     let seen = Observed::of(inventory, swarm);
-    let mut found = Vec::new();
-    let mut harmless = Vec::new();
-    let mut add = |address: Option<&Address>, kind: DriftKind, why: String| {
+    let mut drifts = DriftList::default();
+    drifts.add_cluster(spec, inventory, cluster_state);
+    drifts.add_resources(spec, inventory);
+    drifts.add_load_balancers(spec, inventory, &seen);
+    drifts.add_members(spec, inventory, &seen, cluster_state);
+    drifts.add_removed_members(spec, &seen);
+    drifts.serious.append(&mut drifts.harmless);
+    drifts.serious
+}
+
+#[derive(Default)]
+struct DriftList {
+    serious: Vec<Drift>,
+    /// Differences that need no action.
+    harmless: Vec<Drift>,
+}
+
+impl DriftList {
+    fn add(&mut self, address: Option<&Address>, kind: DriftKind, why: String) {
         let list = if matches!(kind, DriftKind::Stabilizing | DriftKind::Unknown) {
-            &mut harmless
+            &mut self.harmless
         } else {
-            &mut found
+            &mut self.serious
         };
         list.push(Drift {
             address: address.cloned(),
             kind,
             why,
         });
-    };
-    if let Some(cluster_state) =
-        cluster_state.filter(|cluster_state| cluster_state.revision != spec.revision)
-    {
-        add(
-            None,
-            DriftKind::Outdated,
-            format!("revision {} is committed", cluster_state.revision.short()),
-        );
     }
-    if let Some(why) = cluster_state.and_then(|cluster_state| cluster_state.paused.as_ref()) {
-        add(
-            None,
-            DriftKind::NotReady,
-            format!("the cluster is paused: {why}"),
-        );
-    }
-    if !inventory.complete {
-        add(
-            None,
-            DriftKind::NotReady,
-            "the provider returned an incomplete list of machines and volumes".to_owned(),
-        );
-    }
-    for resource in &spec.resources {
-        match inventory
-            .resources
-            .iter()
-            .find(|live| live.address == resource.address)
+
+    fn add_cluster(
+        &mut self,
+        spec: &Spec,
+        inventory: &Inventory,
+        cluster_state: Option<&ClusterState>,
+    ) {
+        if let Some(cluster_state) =
+            cluster_state.filter(|cluster_state| cluster_state.revision != spec.revision)
         {
-            None => add(
-                Some(&resource.address),
+            self.add(
+                None,
+                DriftKind::Outdated,
+                format!("revision {} is committed", cluster_state.revision.short()),
+            );
+        }
+        if let Some(why) = cluster_state.and_then(|cluster_state| cluster_state.paused.as_ref()) {
+            self.add(
+                None,
                 DriftKind::NotReady,
-                "not created yet".to_owned(),
-            ),
-            Some(live) if !live.ready => {
-                add(
+                format!("the cluster is paused: {why}"),
+            );
+        }
+        if !inventory.complete {
+            self.add(
+                None,
+                DriftKind::NotReady,
+                "the provider returned an incomplete list of machines and volumes".to_owned(),
+            );
+        }
+    }
+
+    fn add_resources(&mut self, spec: &Spec, inventory: &Inventory) {
+        for resource in &spec.resources {
+            match inventory
+                .resources
+                .iter()
+                .find(|live| live.address == resource.address)
+            {
+                None => self.add(
                     Some(&resource.address),
                     DriftKind::NotReady,
-                    "is being created".to_owned(),
-                );
+                    "not created yet".to_owned(),
+                ),
+                Some(live) if !live.ready => {
+                    self.add(
+                        Some(&resource.address),
+                        DriftKind::NotReady,
+                        "is being created".to_owned(),
+                    );
+                }
+                Some(_) => {}
             }
-            Some(_) => {}
         }
     }
-    for (address, balancer) in inventory
-        .load_balancers
-        .iter()
-        .filter(|(_, balancer)| balancer.error.is_none())
-    {
-        let mut machines = seen.machines.values().flatten();
-        let is_wrong = |it: &&&Machine| {
-            spec.is_target_of(&it.ownership.address, address) != balancer.is_registered(&it.id)
-        };
-        if let Some(machine) = machines.find(is_wrong) {
-            add(
-                Some(address),
-                DriftKind::Stabilizing,
-                format!("its target {} is not up to date", machine.id),
-            );
-        }
-    }
-    for group in spec.groups.values() {
-        for address in &Vec::from_iter(group.addresses()) {
-            if let Some((kind, why)) = seen.drift_of(spec, group.role, address) {
-                let why = host_problem(inventory, address)
-                    .filter(|_| kind != DriftKind::Outdated)
-                    .unwrap_or(why);
-                add(Some(address), kind, why);
-            } else if cluster_state
-                .is_some_and(|cluster_state| cluster_state.intent(address).is_some())
-            {
-                add(
+
+    fn add_load_balancers(&mut self, spec: &Spec, inventory: &Inventory, seen: &Observed<'_>) {
+        for (address, balancer) in inventory
+            .load_balancers
+            .iter()
+            .filter(|(_, balancer)| balancer.error.is_none())
+        {
+            let mut machines = seen.machines.values().flatten();
+            let is_wrong = |it: &&&Machine| {
+                spec.is_target_of(&it.ownership.address, address) != balancer.is_registered(&it.id)
+            };
+            if let Some(machine) = machines.find(is_wrong) {
+                self.add(
                     Some(address),
                     DriftKind::Stabilizing,
-                    "stabilizing".to_owned(),
-                );
-            } else if !seen
-                .nodes
-                .get(address)
-                .into_iter()
-                .flatten()
-                .all(|node| has_labels_of(group, node))
-            {
-                add(
-                    Some(address),
-                    DriftKind::Stabilizing,
-                    "labels are outdated".to_owned(),
+                    format!("its target {} is not up to date", machine.id),
                 );
             }
         }
     }
-    for (address, machines) in &seen.machines {
-        if spec.content_of(address).is_none() {
-            let ids: Vec<&str> = machines.iter().map(|machine| machine.id.as_str()).collect();
-            add(
-                Some(address),
-                DriftKind::NotReady,
-                format!("machine {} is being removed", ids.join(", ")),
-            );
+
+    fn add_members(
+        &mut self,
+        spec: &Spec,
+        inventory: &Inventory,
+        seen: &Observed<'_>,
+        cluster_state: Option<&ClusterState>,
+    ) {
+        for group in spec.groups.values() {
+            for address in &Vec::from_iter(group.addresses()) {
+                if let Some((kind, why)) = seen.drift_of(spec, group.role, address) {
+                    let why = host_problem(inventory, address)
+                        .filter(|_| kind != DriftKind::Outdated)
+                        .unwrap_or(why);
+                    self.add(Some(address), kind, why);
+                } else if cluster_state
+                    .is_some_and(|cluster_state| cluster_state.intent(address).is_some())
+                {
+                    self.add(
+                        Some(address),
+                        DriftKind::Stabilizing,
+                        "stabilizing".to_owned(),
+                    );
+                } else if !seen
+                    .nodes
+                    .get(address)
+                    .into_iter()
+                    .flatten()
+                    .all(|node| has_labels_of(group, node))
+                {
+                    self.add(
+                        Some(address),
+                        DriftKind::Stabilizing,
+                        "labels are outdated".to_owned(),
+                    );
+                }
+            }
         }
     }
-    for address in seen
-        .nodes
-        .keys()
-        .filter(|address| spec.content_of(address).is_none())
-    {
-        if !seen.machines.contains_key(address) {
-            add(
-                Some(address),
-                DriftKind::NotReady,
-                "node is being removed from the Swarm".to_owned(),
-            );
+
+    fn add_removed_members(&mut self, spec: &Spec, seen: &Observed<'_>) {
+        for (address, machines) in &seen.machines {
+            if spec.content_of(address).is_none() {
+                let ids: Vec<&str> = machines.iter().map(|machine| machine.id.as_str()).collect();
+                self.add(
+                    Some(address),
+                    DriftKind::NotReady,
+                    format!("machine {} is being removed", ids.join(", ")),
+                );
+            }
+        }
+        for address in seen
+            .nodes
+            .keys()
+            .filter(|address| spec.content_of(address).is_none())
+        {
+            if !seen.machines.contains_key(address) {
+                self.add(
+                    Some(address),
+                    DriftKind::NotReady,
+                    "node is being removed from the Swarm".to_owned(),
+                );
+            }
         }
     }
-    found.append(&mut harmless);
-    found
 }
 
 /// Describes the problem of a member's host, if it has one.

@@ -217,24 +217,7 @@ impl ReconcileState {
         self.observed_ms = Some(now.boot_ms);
         self.terminations
             .retain(|_, sent_ms| now.since(*sent_ms) < policy.settle_ms);
-        // Each timer continues only if its condition still holds.
-        let before = Self {
-            healthy: take(&mut self.healthy),
-            unlabelled: take(&mut self.unlabelled),
-            absent: take(&mut self.absent),
-            absent_volumes: take(&mut self.absent_volumes),
-            down: take(&mut self.down),
-            unreachable: take(&mut self.unreachable),
-            joining: take(&mut self.joining),
-            operations: take(&mut self.operations),
-            waves: take(&mut self.waves),
-            paused: take(&mut self.paused),
-            draining: take(&mut self.draining),
-            emptied: take(&mut self.emptied),
-            starting: take(&mut self.starting),
-            placeable: take(&mut self.placeable),
-            ..Self::default()
-        };
+        let before = self.take_timers();
         let seen = Observation {
             before,
             inventory,
@@ -280,35 +263,64 @@ impl ReconcileState {
                 self.observe_member(&seen, address, Role::Plain, false, observed.member(address));
             }
         }
-        for (address, operation) in &state.operations {
-            let since = match seen.before.operations.get(address) {
-                Some((generation, since)) if *generation == operation.generation => *since,
-                _ => now.boot_ms,
-            };
-            self.operations
-                .insert(address.clone(), (operation.generation, since));
-            self.observe_drains(&seen, observed.member(address), swarm);
-        }
+        self.observe_operations(&seen, observed);
         for wave in state.waves() {
             self.observe_wave(&seen, wave, observed);
         }
         if let Workload::Services(services) = &swarm.workload {
-            for service in services.iter().filter(|it| {
-                it.tasks
-                    .iter()
-                    .any(|task| task.state == TaskState::Starting)
-            }) {
-                let since = seen
-                    .before
-                    .starting
-                    .get(&service.name)
-                    .copied()
-                    .unwrap_or(now.boot_ms);
-                self.starting.insert(service.name.clone(), since);
-            }
+            self.observe_starting_tasks(&seen, services);
             self.observe_placement(&seen, swarm, services);
         }
         self.confirm_requests(observed, state, now, policy);
+    }
+
+    /// Moves the timers out, so that each continues only if its condition still holds.
+    fn take_timers(&mut self) -> Self {
+        Self {
+            healthy: take(&mut self.healthy),
+            unlabelled: take(&mut self.unlabelled),
+            absent: take(&mut self.absent),
+            absent_volumes: take(&mut self.absent_volumes),
+            down: take(&mut self.down),
+            unreachable: take(&mut self.unreachable),
+            joining: take(&mut self.joining),
+            operations: take(&mut self.operations),
+            waves: take(&mut self.waves),
+            paused: take(&mut self.paused),
+            draining: take(&mut self.draining),
+            emptied: take(&mut self.emptied),
+            starting: take(&mut self.starting),
+            placeable: take(&mut self.placeable),
+            ..Self::default()
+        }
+    }
+
+    fn observe_operations(&mut self, seen: &Observation<'_>, observed: &ObservedState<'_>) {
+        for (address, operation) in &seen.state.operations {
+            let since = match seen.before.operations.get(address) {
+                Some((generation, since)) if *generation == operation.generation => *since,
+                _ => seen.now.boot_ms,
+            };
+            self.operations
+                .insert(address.clone(), (operation.generation, since));
+            self.observe_drains(seen, observed.member(address), observed.swarm);
+        }
+    }
+
+    fn observe_starting_tasks(&mut self, seen: &Observation<'_>, services: &[SwarmService]) {
+        for service in services.iter().filter(|it| {
+            it.tasks
+                .iter()
+                .any(|task| task.state == TaskState::Starting)
+        }) {
+            let since = seen
+                .before
+                .starting
+                .get(&service.name)
+                .copied()
+                .unwrap_or(seen.now.boot_ms);
+            self.starting.insert(service.name.clone(), since);
+        }
     }
 
     fn observe_placement(

@@ -1082,47 +1082,12 @@ impl Reconciler {
             && !changes
             && closing_ms.is_none_or(|closing_ms| now.boot_ms < closing_ms)
         {
-            let is_urgent = state
-                .operations
-                .keys()
-                .any(|address| address.group() == self.identity.member.group());
-            let every_ms = if is_idle {
-                self.policy.idle_every_ms
-            } else {
-                self.policy.observe_every_ms
-            };
-            self.observe_in(
-                if is_urgent {
-                    every_ms
-                } else {
-                    every_ms.max(self.listing_pause_ms())
-                },
-                now,
-            );
-            self.idle_until_ms = self.idle_until_ms.min(closing_ms.unwrap_or(u64::MAX));
+            self.schedule_observation(&state, is_idle, closing_ms, now);
             return;
         }
         self.idle_until_ms = 0;
         let mut next = changed_state.unwrap_or_else(|| Box::new(ClusterState::clone(&state)));
-        let sends = matches!(then, AfterCommit::Send(_));
-        let epoch = state.epoch;
-        let starts = next
-            .operations
-            .values()
-            .any(|operation| operation.generation.0 > epoch.0)
-            || next
-                .batches
-                .iter()
-                .any(|batch| batch.generation.0 > epoch.0);
-        if sends || starts {
-            next.epoch.0 = epoch.0.saturating_add(1);
-        }
-        next.holder = Some(self.me());
-        next.lease = if sends {
-            LeaseState::Open
-        } else {
-            LeaseState::Closed
-        };
+        self.take_lease(&mut next, state.epoch, matches!(then, AfterCommit::Send(_)));
         if let Err(error) = next.to_bytes() {
             out.push(report(Level::Error, "pending", None, error.to_string()));
             self.wait(
@@ -1150,6 +1115,55 @@ impl Reconciler {
             state: next,
             then,
         });
+    }
+
+    /// Sets the time of the next observation after a plan that writes nothing.
+    fn schedule_observation(
+        &mut self,
+        state: &ClusterState,
+        is_idle: bool,
+        closing_ms: Option<u64>,
+        now: Now,
+    ) {
+        let is_urgent = state
+            .operations
+            .keys()
+            .any(|address| address.group() == self.identity.member.group());
+        let every_ms = if is_idle {
+            self.policy.idle_every_ms
+        } else {
+            self.policy.observe_every_ms
+        };
+        self.observe_in(
+            if is_urgent {
+                every_ms
+            } else {
+                every_ms.max(self.listing_pause_ms())
+            },
+            now,
+        );
+        self.idle_until_ms = self.idle_until_ms.min(closing_ms.unwrap_or(u64::MAX));
+    }
+
+    /// Makes this controller the holder in `next`. The lease is open only if it `sends` requests.
+    fn take_lease(&self, next: &mut ClusterState, epoch: Epoch, sends: bool) {
+        let starts = next
+            .operations
+            .values()
+            .any(|operation| operation.generation.0 > epoch.0)
+            || next
+                .batches
+                .iter()
+                .any(|batch| batch.generation.0 > epoch.0);
+        if sends || starts {
+            next.epoch.0 = epoch.0.saturating_add(1);
+        }
+        next.holder = Some(self.me());
+        next.lease = if sends {
+            LeaseState::Open
+        } else {
+            LeaseState::Closed
+        };
     }
 
     /// Returns the time from which the lease of this controller is no longer needed, if it is open

@@ -6,6 +6,21 @@ use kit_model::{Action, Condition, Machine, OperationKind};
 use super::{MemberContext, Planner, RESERVED_OPERATIONS, StepResult};
 use crate::reconcile_state::Reboot;
 
+fn host_restarts(why: &str, is_restarted: bool, left_ms: u64) -> Condition {
+    Condition::HostRestarts {
+        why: why.to_owned(),
+        is_restarted,
+        left_ms,
+    }
+}
+
+fn host_unreachable(why: &str, because: &str) -> Condition {
+    Condition::HostUnreachable {
+        why: why.to_owned(),
+        because: because.to_owned(),
+    }
+}
+
 impl<'s> Planner<'s> {
     /// Runs the power command of a host after its node was down for the grace period. `why` is the
     /// error of the connection.
@@ -17,45 +32,9 @@ impl<'s> Planner<'s> {
         has_power: bool,
     ) -> StepResult {
         let (input, address) = (self.input, &it.address);
-        let waits = |is_restarted, left_ms| Condition::HostRestarts {
-            why: why.to_owned(),
-            is_restarted,
-            left_ms,
-        };
-        let stays = |because: &str| Condition::HostUnreachable {
-            why: why.to_owned(),
-            because: because.to_owned(),
-        };
-        if let Some(operation) = self.next_state.state().operation(address) {
-            let open_ms = input.reconcile_state.operation_for(address, input.now);
-            let boot_ms = it.group.at_least_start_timeout(input.policy.host_boot_ms);
-            let failure = match input.reconcile_state.reboot(address, input.now) {
-                _ if !operation.rebooted
-                    && input.timer(input.policy.start_timeout_ms(it.group), open_ms) > 0 =>
-                {
-                    return Err(stays("Kit continues its work on the host when it answers"));
-                }
-                (Reboot::Done, since_ms) if since_ms < boot_ms => {
-                    return Err(waits(true, input.timer(boot_ms, since_ms)));
-                }
-                (Reboot::Done, _) => Some("no answer after a restart"),
-                (Reboot::Refused(error), _) => Some(error.as_str()),
-                (Reboot::Unconfirmed { .. }, _) => {
-                    self.check_reboot_settled(address)?;
-                    Some("its power command did not report a result")
-                }
-                (Reboot::Unsent, _) => None,
-            };
-            // Other members must not wait for it. A drained node keeps its operation, which
-            // restores its availability.
-            if operation.availability.is_some() {
-                return Err(stays("restart it, or remove it from the file"));
-            }
-            if let Some(failure) = failure {
-                self.next_state.fail(address, failure);
-            }
-            self.end(address);
-        }
+        let waits = |left_ms| host_restarts(why, false, left_ms);
+        let stays = |because: &str| host_unreachable(why, because);
+        self.end_host_operation(it, why)?;
         let down_ms = input.reconcile_state.unreachable_for(address, input.now);
         let grace_left_ms = input.timer(it.group.grace_ms, down_ms);
         let is_unknown = it.observed.nodes.iter().any(|node| node.is_unknown());
@@ -86,18 +65,18 @@ impl<'s> Planner<'s> {
             });
         }
         if grace_left_ms > 0 {
-            return Err(waits(false, self.time_to_repair(it, grace_left_ms)?));
+            return Err(waits(self.time_to_repair(it, grace_left_ms)?));
         }
         if input.state.operations.contains_key(address) {
             // The end of the former operation is committed first, so that its reboot does not count
             // for the next one.
-            return Err(waits(false, 0));
+            return Err(waits(0));
         }
         let may_restart = input
             .check_election()
             .and_then(|()| self.check_mass_failure(it))
             .and_then(|()| self.may_stop(it));
-        may_restart.inspect_err(|_| self.wait(Some(address), waits(false, 0)))?;
+        may_restart.inspect_err(|_| self.wait(Some(address), waits(0)))?;
         let revision = self.repair_revision(it.group, address, None);
         self.start(
             address,
@@ -115,6 +94,44 @@ impl<'s> Planner<'s> {
         );
         sent.inspect_err(|_| self.next_state.cancel(address))?;
         self.next_state.operation(address)?.rebooted = true;
+        Ok(())
+    }
+
+    /// Ends the open operation of a host that does not answer, unless it must still wait.
+    fn end_host_operation(&mut self, it: &MemberContext<'s>, why: &str) -> StepResult {
+        let (input, address) = (self.input, &it.address);
+        let Some(operation) = self.next_state.state().operation(address) else {
+            return Ok(());
+        };
+        let stays = |because: &str| host_unreachable(why, because);
+        let open_ms = input.reconcile_state.operation_for(address, input.now);
+        let boot_ms = it.group.at_least_start_timeout(input.policy.host_boot_ms);
+        let failure = match input.reconcile_state.reboot(address, input.now) {
+            _ if !operation.rebooted
+                && input.timer(input.policy.start_timeout_ms(it.group), open_ms) > 0 =>
+            {
+                return Err(stays("Kit continues its work on the host when it answers"));
+            }
+            (Reboot::Done, since_ms) if since_ms < boot_ms => {
+                return Err(host_restarts(why, true, input.timer(boot_ms, since_ms)));
+            }
+            (Reboot::Done, _) => Some("no answer after a restart"),
+            (Reboot::Refused(error), _) => Some(error.as_str()),
+            (Reboot::Unconfirmed { .. }, _) => {
+                self.check_reboot_settled(address)?;
+                Some("its power command did not report a result")
+            }
+            (Reboot::Unsent, _) => None,
+        };
+        // Other members must not wait for it. A drained node keeps its operation, which
+        // restores its availability.
+        if operation.availability.is_some() {
+            return Err(stays("restart it, or remove it from the file"));
+        }
+        if let Some(failure) = failure {
+            self.next_state.fail(address, failure);
+        }
+        self.end(address);
         Ok(())
     }
 }

@@ -9,7 +9,7 @@
 use std::sync::Arc;
 
 use kit_model::{
-    Action, Address, Approval, BootReport, Condition, HostProblem, Machine, MachineId,
+    Action, Address, Approval, BootReport, Condition, ContentHash, HostProblem, Machine, MachineId,
     MachineRequest, MachineState, NewNodeReason, Node, NodeRole, NodeState, Operation,
     OperationKind, Reachability, RevisionId, Role, Token, Volume,
 };
@@ -325,22 +325,15 @@ impl<'s> Planner<'s> {
             }
             return Err(Condition::CannotReproduce);
         }
-        if let Some(gone) = input
-            .reconcile_state
-            .retries
-            .created_machine(address, &request.token)
-        {
+        let retries = &input.reconcile_state.retries;
+        if let Some(gone) = retries.created_machine(address, &request.token) {
             if it.observed.machine(gone).is_none() {
                 // A listing may lack a new machine that an earlier one showed.
                 input.check_absence(input.reconcile_state.absence(address))?;
             }
             return self.restart_creation(it, operation, gone);
         }
-        if input
-            .reconcile_state
-            .retries
-            .is_lost(address, &request.token, input.inventory.at)
-        {
+        if retries.is_lost(address, &request.token, input.inventory.at) {
             return self.count_failure(
                 it,
                 operation,
@@ -348,11 +341,7 @@ impl<'s> Planner<'s> {
                 None,
             );
         }
-        if input
-            .reconcile_state
-            .retries
-            .is_lost(address, &request.token, input.now)
-        {
+        if retries.is_lost(address, &request.token, input.now) {
             // The next listing is late enough to decide.
             return Err(Condition::OutcomeUnknown {
                 what: "create machine".to_owned(),
@@ -364,6 +353,17 @@ impl<'s> Planner<'s> {
             format!("machine {} is gone", dead.id)
         });
         self.send_creation(address, request, why)?;
+        self.record_creation(it, operation, hash)
+    }
+
+    /// Updates the operation after the request for its machine was planned.
+    fn record_creation(
+        &mut self,
+        it: &MemberContext<'s>,
+        operation: &Operation,
+        hash: ContentHash,
+    ) -> StepResult {
+        let (input, address) = (self.input, &it.address);
         if operation.kind == OperationKind::Remove {
             // The removal was taken back, and its operation would give the new machine no join
             // ticket.
@@ -580,13 +580,7 @@ impl<'s> Planner<'s> {
             if it.is_manager() {
                 self.may_repair(it)?;
             }
-            self.next_state.start(
-                address,
-                operation.kind,
-                &input.spec.revision,
-                0,
-                input.policy,
-            )?;
+            self.restart_operation(address, operation)?;
             return self.mark_and_terminate(
                 it,
                 machine,
@@ -598,6 +592,33 @@ impl<'s> Planner<'s> {
         }) {
             return self.continue_reboot(it, machine);
         }
+        self.wait_for_node(it, operation, machine, node, has_reported)
+    }
+
+    /// Starts `operation` again in a new generation, with the committed revision.
+    fn restart_operation(&mut self, address: &Address, operation: &Operation) -> StepResult {
+        let input = self.input;
+        self.next_state.start(
+            address,
+            operation.kind,
+            &input.spec.revision,
+            0,
+            input.policy,
+        )?;
+        Ok(())
+    }
+
+    /// Waits while a machine may still join. After that, counts a failure or reboots the machine.
+    fn wait_for_node(
+        &mut self,
+        it: &MemberContext<'s>,
+        operation: Option<&Operation>,
+        machine: &Machine,
+        node: Option<&Node>,
+        has_reported: bool,
+    ) -> StepResult {
+        let input = self.input;
+        let address = &it.address;
         let is_joining = self.start_left_ms(it, machine) > 0;
         match operation {
             Some(operation) if is_former(operation, machine) => {
@@ -632,13 +653,7 @@ impl<'s> Planner<'s> {
                 if input.timer(input.policy.stable_ms, down_ms) > 0 {
                     return Err(service_starts(it, machine));
                 }
-                self.next_state.start(
-                    address,
-                    operation.kind,
-                    &input.spec.revision,
-                    0,
-                    input.policy,
-                )?;
+                self.restart_operation(address, operation)?;
                 self.mark_and_terminate(it, machine, "machine is outdated")
             }
             // A new leader may only miss the reports.

@@ -255,10 +255,52 @@ impl Reconciler {
             }
             None => return Err(no_quorum()),
         };
+        let has_left = self.may_be_outside_swarm(&seen.leadership, &spec, &inventory);
+        let spec = self
+            .specs
+            .with_removed_voters(&state, &inventory, self.last.swarm.as_deref())
+            .unwrap_or(spec);
+        let managers = spec
+            .manager_group()
+            .map(|group| group.members.as_slice())
+            .unwrap_or_default();
+        self.quorum_loss.note_absent(managers, &inventory, now);
+        let input = RecoveryInput {
+            state: &state,
+            spec: &spec,
+            inventory: &inventory,
+            managers,
+        };
+        let shortage = self.recoverable_shortage(input, has_left, no_quorum, now, out)?;
+        let turn_ms = self.schedule_turn(input, &shortage, now);
+        if inventory.at.boot_ms < turn_ms {
+            check_any_ip_is_free(&spec, managers, &inventory)?;
+            return Err(Condition::RecoveryPending {
+                left_ms: turn_ms.saturating_sub(now.boot_ms),
+                why: why.to_owned(),
+            });
+        }
+        if self.role != ControllerRole::Recovering {
+            self.role = ControllerRole::Recovering;
+            let text =
+                "quorum lost: this controller starts stopped managers and replaces missing ones";
+            out.push(report(Level::Warn, "recovery", None, text.to_owned()));
+        }
+        self.send_recovery_steps(input, now, out);
+        Ok(())
+    }
+
+    /// Returns true if the Swarm may have a leader that this manager cannot see.
+    fn may_be_outside_swarm(
+        &self,
+        leadership: &Leadership,
+        spec: &Spec,
+        inventory: &Inventory,
+    ) -> bool {
         // A removed manager that is demoted sees no leader even if there is one, and no later
         // cluster state.
         let is_removed = !spec.members.contains_key(&self.identity.member);
-        let has_left = match seen.leadership {
+        match leadership {
             // It may have been removed while it was cut off, and a host that does not answer may
             // lead.
             Leadership::NotManager => {
@@ -270,27 +312,29 @@ impl Reconciler {
             }
             Leadership::Unknown(_) => is_removed,
             Leadership::Leader | Leadership::Follower(_) | Leadership::NoLeader(_) => false,
-        };
-        let spec = self
-            .specs
-            .with_removed_voters(&state, &inventory, self.last.swarm.as_deref())
-            .unwrap_or(spec);
-        let managers = spec
-            .manager_group()
-            .map(|group| group.members.as_slice())
-            .unwrap_or_default();
-        self.quorum_loss.note_absent(managers, &inventory, now);
+        }
+    }
+
+    /// Returns the shortage of voters, or the reason why this controller does not recover.
+    fn recoverable_shortage(
+        &mut self,
+        input: RecoveryInput<'_>,
+        has_left: bool,
+        no_quorum: impl Fn() -> Condition,
+        now: Now,
+        out: &mut Vec<Effect>,
+    ) -> Result<Shortage, Condition> {
+        let RecoveryInput {
+            state,
+            spec,
+            inventory,
+            managers,
+        } = input;
         // Only the last leader knows if a manager that is being removed still votes.
         let turn = [true, false]
             .into_iter()
-            .find_map(|leavers_vote| self.recovery_turn(&state, &spec, &inventory, leavers_vote));
-        let Some(Shortage {
-            mut turn,
-            is_uncertain,
-            obstacle,
-            proof,
-        }) = turn.filter(|_| !has_left)
-        else {
+            .find_map(|leavers_vote| self.recovery_turn(state, spec, inventory, leavers_vote));
+        let Some(shortage) = turn.filter(|_| !has_left) else {
             self.quorum_loss.forget_shortage();
             if state.paused.is_none() {
                 self.start_engine(now, out);
@@ -300,7 +344,7 @@ impl Reconciler {
         if state.paused.is_some() {
             self.quorum_loss.forget_shortage();
             let why = "the cluster is paused".to_owned();
-            return Err(if is_uncertain {
+            return Err(if shortage.is_uncertain {
                 no_quorum()
             } else {
                 Condition::NeedsRecovery { why }
@@ -313,7 +357,7 @@ impl Reconciler {
             // A host that does not answer may run, and wait for the vote of this manager.
             self.start_engine(now, out);
         }
-        if let Some(why) = obstacle {
+        if let Some(why) = shortage.obstacle {
             self.quorum_loss.forget_shortage();
             // A manager that has just joined may still complete a majority, and a host that does
             // not answer may never have joined.
@@ -324,12 +368,30 @@ impl Reconciler {
             let is_new = |address: &Address| {
                 last_good.is_none_or(|good| !good.members.contains_key(address))
             };
-            return Err(if is_uncertain || managers.iter().any(is_new) {
+            return Err(if shortage.is_uncertain || managers.iter().any(is_new) {
                 no_quorum()
             } else {
                 Condition::NeedsRecovery { why }
             });
         }
+        Ok(shortage)
+    }
+
+    /// Records the evidence of a shortage. Returns the boot time from which a listing lets this
+    /// controller recover.
+    fn schedule_turn(&mut self, input: RecoveryInput<'_>, shortage: &Shortage, now: Now) -> u64 {
+        let RecoveryInput {
+            state,
+            spec,
+            inventory,
+            managers,
+        } = input;
+        let Shortage {
+            mut turn,
+            is_uncertain,
+            proof,
+            ..
+        } = *shortage;
         if is_uncertain {
             turn += UNCERTAIN_TURNS;
         }
@@ -340,7 +402,7 @@ impl Reconciler {
             // The Swarm may have had a quorum until now.
             self.quorum_loss.forget_shortage();
         }
-        if is_outdated(managers, &inventory, state.epoch) {
+        if is_outdated(managers, inventory, state.epoch) {
             // Controllers with a later cluster state go first.
             turn += managers.len();
         }
@@ -348,7 +410,7 @@ impl Reconciler {
         let short_ms = *self
             .quorum_loss
             .short_ms
-            .get_or_insert(evidence_ms(&inventory, now));
+            .get_or_insert(evidence_ms(inventory, now));
         let proven_ms = short_ms
             .max(self.quorum_loss.no_leader_ms.unwrap_or(0))
             .saturating_add(self.policy.recovery_after_ms);
@@ -373,30 +435,24 @@ impl Reconciler {
             Some(terminated_ms) => proven_ms.min(terminated_ms.saturating_add(lease_ms)),
             None => proven_ms,
         };
-        let turn_ms =
-            proven_ms.saturating_add(self.policy.recovery_stagger_ms.saturating_mul(turn as u64));
-        if inventory.at.boot_ms < turn_ms {
-            check_any_ip_is_free(&spec, managers, &inventory)?;
-            return Err(Condition::RecoveryPending {
-                left_ms: turn_ms.saturating_sub(now.boot_ms),
-                why: why.to_owned(),
-            });
-        }
-        if self.role != ControllerRole::Recovering {
-            self.role = ControllerRole::Recovering;
-            let text =
-                "quorum lost: this controller starts stopped managers and replaces missing ones";
-            out.push(report(Level::Warn, "recovery", None, text.to_owned()));
-        }
+        proven_ms.saturating_add(self.policy.recovery_stagger_ms.saturating_mul(turn as u64))
+    }
+
+    fn send_recovery_steps(&mut self, input: RecoveryInput<'_>, now: Now, out: &mut Vec<Effect>) {
+        let RecoveryInput {
+            state,
+            spec,
+            inventory,
+            managers,
+        } = input;
         let (mut steps, mut blocked) = (Vec::new(), Vec::new());
         let swarm = SwarmView::default();
-        let observed = ObservedState::new(&spec, &inventory, &swarm);
+        let observed = ObservedState::new(spec, inventory, &swarm);
         for address in managers {
-            if self.has_left(&state, &inventory, address) || inventory.has_unreachable_host(address)
-            {
+            if self.has_left(state, inventory, address) || inventory.has_unreachable_host(address) {
                 continue;
             }
-            match self.recovery_step(&state, &spec, &observed, &inventory, address, now) {
+            match self.recovery_step(state, spec, &observed, inventory, address, now) {
                 Ok(None) => {}
                 Ok(Some((action, why))) => steps.push(Step {
                     address: address.clone(),
@@ -412,13 +468,12 @@ impl Reconciler {
         self.report_conditions(blocked, now, out);
         if steps.is_empty() {
             self.lease_guard = LeaseGuard::closed();
-            return Ok(());
+            return;
         }
         let not_after_boot_ms = now.boot_ms.saturating_add(self.policy.lease_ms);
         self.lease_guard = LeaseGuard::recovery(not_after_boot_ms);
         self.last.plan.steps.clone_from(&steps);
         self.send(steps, Authority::Recovery, not_after_boot_ms, now, out);
-        Ok(())
     }
 
     /// Returns the next request for one manager: start it, attach its volume, or create it again.
@@ -690,6 +745,15 @@ struct Shortage {
     /// Why no recovery by a controller can reach a majority.
     obstacle: Option<String>,
     proof: Proof,
+}
+
+/// What a controller knows when it decides on a recovery.
+#[derive(Clone, Copy)]
+struct RecoveryInput<'a> {
+    state: &'a ClusterState,
+    spec: &'a Spec,
+    inventory: &'a Inventory,
+    managers: &'a [Address],
 }
 
 /// Checks that a recovery will have a step: not every manager that must return has lost its IP
