@@ -483,14 +483,7 @@ pub(crate) fn read_into(
             start: span.start,
             end: span.end,
         };
-        let name = match declaration.alias() {
-            Some(alias) => Some(alias.text().to_owned()),
-            None if source.is_none() || is_name(&stem) => Some(stem.clone()),
-            None => {
-                report.push(|_| diagnostics::invalid_module_name(span, &stem));
-                None
-            }
-        };
+        let name = module_name(&declaration, &stem, source.is_some(), span, report);
         let Some(name) = name.map(|name| program.names.intern(&name)) else {
             open.push(file);
             continue;
@@ -501,26 +494,11 @@ pub(crate) fn read_into(
             None => {}
             Some((_, Some((known, Progress::Resolved)))) => module = Some(known),
             Some((source, Some((_, Progress::Open)))) => {
-                let text = |source: SourceId| {
-                    sources
-                        .get(source)
-                        .map_or("", |source| source.name.as_str())
-                };
                 let users = open.iter().chain([&file]).map(|open| open.source);
-                let mut cycle: Vec<&str> =
-                    users.skip_while(|user| *user != source).map(text).collect();
-                cycle.push(text(source));
+                let cycle = cycle_names(sources, users, source);
                 report.push(|_| diagnostics::module_cycle(span, &cycle));
             }
-            Some((_, None))
-                if !is_std
-                    && program
-                        .modules
-                        .iter()
-                        .filter(|module| !module.is_std)
-                        .count()
-                        > MAX_MODULES =>
-            {
+            Some((_, None)) if !is_std && has_too_many_modules(&program) => {
                 report.push(|_| diagnostics::too_many_modules(span, MAX_MODULES));
             }
             Some((source, None)) => {
@@ -545,6 +523,51 @@ pub(crate) fn read_into(
         open.extend(next);
     }
     program
+}
+
+/// Returns the name that a `use` declares. `stem` is the name of the module's file.
+fn module_name(
+    declaration: &ast::Use,
+    stem: &str,
+    is_found: bool,
+    span: Span,
+    report: &mut Report,
+) -> Option<String> {
+    match declaration.alias() {
+        Some(alias) => Some(alias.text().to_owned()),
+        None if !is_found || is_name(stem) => Some(stem.to_owned()),
+        None => {
+            report.push(|_| diagnostics::invalid_module_name(span, stem));
+            None
+        }
+    }
+}
+
+/// Returns the names of the files in a cycle of `use` declarations, from `source` back to it.
+fn cycle_names(
+    sources: &Sources,
+    users: impl Iterator<Item = SourceId>,
+    source: SourceId,
+) -> Vec<&str> {
+    let text = |source: SourceId| {
+        sources
+            .get(source)
+            .map_or("", |source| source.name.as_str())
+    };
+    users
+        .skip_while(|user| *user != source)
+        .chain([source])
+        .map(text)
+        .collect()
+}
+
+fn has_too_many_modules(program: &Program) -> bool {
+    program
+        .modules
+        .iter()
+        .filter(|module| !module.is_std)
+        .count()
+        > MAX_MODULES
 }
 
 /// Records the names of the modules of a file for editors.

@@ -211,25 +211,7 @@ impl Baseline {
     /// Decides which declarations of `text` are skipped. Returns None if a complete check is
     /// needed, or takes little more time.
     fn compare(&self, text: &str, all: &[Decl]) -> Option<Edit<'_>> {
-        // A declaration is unchanged if it has the same text and order.
-        let mut next = 0;
-        let unchanged = |declaration: &Decl| {
-            let own = part_of(text, declaration);
-            let is_next = self
-                .declarations
-                .get_index(next)
-                .is_some_and(|(known, _)| **known == *own);
-            let index = if is_next {
-                next
-            } else {
-                self.declarations
-                    .get_index_of(own)
-                    .filter(|index| *index > next)?
-            };
-            next = index + 1;
-            Some(index)
-        };
-        let unchanged: Vec<Option<usize>> = all.iter().map(unchanged).collect();
+        let unchanged = self.find_unchanged(text, all);
         let added: Vec<&Decl> = all
             .iter()
             .zip(&unchanged)
@@ -279,16 +261,7 @@ impl Baseline {
                 found.extend(&self.words[name].mentioned_by);
             }
         });
-        // The provider and the leader are part of the rules of each group.
-        let clusters = self
-            .words
-            .get("cluster")
-            .into_iter()
-            .flat_map(|word| &word.mentioned_by);
-        if clusters
-            .into_iter()
-            .any(|index| is_affected[*index] && self.declarations[*index].name.is_none())
-        {
+        if self.affects_cluster(&is_affected) {
             return None;
         }
 
@@ -318,6 +291,39 @@ impl Baseline {
             affected,
             released,
         })
+    }
+
+    /// Returns the former index of each declaration that has the same text and order.
+    fn find_unchanged(&self, text: &str, all: &[Decl]) -> Vec<Option<usize>> {
+        let mut next = 0;
+        let unchanged = |declaration: &Decl| {
+            let own = part_of(text, declaration);
+            let is_next = self
+                .declarations
+                .get_index(next)
+                .is_some_and(|(known, _)| **known == *own);
+            let index = if is_next {
+                next
+            } else {
+                self.declarations
+                    .get_index_of(own)
+                    .filter(|index| *index > next)?
+            };
+            next = index + 1;
+            Some(index)
+        };
+        all.iter().map(unchanged).collect()
+    }
+
+    /// Returns true if the `cluster` declaration is affected. Its provider and leader are part of
+    /// the rules of each group.
+    fn affects_cluster(&self, is_affected: &[bool]) -> bool {
+        let mut clusters = self
+            .words
+            .get("cluster")
+            .into_iter()
+            .flat_map(|word| &word.mentioned_by);
+        clusters.any(|index| is_affected[*index] && self.declarations[*index].name.is_none())
     }
 
     /// Marks the declarations `first`, and all that `follow` adds for a marked one.

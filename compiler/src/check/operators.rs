@@ -35,25 +35,7 @@ impl Checker<'_> {
     ) -> Ty {
         let program = self.program;
         match op {
-            BinaryOp::And | BinaryOp::Or => {
-                if op == BinaryOp::Or && self.is_path(module, left) {
-                    let found = self.infer(module, left);
-                    if let Ty::Opt(_) = program.strip(&found) {
-                        let (left, right) = (program.show(&found), self.infer(module, right));
-                        let span = program.expr_span(module, expr);
-                        let hint = Some("use `??` for a default value".to_owned());
-                        let right = program.show(&general(&right));
-                        self.report
-                            .push(|_| diagnostics::operands(span, "||", &left, &right, hint));
-                        return Ty::Error;
-                    }
-                }
-                self.check(module, left, &Ty::Bool, ValueContext::Computed);
-                self.assuming(module, left, op == BinaryOp::And, |checker| {
-                    checker.check(module, right, &Ty::Bool, ValueContext::Computed);
-                });
-                return Ty::Bool;
-            }
+            BinaryOp::And | BinaryOp::Or => return self.logical(module, expr, op, left, right),
             BinaryOp::Range => {
                 let before = self.report.error_count();
                 self.check(module, left, &Ty::Int, ValueContext::Computed);
@@ -97,7 +79,68 @@ impl Checker<'_> {
             };
             return self.secret_used(module, expr, program.expr_span(module, expr), action);
         }
-        let result = match op {
+        if op == BinaryOp::Coalesce {
+            return self.coalesce(module, expr, (left, &left_ty), (right, &right_ty));
+        }
+        let result = self.result_type(module, op, (left, &left_ty), (right, &right_ty));
+        let Some(result) = result else {
+            let span = program.expr_span(module, expr);
+            let (left_name, right_name) = (program.show(&general(&a)), program.show(&general(&b)));
+            let hint = super::literal_hint(self.expr(module, right), &a)
+                .or_else(|| super::literal_hint(self.expr(module, left), &b));
+            self.report.push(|_| {
+                let hint = hint.map(|(help, _)| help);
+                diagnostics::operands(span, op.symbol(), &left_name, &right_name, hint)
+            });
+            return Ty::Error;
+        };
+        if matches!(op, BinaryOp::Eq | BinaryOp::NotEq | BinaryOp::In) {
+            self.never_equal(module, (left, &left_ty), (right, &right_ty));
+            self.complete_compared(module, op, (left, &left_ty), (right, &right_ty));
+        }
+        result
+    }
+
+    /// Checks `&&` and `||`.
+    fn logical(
+        &mut self,
+        module: u16,
+        expr: ExprId,
+        op: BinaryOp,
+        left: ExprId,
+        right: ExprId,
+    ) -> Ty {
+        let program = self.program;
+        if op == BinaryOp::Or && self.is_path(module, left) {
+            let found = self.infer(module, left);
+            if let Ty::Opt(_) = program.strip(&found) {
+                let (left, right) = (program.show(&found), self.infer(module, right));
+                let span = program.expr_span(module, expr);
+                let hint = Some("use `??` for a default value".to_owned());
+                let right = program.show(&general(&right));
+                self.report
+                    .push(|_| diagnostics::operands(span, "||", &left, &right, hint));
+                return Ty::Error;
+            }
+        }
+        self.check(module, left, &Ty::Bool, ValueContext::Computed);
+        self.assuming(module, left, op == BinaryOp::And, |checker| {
+            checker.check(module, right, &Ty::Bool, ValueContext::Computed);
+        });
+        Ty::Bool
+    }
+
+    /// Returns the type of arithmetic or a comparison, or none if the operands do not fit.
+    fn result_type(
+        &mut self,
+        module: u16,
+        op: BinaryOp,
+        (left, left_ty): (ExprId, &Ty),
+        (right, right_ty): (ExprId, &Ty),
+    ) -> Option<Ty> {
+        let program = self.program;
+        let (a, b) = (base(program.strip(left_ty)), base(program.strip(right_ty)));
+        match op {
             BinaryOp::Add | BinaryOp::Sub => (a == b
                 && matches!(a, Ty::Int | Ty::Bytes | Ty::Duration | Ty::Percent))
             .then(|| a.clone()),
@@ -117,7 +160,7 @@ impl Checker<'_> {
                 let is_presence = (matches!(a, Ty::None)
                     && self.is_optional_identity(module, right))
                     || (matches!(b, Ty::None) && self.is_optional_identity(module, left));
-                (is_presence || program.comparable(&left_ty, &right_ty)).then_some(Ty::Bool)
+                (is_presence || program.comparable(left_ty, right_ty)).then_some(Ty::Bool)
             }
             BinaryOp::In => {
                 let fits = match (&a, &b) {
@@ -129,28 +172,8 @@ impl Checker<'_> {
                 };
                 fits.then_some(Ty::Bool)
             }
-            BinaryOp::Coalesce => {
-                return self.coalesce(module, expr, (left, &left_ty), (right, &right_ty));
-            }
-            BinaryOp::And | BinaryOp::Or | BinaryOp::Range => None,
-        };
-        let Some(result) = result else {
-            let span = program.expr_span(module, expr);
-            let (left_shown, right_shown) =
-                (program.show(&general(&a)), program.show(&general(&b)));
-            let hint = super::literal_hint(self.expr(module, right), &a)
-                .or_else(|| super::literal_hint(self.expr(module, left), &b));
-            self.report.push(|_| {
-                let hint = hint.map(|(help, _)| help);
-                diagnostics::operands(span, op.symbol(), &left_shown, &right_shown, hint)
-            });
-            return Ty::Error;
-        };
-        if matches!(op, BinaryOp::Eq | BinaryOp::NotEq | BinaryOp::In) {
-            self.never_equal(module, (left, &left_ty), (right, &right_ty));
-            self.complete_compared(module, op, (left, &left_ty), (right, &right_ty));
+            BinaryOp::And | BinaryOp::Or | BinaryOp::Range | BinaryOp::Coalesce => None,
         }
-        result
     }
 
     /// Compared values are converted to their common type: in `labels == {}`, `{}` is a map.

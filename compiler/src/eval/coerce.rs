@@ -11,7 +11,7 @@ use crate::hir::{DefKind, DefRef, Program};
 use crate::json_spans::{self, JsonSpans};
 use crate::report::DiagnosticExt as _;
 use crate::types::{FieldTy, Lit, RecordTy, Ty};
-use crate::value::{Data, OriginKind, ResourceConfig, Value, ValueMap, show_value};
+use crate::value::{Data, Origin, OriginKind, ResourceConfig, Value, ValueMap, show_value};
 use crate::{codes, diagnostics};
 
 /// Codes and place of errors in a converted value.
@@ -107,44 +107,20 @@ impl Evaluator<'_> {
                 value
             }
             (Ty::List(_), Data::Range(first, last)) => {
-                if last.saturating_sub(*first) >= super::MAX_ELEMENTS as i64 {
-                    let span = site.span.unwrap_or_else(|| self.origin_span(value.origin));
-                    let message = || format!("more than {} elements", super::MAX_ELEMENTS);
-                    self.report.error(codes::TOO_MUCH, span, message);
-                    return Value::new(Data::Error, value.origin);
-                }
-                let numbers = (*first..=*last)
-                    .map(|number| Value::new(Data::Int(number), value.origin))
-                    .collect();
-                self.coerce(
-                    Value::new(Data::List(Rc::new(numbers)), value.origin),
-                    ty,
-                    site,
-                )
+                self.coerce_range(*first, *last, value.origin, ty, site)
             }
             (Ty::Map(of), Data::Record(fields)) => {
-                let fields = fields.clone();
-                let mut entries = ValueMap::default();
-                for (name, field) in fields.iter() {
-                    let key = program.names.shared(*name);
-                    let field = self.coerce(field.clone(), of, &site.inside(|| key.to_string()));
-                    entries.insert(key, field);
-                }
-                Value::new(Data::Map(Rc::new(entries)), value.origin)
+                let entries = fields
+                    .iter()
+                    .map(|(name, field)| (program.names.shared(*name), field));
+                Value::new(self.coerce_entries(entries, of, site), value.origin)
             }
             (Ty::Map(of), Data::Map(entries)) => {
                 if site.span.is_none() && !program.needs_coercion(of) {
                     return value;
                 }
-                let entries = entries.clone();
-                let coerced = |(key, entry): (&Rc<str>, &Value)| {
-                    (
-                        key.clone(),
-                        self.coerce(entry.clone(), of, &site.inside(|| key.to_string())),
-                    )
-                };
-                let entries = entries.iter().map(coerced).collect();
-                Value::new(Data::Map(Rc::new(entries)), value.origin)
+                let entries = entries.iter().map(|(key, entry)| (key.clone(), entry));
+                Value::new(self.coerce_entries(entries, of, site), value.origin)
             }
             (Ty::Record(record), Data::Record(_)) => self.coerce_record(value, record, site),
             // A record with an `if`.
@@ -170,6 +146,41 @@ impl Evaluator<'_> {
             }
             _ => self.not_of_type(&value, ty, site),
         }
+    }
+
+    /// Converts a range to the list type `ty`.
+    fn coerce_range(
+        &mut self,
+        first: i64,
+        last: i64,
+        origin: Origin,
+        ty: &Ty,
+        site: &ErrorSite,
+    ) -> Value {
+        if last.saturating_sub(first) >= super::MAX_ELEMENTS as i64 {
+            let span = site.span.unwrap_or_else(|| self.origin_span(origin));
+            let message = || format!("more than {} elements", super::MAX_ELEMENTS);
+            self.report.error(codes::TOO_MUCH, span, message);
+            return Value::new(Data::Error, origin);
+        }
+        let numbers = (first..=last)
+            .map(|number| Value::new(Data::Int(number), origin))
+            .collect();
+        self.coerce(Value::new(Data::List(Rc::new(numbers)), origin), ty, site)
+    }
+
+    /// Returns a map of `entries`, each converted to the type `of`.
+    fn coerce_entries<'v>(
+        &mut self,
+        entries: impl Iterator<Item = (Rc<str>, &'v Value)>,
+        of: &Ty,
+        site: &ErrorSite,
+    ) -> Data {
+        let coerced = entries.map(|(key, entry)| {
+            let entry = self.coerce(entry.clone(), of, &site.inside(|| key.to_string()));
+            (key, entry)
+        });
+        Data::Map(Rc::new(coerced.collect::<ValueMap>()))
     }
 
     /// True if a scalar value has a type. Conditions are not checked.

@@ -4,7 +4,7 @@ use std::rc::Rc;
 
 use kit_lang::Diagnostic;
 
-use super::{ErrorSite, Evaluator, InputValue, Mode, Slot, Task};
+use super::{ErrorSite, Evaluator, InputValue, Mode, ParamBinding, Slot, Task};
 use crate::codes;
 use crate::hir::{DefKind, DefRef, Expr, ExprId, ExprRef, Refinement};
 use crate::report::DiagnosticExt as _;
@@ -52,90 +52,10 @@ impl Evaluator<'_> {
                 {
                     return self.param_of_test(def, test_value);
                 }
-                if let Some(test_value) = self.params.get(&def.index).filter(|_| def.module == 0) {
-                    // Values of a parameter file have origins of their own.
-                    let is_written = matches!(test_value.value, InputValue::Written(..));
-                    let site = ErrorSite {
-                        mismatch: codes::PARAM_TYPE,
-                        refinement: codes::PARAM_REFINED,
-                        span: (!is_written).then_some(test_value.span),
-                        parts: test_value.parts.clone(),
-                        declared: Some(program.def_span(def)),
-                    };
-                    let name = program.names.text(program.def(def).name);
-                    let value = match &test_value.value {
-                        InputValue::Known(value) => value.clone(),
-                        InputValue::Written(module, value) => {
-                            let origin = Origin {
-                                kind: OriginKind::Param,
-                                module: 0,
-                                index: def.index,
-                            };
-                            Value {
-                                origin,
-                                ..self.eval(*module, *value)
-                            }
-                        }
-                    };
-                    let value = self.hide_secrets(value, ty, name, &site);
-                    let value = self.coerce(value, ty, &site);
-                    return self.refined(value, refinement.as_ref(), &site, name);
+                if let Some(binding) = self.params.get(&def.index).filter(|_| def.module == 0) {
+                    return self.param_of_input(def, binding, ty, refinement.as_ref());
                 }
-                if let Ty::Secret(_) = program.strip(ty) {
-                    let name = program.names.shared(program.def(def).name);
-                    if default.is_none() && self.mode == Mode::Check {
-                        return Value::new(
-                            Data::Unknown(Unknown::Param(def)),
-                            Self::def_origin(def),
-                        );
-                    }
-                    // No value depends on a secret, so tests use placeholders.
-                    if default.is_none() && self.in_test && def.module == 0 {
-                        return Value::new(
-                            Data::Runtime(Rc::new(RuntimeValue::Secret(name))),
-                            Self::def_origin(def),
-                        );
-                    }
-                }
-                match default {
-                    Some(default) => {
-                        let value = self.eval(def.module, *default);
-                        let site = ErrorSite::default();
-                        let value = self.coerce(value, ty, &site);
-                        let value = self.refined(
-                            value,
-                            refinement.as_ref(),
-                            &site,
-                            program.names.text(program.def(def).name),
-                        );
-                        self.as_default(value)
-                    }
-                    None if self.mode == Mode::Check => {
-                        Value::new(Data::Unknown(Unknown::Param(def)), Self::def_origin(def))
-                    }
-                    None if matches!(program.strip(ty), Ty::Opt(_)) => {
-                        let absent = Value::new(Data::None, Self::def_origin(def));
-                        let name = program.names.text(program.def(def).name);
-                        self.refined(absent, refinement.as_ref(), &ErrorSite::default(), name)
-                    }
-                    None => {
-                        let name = program.names.text(program.def(def).name);
-                        let (span, type_name) = (program.def_span(def), program.show(ty));
-                        self.report.push(|_| {
-                            let help = match program.strip(ty) {
-                                Ty::Secret(_) => format!("use --secret {name}=@FILE"),
-                                _ => format!("use --set {name}=… ({type_name}), or --params FILE"),
-                            };
-                            Diagnostic::error(
-                                codes::PARAM_MISSING,
-                                span,
-                                format!("missing parameter `{name}`"),
-                            )
-                            .with_help(help)
-                        });
-                        Value::new(Data::Error, Self::def_origin(def))
-                    }
-                }
+                self.unset_param(def, *default, ty, refinement.as_ref())
             }
             DefKind::Let { ty, value } | DefKind::Output { ty, value } => {
                 let value = self.eval(def.module, *value);
@@ -161,6 +81,107 @@ impl Evaluator<'_> {
                 }
             }
             _ => Value::new(Data::Error, Self::def_origin(def)),
+        }
+    }
+
+    /// Returns the value of a parameter that the command line or a parameter file sets.
+    fn param_of_input(
+        &mut self,
+        def: DefRef,
+        binding: &ParamBinding,
+        ty: &Ty,
+        refinement: Option<&Refinement>,
+    ) -> Value {
+        let program = self.program;
+        // Values of a parameter file have origins of their own.
+        let is_written = matches!(binding.value, InputValue::Written(..));
+        let site = ErrorSite {
+            mismatch: codes::PARAM_TYPE,
+            refinement: codes::PARAM_REFINED,
+            span: (!is_written).then_some(binding.span),
+            parts: binding.parts.clone(),
+            declared: Some(program.def_span(def)),
+        };
+        let name = program.names.text(program.def(def).name);
+        let value = match &binding.value {
+            InputValue::Known(value) => value.clone(),
+            InputValue::Written(module, value) => {
+                let origin = Origin {
+                    kind: OriginKind::Param,
+                    module: 0,
+                    index: def.index,
+                };
+                Value {
+                    origin,
+                    ..self.eval(*module, *value)
+                }
+            }
+        };
+        let value = self.hide_secrets(value, ty, name, &site);
+        let value = self.coerce(value, ty, &site);
+        self.refined(value, refinement, &site, name)
+    }
+
+    /// Returns the default or a placeholder for a parameter without a value, or reports it.
+    fn unset_param(
+        &mut self,
+        def: DefRef,
+        default: Option<ExprId>,
+        ty: &Ty,
+        refinement: Option<&Refinement>,
+    ) -> Value {
+        let program = self.program;
+        if let Ty::Secret(_) = program.strip(ty) {
+            let name = program.names.shared(program.def(def).name);
+            if default.is_none() && self.mode == Mode::Check {
+                return Value::new(Data::Unknown(Unknown::Param(def)), Self::def_origin(def));
+            }
+            // No value depends on a secret, so tests use placeholders.
+            if default.is_none() && self.in_test && def.module == 0 {
+                return Value::new(
+                    Data::Runtime(Rc::new(RuntimeValue::Secret(name))),
+                    Self::def_origin(def),
+                );
+            }
+        }
+        match default {
+            Some(default) => {
+                let value = self.eval(def.module, default);
+                let site = ErrorSite::default();
+                let value = self.coerce(value, ty, &site);
+                let value = self.refined(
+                    value,
+                    refinement,
+                    &site,
+                    program.names.text(program.def(def).name),
+                );
+                self.as_default(value)
+            }
+            None if self.mode == Mode::Check => {
+                Value::new(Data::Unknown(Unknown::Param(def)), Self::def_origin(def))
+            }
+            None if matches!(program.strip(ty), Ty::Opt(_)) => {
+                let absent = Value::new(Data::None, Self::def_origin(def));
+                let name = program.names.text(program.def(def).name);
+                self.refined(absent, refinement, &ErrorSite::default(), name)
+            }
+            None => {
+                let name = program.names.text(program.def(def).name);
+                let (span, type_name) = (program.def_span(def), program.show(ty));
+                self.report.push(|_| {
+                    let help = match program.strip(ty) {
+                        Ty::Secret(_) => format!("use --secret {name}=@FILE"),
+                        _ => format!("use --set {name}=… ({type_name}), or --params FILE"),
+                    };
+                    Diagnostic::error(
+                        codes::PARAM_MISSING,
+                        span,
+                        format!("missing parameter `{name}`"),
+                    )
+                    .with_help(help)
+                });
+                Value::new(Data::Error, Self::def_origin(def))
+            }
         }
     }
 

@@ -6,7 +6,7 @@ use kit_lang::{Diagnostic, Span};
 
 use super::{ErrorSite, Evaluator};
 use crate::disclosure::{is_local, is_sent, refused};
-use crate::hir::{Expr, ExprId, MetaKind, MetaPath};
+use crate::hir::{Expr, ExprId, FnParam, MetaKind, MetaPath};
 use crate::inputs::{Answer, ParamValue};
 use crate::report::DiagnosticExt as _;
 use crate::types::Ty;
@@ -40,59 +40,11 @@ impl Evaluator<'_> {
         else {
             return Value::new(Data::Error, origin);
         };
-        let mut key = program.meta_name(path);
-        let is_of_pages = key.split('.').next() == Some(PAGES);
-        let mut argument_values: Vec<(String, kit_graph::Value)> = Vec::new();
-        if let Some(params) = params {
-            let args = args.unwrap_or_default();
-            let mut argument_texts: Vec<String> = Vec::new();
-            for (index, param) in params.iter().enumerate() {
-                let default = param.default.map(|default| {
-                    let at = crate::hir::ExprRef {
-                        module: path.module,
-                        expr: default,
-                    };
-                    self.default_value(at, &param.ty)
-                });
-                let value = match (args.get(index), &default) {
-                    (Some(arg), _) => self.eval(module, *arg),
-                    (None, Some(default)) => default.clone(),
-                    (None, None) => return Value::new(Data::Error, origin),
-                };
-                if let Some(open) = value.first_unresolved() {
-                    let open = open.clone();
-                    if let Some(found) =
-                        self.sends_local_data(path, &open, program.expr_span(module, expr))
-                    {
-                        self.report.push_of(
-                            self.cause(module, expr),
-                            found.code,
-                            found.span,
-                            |_| found,
-                        );
-                        return Value::new(Data::Error, origin);
-                    }
-                    return self.undecided(module, expr, open, origin);
-                }
-                if value.has_runtime_value() {
-                    return self.runtime_value_used(module, *args.get(index).unwrap_or(&expr));
-                }
-                let name = program.names.text(param.name).to_owned();
-                let is_default = default.is_some_and(|default| default.data == value.data);
-                let lowered =
-                    convert::to_graph(program, &value, &|resource| self.address(resource));
-                if !is_default {
-                    let text = key_text(&lowered, is_of_pages);
-                    argument_texts.push(if param.default.is_some() {
-                        format!("{name} = {text}")
-                    } else {
-                        text
-                    });
-                }
-                argument_values.push((name, lowered));
-            }
-            let _ = write!(key, "({})", argument_texts.join(", "));
-        }
+        let (key, argument_values) =
+            match self.lookup_key(module, expr, path, params.as_deref(), args, origin) {
+                Ok(evaluated) => evaluated,
+                Err(result) => return result,
+            };
         let origin = Origin {
             kind: OriginKind::Lookup,
             ..origin
@@ -159,6 +111,70 @@ impl Evaluator<'_> {
             declared,
         };
         self.coerce(value, ty, &site)
+    }
+
+    /// Evaluates the arguments of a lookup, and returns its key and their values. If an argument is
+    /// unknown or wrong, the error is the value of the whole lookup.
+    fn lookup_key(
+        &mut self,
+        module: u16,
+        expr: ExprId,
+        path: &MetaPath,
+        params: Option<&[FnParam]>,
+        args: Option<&[ExprId]>,
+        origin: Origin,
+    ) -> Result<(String, Vec<(String, kit_graph::Value)>), Value> {
+        let program = self.program;
+        let mut key = program.meta_name(path);
+        let is_of_pages = key.split('.').next() == Some(PAGES);
+        let mut argument_values: Vec<(String, kit_graph::Value)> = Vec::new();
+        let Some(params) = params else {
+            return Ok((key, argument_values));
+        };
+        let args = args.unwrap_or_default();
+        let mut argument_texts: Vec<String> = Vec::new();
+        for (index, param) in params.iter().enumerate() {
+            let default = param.default.map(|default| {
+                let at = crate::hir::ExprRef {
+                    module: path.module,
+                    expr: default,
+                };
+                self.default_value(at, &param.ty)
+            });
+            let value = match (args.get(index), &default) {
+                (Some(arg), _) => self.eval(module, *arg),
+                (None, Some(default)) => default.clone(),
+                (None, None) => return Err(Value::new(Data::Error, origin)),
+            };
+            if let Some(open) = value.first_unresolved() {
+                let open = open.clone();
+                if let Some(found) =
+                    self.sends_local_data(path, &open, program.expr_span(module, expr))
+                {
+                    self.report
+                        .push_of(self.cause(module, expr), found.code, found.span, |_| found);
+                    return Err(Value::new(Data::Error, origin));
+                }
+                return Err(self.undecided(module, expr, open, origin));
+            }
+            if value.has_runtime_value() {
+                return Err(self.runtime_value_used(module, *args.get(index).unwrap_or(&expr)));
+            }
+            let name = program.names.text(param.name).to_owned();
+            let is_default = default.is_some_and(|default| default.data == value.data);
+            let lowered = convert::to_graph(program, &value, &|resource| self.address(resource));
+            if !is_default {
+                let text = key_text(&lowered, is_of_pages);
+                argument_texts.push(if param.default.is_some() {
+                    format!("{name} = {text}")
+                } else {
+                    text
+                });
+            }
+            argument_values.push((name, lowered));
+        }
+        let _ = write!(key, "({})", argument_texts.join(", "));
+        Ok((key, argument_values))
     }
 
     /// The error of a request with an argument that depends on local data.

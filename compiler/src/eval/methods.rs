@@ -203,17 +203,30 @@ fn apply(
             };
             Data::Cidr(subnet(net, *prefix, *number)?)
         }
-        (Data::Str(text), "contains", Some(Data::Str(part))) => Data::Bool(text.contains(&**part)),
-        (Data::Str(text), "starts_with", Some(Data::Str(part))) => {
-            Data::Bool(text.starts_with(&**part))
-        }
-        (Data::Str(text), "ends_with", Some(Data::Str(part))) => {
-            Data::Bool(text.ends_with(&**part))
-        }
-        (Data::Str(text), "lower", None) => Data::Str(text.to_lowercase().into()),
-        (Data::Str(text), "upper", None) => Data::Str(text.to_uppercase().into()),
-        (Data::Str(text), "trim", None) => Data::Str(text.trim().into()),
-        (Data::Str(text), "replace", Some(Data::Str(from))) => {
+        (Data::Str(text), ..) => apply_to_string(text, name, first, second, origin)?,
+        (Data::List(items), ..) => apply_to_list(value, items, name, first)?,
+        (Data::Map(entries), "get", Some(Data::Str(key))) => entries
+            .get(key)
+            .map_or(Data::None, |value| value.data.clone()),
+        _ => return Err(Failure::NotApplicable),
+    })
+}
+
+fn apply_to_string(
+    text: &str,
+    name: &str,
+    first: Option<&Data>,
+    second: Option<&Data>,
+    origin: Origin,
+) -> Result<Data, Failure> {
+    Ok(match (name, first) {
+        ("contains", Some(Data::Str(part))) => Data::Bool(text.contains(&**part)),
+        ("starts_with", Some(Data::Str(part))) => Data::Bool(text.starts_with(&**part)),
+        ("ends_with", Some(Data::Str(part))) => Data::Bool(text.ends_with(&**part)),
+        ("lower", None) => Data::Str(text.to_lowercase().into()),
+        ("upper", None) => Data::Str(text.to_uppercase().into()),
+        ("trim", None) => Data::Str(text.trim().into()),
+        ("replace", Some(Data::Str(from))) => {
             let Some(Data::Str(to)) = second else {
                 return Err(Failure::NotApplicable);
             };
@@ -224,13 +237,11 @@ fn apply(
             }
             let grown = text.len() + text.matches(&**from).count() * to.len();
             if grown > MAX_TEXT_BYTES {
-                return Err(Failure::None(format!(
-                    "the string has more than {MAX_TEXT_BYTES} bytes"
-                )));
+                return Err(text_too_long());
             }
             Data::Str(text.replace(&**from, to).into())
         }
-        (Data::Str(text), "split", Some(Data::Str(separator))) => {
+        ("split", Some(Data::Str(separator))) => {
             if separator.is_empty() {
                 return Err(Failure::None(
                     "a string cannot be split at an empty string".to_owned(),
@@ -242,10 +253,20 @@ fn apply(
                 .collect();
             Data::List(Rc::new(parts))
         }
-        (Data::List(items), "reverse", None) => {
-            Data::List(Rc::new(items.iter().rev().cloned().collect()))
-        }
-        (Data::List(items), "distinct", None) => {
+        _ => return Err(Failure::NotApplicable),
+    })
+}
+
+/// `items` are the elements of `value`.
+fn apply_to_list(
+    value: &Value,
+    items: &[Value],
+    name: &str,
+    first: Option<&Data>,
+) -> Result<Data, Failure> {
+    Ok(match (name, first) {
+        ("reverse", None) => Data::List(Rc::new(items.iter().rev().cloned().collect())),
+        ("distinct", None) => {
             /// Longer lists take seconds.
             const MAX_COMPARED: usize = 5_000;
             if items.len() > MAX_COMPARED {
@@ -264,7 +285,7 @@ fn apply(
             }
             Data::List(Rc::new(unique))
         }
-        (Data::List(items), "join", Some(Data::Str(separator))) => {
+        ("join", Some(Data::Str(separator))) => {
             let mut text = String::new();
             for (index, item) in items.iter().enumerate() {
                 if index > 0 {
@@ -274,18 +295,17 @@ fn apply(
                     return Err(Failure::NotApplicable);
                 }
                 if text.len() > MAX_TEXT_BYTES {
-                    return Err(Failure::None(format!(
-                        "the string has more than {MAX_TEXT_BYTES} bytes"
-                    )));
+                    return Err(text_too_long());
                 }
             }
             Data::Str(text.into())
         }
-        (Data::Map(entries), "get", Some(Data::Str(key))) => entries
-            .get(key)
-            .map_or(Data::None, |value| value.data.clone()),
         _ => return Err(Failure::NotApplicable),
     })
+}
+
+fn text_too_long() -> Failure {
+    Failure::None(format!("the string has more than {MAX_TEXT_BYTES} bytes"))
 }
 
 /// The number of the last address of a network.

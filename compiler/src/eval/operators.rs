@@ -100,6 +100,19 @@ impl Evaluator<'_> {
         self.is_presence_test = compares && is_none(left) && is_own(right);
         let b = self.eval(module, right);
         self.is_presence_test = false;
+        self.apply_operator(module, expr, op, (left, a), (right, b), origin)
+    }
+
+    /// Applies an operator to two evaluated operands.
+    fn apply_operator(
+        &mut self,
+        module: u16,
+        expr: ExprId,
+        op: BinaryOp,
+        (left, a): (ExprId, Value),
+        (right, b): (ExprId, Value),
+        origin: Origin,
+    ) -> Value {
         if matches!(
             (&a.data, &b.data),
             (Data::Runtime(_), Data::None) | (Data::None, Data::Runtime(_))

@@ -103,32 +103,10 @@ impl Resolver<'_> {
         args: Option<Vec<ExprId>>,
         span: TextSpan,
     ) -> Expr {
-        let mut path: Vec<ast::Name> = Vec::new();
-        let mut at = expr.clone();
-        // The depth of the tree is limited.
-        while let ast::Expr::Field(field) = &at {
-            path.extend(field.field());
-            let Some(base) = field.base() else {
-                return Expr::Error;
-            };
-            at = base;
-        }
-        path.reverse();
-        let bindings = self
-            .by_name
-            .values()
-            .chain(self.outer.iter().flat_map(|outer| outer.by_name.values()));
-        let mut modules: Vec<u16> = bindings
-            .filter_map(|binding| match binding {
-                Binding::Module(module, _) => *module,
-                Binding::Def(_) => None,
-            })
-            .collect();
-        modules.push(
-            self.outer
-                .as_ref()
-                .map_or(self.module, |outer| outer.module),
-        );
+        let Some(path) = field_path(expr) else {
+            return Expr::Error;
+        };
+        let modules = self.visible_modules();
         let Some(first) = path.first() else {
             return Expr::Error;
         };
@@ -203,6 +181,26 @@ impl Resolver<'_> {
         Expr::Error
     }
 
+    /// Returns the modules whose data sources can be used here: the imported ones, then this one.
+    fn visible_modules(&self) -> Vec<u16> {
+        let bindings = self
+            .by_name
+            .values()
+            .chain(self.outer.iter().flat_map(|outer| outer.by_name.values()));
+        let mut modules: Vec<u16> = bindings
+            .filter_map(|binding| match binding {
+                Binding::Module(module, _) => *module,
+                Binding::Def(_) => None,
+            })
+            .collect();
+        modules.push(
+            self.outer
+                .as_ref()
+                .map_or(self.module, |outer| outer.module),
+        );
+        modules
+    }
+
     /// Fields or a method of the value of a data source: `meta.aws.image.name`.
     fn data_source_field(
         &mut self,
@@ -242,4 +240,17 @@ impl Resolver<'_> {
             },
         }
     }
+}
+
+/// Returns the names of the fields in `meta.a.b`, or none if the expression is incomplete.
+fn field_path(expr: &ast::Expr) -> Option<Vec<ast::Name>> {
+    let mut path = Vec::new();
+    let mut at = expr.clone();
+    // The depth of the tree is limited.
+    while let ast::Expr::Field(field) = &at {
+        path.extend(field.field());
+        at = field.base()?;
+    }
+    path.reverse();
+    Some(path)
 }

@@ -349,47 +349,47 @@ impl<'a> Evaluator<'a> {
                 },
                 None => Value::new(Data::Error, origin),
             },
-            (ResourceKind::Machine, _) => {
-                let Some(config) = self.machine_config(def) else {
-                    return Value::new(Data::Error, origin);
-                };
-                let schema = program.schema(config.def);
-                let Some(position) = schema.position(name) else {
-                    return Value::new(Data::Error, origin);
-                };
-                if schema.fields[position].is_runtime {
-                    return self.runtime_field(resource, name, origin);
-                }
-                let Some(member) = self.member_value(def, resource.index) else {
-                    return Value::new(Data::Error, origin);
-                };
-                match text {
-                    "ip" => member.ip.clone(),
-                    "volume" => member.volume.clone(),
-                    _ => match member.overrides.iter().find(|(at, _)| *at == position) {
-                        Some((_, value)) => value.clone(),
-                        None => config.fields[position].clone(),
-                    },
-                }
-            }
-            (ResourceKind::Volume, _) => {
-                let Some(member) = self.member_value(def, resource.index) else {
-                    return Value::new(Data::Error, origin);
-                };
-                let Data::Config(volume) = &member.volume.data else {
-                    return Value::new(Data::Error, origin);
-                };
-                let schema = program.schema(volume.def);
-                match schema.position(name) {
-                    Some(position) if schema.fields[position].is_runtime => {
-                        self.runtime_field(resource, name, origin)
-                    }
-                    Some(position) => volume.fields[position].clone(),
-                    None => Value::new(Data::Error, origin),
-                }
-            }
+            (ResourceKind::Machine, _) => self
+                .machine_field(resource, name, origin)
+                .unwrap_or_else(|| Value::new(Data::Error, origin)),
+            (ResourceKind::Volume, _) => self
+                .volume_field(resource, name, origin)
+                .unwrap_or_else(|| Value::new(Data::Error, origin)),
             _ => Value::new(Data::Error, origin),
         }
+    }
+
+    fn machine_field(&mut self, resource: Resource, name: Name, origin: Origin) -> Option<Value> {
+        let program = self.program;
+        let config = self.machine_config(resource.def)?;
+        let schema = program.schema(config.def);
+        let position = schema.position(name)?;
+        if schema.fields[position].is_runtime {
+            return Some(self.runtime_field(resource, name, origin));
+        }
+        let member = self.member_value(resource.def, resource.index)?;
+        Some(match program.names.text(name) {
+            "ip" => member.ip.clone(),
+            "volume" => member.volume.clone(),
+            _ => match member.overrides.iter().find(|(at, _)| *at == position) {
+                Some((_, value)) => value.clone(),
+                None => config.fields[position].clone(),
+            },
+        })
+    }
+
+    fn volume_field(&mut self, resource: Resource, name: Name, origin: Origin) -> Option<Value> {
+        let program = self.program;
+        let member = self.member_value(resource.def, resource.index)?;
+        let Data::Config(volume) = &member.volume.data else {
+            return None;
+        };
+        let schema = program.schema(volume.def);
+        let position = schema.position(name)?;
+        if schema.fields[position].is_runtime {
+            return Some(self.runtime_field(resource, name, origin));
+        }
+        Some(volume.fields[position].clone())
     }
 
     /// True if a member lacks an IP or volume that it sets according to its type: the value is

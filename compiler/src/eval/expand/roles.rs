@@ -5,6 +5,7 @@ use std::rc::Rc;
 
 use kit_lang::{Diagnostic, Span};
 
+use super::MemberValue;
 use crate::codes;
 use crate::disclosure::sent_fields;
 use crate::eval::loop_cache::Invariants;
@@ -163,13 +164,6 @@ impl<'a> Evaluator<'a> {
         let fields_of_requires = self.fields_of_requires(kind);
         // Rules that use no field of a member are checked once.
         let mut is_checked = vec![false; requires.len()];
-        let bit = |position: usize| {
-            if position < 64 {
-                1u64 << position
-            } else {
-                u64::MAX
-            }
-        };
         let pinned = ip_at.map_or(0, bit) | volume_at.map_or(0, bit);
         let power = program
             .names
@@ -178,12 +172,7 @@ impl<'a> Evaluator<'a> {
         if let Some((name, position)) = power {
             self.check_script_variables(name, &base[position]);
         }
-        let login_fields = sent_fields(&program.path_of(kind))
-            .iter()
-            .filter_map(|name| program.names.find(name));
-        let login_fields: Vec<_> = login_fields
-            .filter_map(|name| Some((name, schema.position(name)?)))
-            .collect();
+        let login_fields = login_fields(program, kind);
         // The stack has the fields of the group; those of each member replace them in turn.
         let bottom = self.stack.len();
         self.stack.extend_from_slice(base);
@@ -202,16 +191,7 @@ impl<'a> Evaluator<'a> {
             let Some(member) = self.member_value(def, index) else {
                 continue;
             };
-            self.check_identity_is_known(def, index, own::IP, &member.ip);
-            self.check_identity_is_known(def, index, own::VOLUME, &member.volume);
-            for (name, position) in &login_fields {
-                let own = member
-                    .overrides
-                    .iter()
-                    .find(|(at, _)| at == position)
-                    .map(|(_, value)| value);
-                self.check_identity_is_known(def, index, *name, own.unwrap_or(&base[*position]));
-            }
+            self.check_identity(def, index, &member, &login_fields, base);
             let outer = std::mem::replace(&mut self.base, bottom);
             let mut changed = pinned;
             self.is_quiet = is_quiet
@@ -235,14 +215,7 @@ impl<'a> Evaluator<'a> {
                     self.stack[self.base + position] = value.clone();
                 }
             }
-            let fields = schema.fields.iter().zip(&self.stack[self.base..]);
-            if fields
-                .into_iter()
-                .any(|(field, value)| !field.is_runtime && matches!(value.data, Data::Missing))
-            {
-                let fields = self.stack[self.base..].to_vec();
-                self.missing_fields(&fields, kind, machine.origin, self.machine_span(def));
-            }
+            self.check_fields_are_set(def, kind, machine.origin);
             if let Some(named) = named {
                 self.check_named_machine(def, index, kind, named);
             }
@@ -267,6 +240,41 @@ impl<'a> Evaluator<'a> {
         self.is_quiet = outer_quiet;
         self.end_loop(outer_loop);
         self.stack.truncate(bottom);
+    }
+
+    /// Checks that the IP, the volume and the login of a member are known. `base` has the fields of
+    /// the group's machine.
+    fn check_identity(
+        &mut self,
+        def: DefRef,
+        index: u32,
+        member: &MemberValue,
+        login_fields: &[(Name, usize)],
+        base: &[Value],
+    ) {
+        self.check_identity_is_known(def, index, own::IP, &member.ip);
+        self.check_identity_is_known(def, index, own::VOLUME, &member.volume);
+        for (name, position) in login_fields {
+            let own = member
+                .overrides
+                .iter()
+                .find(|(at, _)| at == position)
+                .map(|(_, value)| value);
+            self.check_identity_is_known(def, index, *name, own.unwrap_or(&base[*position]));
+        }
+    }
+
+    /// Reports missing fields of the machine that is on the stack.
+    fn check_fields_are_set(&mut self, def: DefRef, kind: DefRef, origin: Origin) {
+        let schema = self.program.schema(kind);
+        let fields = schema.fields.iter().zip(&self.stack[self.base..]);
+        if fields
+            .into_iter()
+            .any(|(field, value)| !field.is_runtime && matches!(value.data, Data::Missing))
+        {
+            let fields = self.stack[self.base..].to_vec();
+            self.missing_fields(&fields, kind, origin, self.machine_span(def));
+        }
     }
 
     /// Checks the conditions of a named machine type with the fields of a member.
@@ -701,4 +709,23 @@ fn roots_of(items: &[Item], roots: &mut Vec<ExprId>) {
 /// True for members, and for wrong items that may be meant as members.
 pub(super) fn is_for_members(item: &Item) -> bool {
     !matches!(item, Item::Field { .. } | Item::Error) && item.has(|item| !item.is_require())
+}
+
+/// Returns the mask of a field. A field beyond the width of a mask counts as all fields.
+fn bit(position: usize) -> u64 {
+    if position < 64 {
+        1 << position
+    } else {
+        u64::MAX
+    }
+}
+
+/// Returns the fields of a machine type that a login uses, with their positions.
+fn login_fields(program: &Program, kind: DefRef) -> Vec<(Name, usize)> {
+    let schema = program.schema(kind);
+    sent_fields(&program.path_of(kind))
+        .iter()
+        .filter_map(|name| program.names.find(name))
+        .filter_map(|name| Some((name, schema.position(name)?)))
+        .collect()
 }
