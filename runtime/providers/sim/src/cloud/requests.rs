@@ -2,11 +2,12 @@
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
+use std::sync::Arc;
 
 use ipnet::IpNet;
-use kit_graph::Value;
+use kit_graph::{Instance, Properties, Value};
 use kit_model::{
-    Action, Address, Call, CallError, ClusterUid, ContentHash, ErrorClass, MachineId,
+    Action, Address, Call, CallError, ClusterUid, ContentHash, ErrorClass, Generation, MachineId,
     MachineRequest, MachineState, Outcome, OwnershipTags, SnapshotId, Token, VolumeId,
 };
 
@@ -84,40 +85,7 @@ impl SimCloud {
                 content,
                 token,
                 ..
-            } => {
-                if self.is_repeated(token, content)? {
-                    return Ok(());
-                }
-                if let Some(existing) = self
-                    .resources
-                    .get(address)
-                    .filter(|existing| existing.uid == *uid)
-                {
-                    if existing.content == *content {
-                        return Ok(());
-                    }
-                    return Err(refusal(
-                        ErrorClass::Conflict,
-                        "AlreadyExists",
-                        format!("{address} already exists with another configuration"),
-                    ));
-                }
-                let key = self.next_key();
-                let ready_ms = self.now_ms + self.jitter(self.settings.resource_ms);
-                let resource = SimResource {
-                    id: resource_id(key),
-                    uid: uid.clone(),
-                    address: address.clone(),
-                    instance: instance.clone(),
-                    content: content.clone(),
-                    ready_ms,
-                };
-                let id = resource.id.to_string();
-                self.resources.insert(address.clone(), resource);
-                self.schedule(ready_ms - self.now_ms, Timer::Wake);
-                self.note_token(token, content.clone(), id);
-                Ok(())
-            }
+            } => self.create_resource(uid, address, instance, content, token),
             Action::CreateVolume {
                 address,
                 generation,
@@ -125,36 +93,14 @@ impl SimCloud {
                 snapshot,
                 token,
                 ..
-            } => {
-                let fields = serde_json::to_vec(&**properties).unwrap_or_default();
-                let from = snapshot.as_ref().map_or("", SnapshotId::as_str).as_bytes();
-                let request = ContentHash::of(&[
-                    address.as_str().as_bytes(),
-                    &generation.0.to_be_bytes(),
-                    &fields,
-                    from,
-                ]);
-                if self.is_repeated(token, &request)? {
-                    return Ok(());
-                }
-                let disk = snapshot
-                    .as_ref()
-                    .map_or(Ok(Disk::default()), |snapshot| self.disk_of(uid, snapshot))?;
-                let ownership = OwnershipTags {
-                    uid: uid.clone(),
-                    address: address.clone(),
-                    generation: *generation,
-                    content: ContentHash::of(&[&fields]),
-                    token: token.clone(),
-                };
-                let key = self.add_volume(
-                    ownership,
-                    properties.get("size").and_then(Value::as_str),
-                    disk,
-                );
-                self.note_token(token, request, volume_id(key).to_string());
-                Ok(())
-            }
+            } => self.create_volume(
+                uid,
+                address,
+                *generation,
+                properties,
+                snapshot.as_ref(),
+                token,
+            ),
             Action::CreateMachine(request) => self.create_machine(uid, request),
             Action::StartMachine { machine } => {
                 let (key, state) = self.machine_for(uid, machine)?;
@@ -216,6 +162,85 @@ impl SimCloud {
                 "unsupported request".to_owned(),
             )),
         }
+    }
+
+    fn create_resource(
+        &mut self,
+        uid: &ClusterUid,
+        address: &Address,
+        instance: &Arc<Instance>,
+        content: &ContentHash,
+        token: &Token,
+    ) -> Result<(), CallError> {
+        if self.is_repeated(token, content)? {
+            return Ok(());
+        }
+        if let Some(existing) = self
+            .resources
+            .get(address)
+            .filter(|existing| existing.uid == *uid)
+        {
+            if existing.content == *content {
+                return Ok(());
+            }
+            return Err(refusal(
+                ErrorClass::Conflict,
+                "AlreadyExists",
+                format!("{address} already exists with another configuration"),
+            ));
+        }
+        let key = self.next_key();
+        let ready_ms = self.now_ms + self.jitter(self.settings.resource_ms);
+        let resource = SimResource {
+            id: resource_id(key),
+            uid: uid.clone(),
+            address: address.clone(),
+            instance: instance.clone(),
+            content: content.clone(),
+            ready_ms,
+        };
+        let id = resource.id.to_string();
+        self.resources.insert(address.clone(), resource);
+        self.schedule(ready_ms - self.now_ms, Timer::Wake);
+        self.note_token(token, content.clone(), id);
+        Ok(())
+    }
+
+    fn create_volume(
+        &mut self,
+        uid: &ClusterUid,
+        address: &Address,
+        generation: Generation,
+        properties: &Properties,
+        snapshot: Option<&SnapshotId>,
+        token: &Token,
+    ) -> Result<(), CallError> {
+        let fields = serde_json::to_vec(properties).unwrap_or_default();
+        let from = snapshot.map_or("", SnapshotId::as_str).as_bytes();
+        let request = ContentHash::of(&[
+            address.as_str().as_bytes(),
+            &generation.0.to_be_bytes(),
+            &fields,
+            from,
+        ]);
+        if self.is_repeated(token, &request)? {
+            return Ok(());
+        }
+        let disk = snapshot.map_or(Ok(Disk::default()), |snapshot| self.disk_of(uid, snapshot))?;
+        let ownership = OwnershipTags {
+            uid: uid.clone(),
+            address: address.clone(),
+            generation,
+            content: ContentHash::of(&[&fields]),
+            token: token.clone(),
+        };
+        let key = self.add_volume(
+            ownership,
+            properties.get("size").and_then(Value::as_str),
+            disk,
+        );
+        self.note_token(token, request, volume_id(key).to_string());
+        Ok(())
     }
 
     fn create_machine(
