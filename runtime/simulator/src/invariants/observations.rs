@@ -423,15 +423,7 @@ impl Decision<'_> {
         } else {
             "terminated"
         };
-        let swarm = write.view.swarm.as_deref();
-        let has_nodes = |address: &Address, is: fn(&Node) -> bool| {
-            let mut nodes = swarm
-                .into_iter()
-                .flat_map(|swarm| swarm.nodes_of(address))
-                .peekable();
-            nodes.peek().is_some() && nodes.all(is)
-        };
-        if has_nodes(address, Node::is_unknown) {
+        if self.has_only_nodes(address, Node::is_unknown) {
             return Err(format!(
                 "{address} is {what} while the state of its node is unknown"
             ));
@@ -446,6 +438,32 @@ impl Decision<'_> {
                 since_ms / 1000
             ));
         }
+        self.check_mass_failure(input, old, new, what)
+    }
+
+    /// Returns true if the writer saw nodes of `address`, and `is` holds for all of them.
+    fn has_only_nodes(&self, address: &Address, is: fn(&Node) -> bool) -> bool {
+        let swarm = self.write.view.swarm.as_deref();
+        let mut nodes = swarm
+            .into_iter()
+            .flat_map(|swarm| swarm.nodes_of(address))
+            .peekable();
+        nodes.peek().is_some() && nodes.all(is)
+    }
+
+    /// Checks that the machine is not repaired while too many members of its group are down.
+    fn check_mass_failure(
+        &self,
+        input: &CheckInput<'_>,
+        old: Option<&ClusterState>,
+        new: &ClusterState,
+        what: &str,
+    ) -> Result<(), String> {
+        let Self { address, write, .. } = self;
+        let history = input.history;
+        let inventory = write.view.inventory.as_deref();
+        let swarm = write.view.swarm.as_deref();
+        let spec = history.specs.get(&new.revision);
         let group = address.group();
         let total = spec
             .and_then(|spec| spec.groups.get(group))
@@ -486,7 +504,7 @@ impl Decision<'_> {
         let running = running.filter(|address| is_wanted(address) && !is_updated(address));
         let is_down = |address: &&Address| {
             address.group() == group
-                && has_nodes(address, |node| node.state == NodeState::Down)
+                && self.has_only_nodes(address, |node| node.state == NodeState::Down)
                 && !is_paused(address)
         };
         let down = running.filter(is_down).collect::<BTreeSet<_>>().len() as u64;

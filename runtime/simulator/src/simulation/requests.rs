@@ -5,7 +5,7 @@ use std::sync::{Arc, OnceLock};
 
 use kit_model::{
     Action, Address, Authority, Call, CallId, ClusterState, CommitResult, Effect, EffectId, Event,
-    Inventory, Leadership, Now, Observation, Outcome, Spec, StateVersion, StoreError,
+    Inventory, Leadership, Now, Observation, Outcome, RevisionId, Spec, StateVersion, StoreError,
 };
 use kit_planner::service_reports;
 use kit_sim::{CallStep, CloudFault, Sender};
@@ -50,60 +50,10 @@ impl Simulation {
     pub(super) fn perform(&mut self, member: &Address, process: u64, effect: Effect) {
         match effect {
             Effect::Observe { id, full, tasks } => {
-                self.begin_observation(member, full);
-                let Some(controller) = self.controllers.get_mut(member) else {
-                    return;
-                };
-                controller
-                    .running
-                    .iter_mut()
-                    .for_each(|running| running.reads_tasks = tasks);
-                let seen = Box::new(Observation {
-                    begun: controller.clocks.now(self.at_ms),
-                    leadership: Leadership::Unknown(String::new()),
-                    cluster_state: Err(StoreError::Unavailable(String::new())),
-                    state_unreadable: None,
-                    inventory: None,
-                    swarm: None,
-                    boot_reports: Vec::new(),
-                    cluster_claim: None,
-                });
-                let at_ms = self.at_ms + self.random.latency(LOCAL_MS);
-                let task = Task::Observe {
-                    member: member.clone(),
-                    process,
-                    id,
-                    part: Part::ClusterState,
-                    full,
-                    seen,
-                };
-                self.schedule(at_ms, task);
+                self.schedule_observation(member, process, id, full, tasks)
             }
             Effect::LoadRevision { id, revision } => {
-                let is_cached = self
-                    .volumes
-                    .get(member)
-                    .is_some_and(|volume| volume.revisions.contains(&revision));
-                let result = match self.history.specs.get(&revision).cloned() {
-                    Some(spec)
-                        if is_cached || self.cloud.state_version(member, self.at_ms).is_ok() =>
-                    {
-                        self.volumes
-                            .entry(member.clone())
-                            .or_default()
-                            .revisions
-                            .insert(revision.clone());
-                        Ok(spec)
-                    }
-                    Some(_) => Err("the store does not answer".to_owned()),
-                    None => Err(format!("the store has no revision {revision}")),
-                };
-                self.reply(
-                    member,
-                    process,
-                    LOCAL_MS,
-                    Event::Revision(id, revision, result),
-                );
+                self.load_revision(member, process, id, revision)
             }
             Effect::CreateState {
                 id, cluster_state, ..
@@ -164,6 +114,75 @@ impl Simulation {
                 self.wake_at(member.clone(), process, when_ms);
             }
         }
+    }
+
+    fn schedule_observation(
+        &mut self,
+        member: &Address,
+        process: u64,
+        id: EffectId,
+        full: bool,
+        tasks: bool,
+    ) {
+        self.begin_observation(member, full);
+        let Some(controller) = self.controllers.get_mut(member) else {
+            return;
+        };
+        controller
+            .running
+            .iter_mut()
+            .for_each(|running| running.reads_tasks = tasks);
+        let seen = Box::new(Observation {
+            begun: controller.clocks.now(self.at_ms),
+            leadership: Leadership::Unknown(String::new()),
+            cluster_state: Err(StoreError::Unavailable(String::new())),
+            state_unreadable: None,
+            inventory: None,
+            swarm: None,
+            boot_reports: Vec::new(),
+            cluster_claim: None,
+        });
+        let at_ms = self.at_ms + self.random.latency(LOCAL_MS);
+        let task = Task::Observe {
+            member: member.clone(),
+            process,
+            id,
+            part: Part::ClusterState,
+            full,
+            seen,
+        };
+        self.schedule(at_ms, task);
+    }
+
+    fn load_revision(
+        &mut self,
+        member: &Address,
+        process: u64,
+        id: EffectId,
+        revision: RevisionId,
+    ) {
+        let is_cached = self
+            .volumes
+            .get(member)
+            .is_some_and(|volume| volume.revisions.contains(&revision));
+        let result = match self.history.specs.get(&revision).cloned() {
+            Some(spec) if is_cached || self.cloud.state_version(member, self.at_ms).is_ok() => {
+                self.volumes
+                    .entry(member.clone())
+                    .or_default()
+                    .revisions
+                    .insert(revision.clone());
+                Ok(spec)
+            }
+            Some(_) => Err("the store does not answer".to_owned()),
+            None => Err(format!("the store has no revision {revision}")),
+        };
+        self.reply(
+            member,
+            process,
+            LOCAL_MS,
+            Event::Revision(id, revision, result),
+        );
     }
 
     /// Sends an event to a controller.
@@ -446,13 +465,7 @@ impl Simulation {
 
         let timeout_ms = at_ms + self.policy.call_timeout_ms;
         let is_for_swarm = sent.call.action.is_for_swarm();
-        if !is_for_swarm
-            && self
-                .cloud
-                .live_machines_at(member)
-                .last()
-                .is_none_or(|machine| machine.cloud_cut)
-        {
+        if !is_for_swarm && !self.reaches_provider(member) {
             return self.schedule(
                 timeout_ms,
                 answer(Outcome::Unknown(
@@ -464,20 +477,7 @@ impl Simulation {
         let mut arrive_ms = at_ms + self.random.latency(latency_ms / 2);
         let mut lost = None;
         sent.step = self.cloud.next_step(&sent.call.action, at_ms);
-        // Otherwise no fault would hit the last request of a creation.
-        let is_spared = sent.step == CallStep::Create && self.random.percent(50);
-        let is_send_fault = |fault: &PendingFault| {
-            !is_spared
-                && !matches!(
-                    fault,
-                    PendingFault::CrashOnCommit | PendingFault::LoseCommit
-                )
-        };
-        match self
-            .controllers
-            .get_mut(member)
-            .and_then(|controller| controller.take_fault(is_send_fault))
-        {
+        match self.take_send_fault(member, sent.step == CallStep::Create) {
             Some(PendingFault::FreezeOnSend { for_ms }) => {
                 self.freeze(member, for_ms, "between the lease check and the send");
                 arrive_ms += for_ms;
@@ -513,6 +513,25 @@ impl Simulation {
                 timeout_ms: lost,
             },
         );
+    }
+
+    fn reaches_provider(&self, member: &Address) -> bool {
+        let machine = self.cloud.live_machines_at(member).last();
+        machine.is_some_and(|machine| !machine.cloud_cut)
+    }
+
+    /// Takes the pending fault of a controller that hits its next request.
+    fn take_send_fault(&mut self, member: &Address, is_creation: bool) -> Option<PendingFault> {
+        // Otherwise no fault would hit the last request of a creation.
+        let is_spared = is_creation && self.random.percent(50);
+        let is_send_fault = |fault: &PendingFault| {
+            !is_spared
+                && !matches!(
+                    fault,
+                    PendingFault::CrashOnCommit | PendingFault::LoseCommit
+                )
+        };
+        self.controllers.get_mut(member)?.take_fault(is_send_fault)
     }
 
     /// Checks and records a request that is being sent.
