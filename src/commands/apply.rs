@@ -13,7 +13,7 @@ use clap::Args;
 use kit_controller::{ControllerExit, Hooks, IfRunning, ThisMachine};
 use kit_graph::Graph;
 use kit_lang::Code;
-use kit_model::{Address, Hook, Spec};
+use kit_model::{Address, Hook, RevisionId, Spec};
 use kit_operator::{
     Bootstrapped, Connection, ControllerSet, DryRun, Operator, Progress as _, Route,
 };
@@ -432,6 +432,95 @@ impl Apply {
     ) -> Result<Exit, Failure> {
         let begun = Instant::now();
         let graph = &compiled.graph;
+        let change = self.plan_and_confirm(compiled, revision, console).await?;
+        // After the confirmation, so that a rejected plan leaves no files.
+        let mut operator = last_operator.insert(self.operator(graph).await?).clone();
+        if change.planned.base.is_none() {
+            operator
+                .check_credentials(&revision.spec, &self.cluster_args.secrets())
+                .await?;
+            operator.set_first_secrets(&revision.spec, self.cluster_args.secrets())?;
+        }
+        let progress = Arc::new(ProgressLine::new());
+        let events = events(self.format);
+        let mut members = revision
+            .spec
+            .manager_group()
+            .map(|group| group.members.clone())
+            .unwrap_or_default();
+        members.retain(|member| operator.connection.can_run_controller(member));
+        let mut hosted = ControllerSet::start(
+            &operator.connection,
+            &members,
+            &events,
+            IfRunning::Wait,
+            self.hooks(),
+        )?;
+        let _serving = serve(listener, &operator, &revision.spec, &members)?;
+        let mut restarts = change.planned.restarts;
+        if operator.connection.route() == Route::ProviderOnly {
+            let start = self.start_in_cloud(&operator, revision, restarts, &progress);
+            let manager = tokio::select! {
+                manager = start => manager.map_err(Failure::from),
+                () = interrupt::received() => Err(interrupt::failure()),
+            };
+            match manager.inspect_err(|_| progress.finish())? {
+                Some(manager) => (operator, restarts) = (manager, false),
+                None => {
+                    return self
+                        .wait_through_provider(&operator, revision, &progress, begun, console)
+                        .await;
+                }
+            }
+        }
+        *last_operator = Some(operator.clone());
+        let work = pin!(async {
+            let time_limit = self.time_limit(&revision.spec);
+            bootstrap_or_restart(&operator, revision, restarts, time_limit, &progress).await?;
+            self.carry_out(&operator, &change, &progress).await?;
+            self.follow(&operator, &revision.spec, &progress).await
+        });
+        let converged = tokio::select! {
+            converged = host_while(&mut hosted, &operator, work) => converged,
+            () = interrupt::received() => {
+                progress.finish();
+                hosted.stop().await;
+                return Err(interrupt::failure());
+            }
+        };
+        progress.finish();
+        let spec = match converged {
+            Ok(spec) => spec,
+            Err(error) => {
+                hosted.stop().await;
+                return Err(error.into());
+            }
+        };
+        if self.no_follow {
+            hosted.stop().await;
+            let cluster = operator.connection.cluster();
+            let message = format!(
+                "cluster {cluster} is running, and its controllers create the other machines"
+            );
+            self.print_result(&message, begun, console)?;
+            self.warn_without_controller(&operator, &revision.spec, console)
+                .await?;
+            return Ok(Exit::Success);
+        }
+        self.summarize(&operator, &spec, begun.elapsed(), console)
+            .await?;
+        self.watch_or_stop(hosted, &members, &operator, &spec, console)
+            .await
+    }
+
+    /// Prints the plan, checks that it is allowed, and asks for confirmation.
+    async fn plan_and_confirm<'a>(
+        &self,
+        compiled: &CompiledForCluster,
+        revision: &'a Revision,
+        console: &mut Console,
+    ) -> Result<ConfirmedChange<'a>, Failure> {
+        let graph = &compiled.graph;
         let evicted = self.evict.as_deref().map(Address::from);
         evicted.iter().try_for_each(|address| {
             kit_operator::check_eviction(&PROVIDERS, &revision.spec, address)
@@ -464,7 +553,8 @@ impl Apply {
         if !self.allow_outage {
             planned.check_services()?;
         }
-        let changes = !planned.is_empty() || planned.base.as_ref() != Some(&revision.spec.revision);
+        let has_changes =
+            !planned.is_empty() || planned.base.as_ref() != Some(&revision.spec.revision);
         if let Some(address) = &evicted {
             let effect = "its node is removed at once, without a drain, and the workers' join token is rotated";
             writeln!(
@@ -473,7 +563,7 @@ impl Apply {
                 printable_line(address.as_str())
             )?;
         }
-        if changes || evicted.is_some() {
+        if has_changes || evicted.is_some() {
             let question = match &planned.paused {
                 Some(_) => {
                     "The cluster is paused: changes start after `kitc resume`. Commit them now?"
@@ -482,173 +572,134 @@ impl Apply {
             };
             confirm::confirm(console, question, self.yes)?;
         }
-        // After the confirmation, so that a rejected plan leaves no files.
-        let mut operator = last_operator.insert(self.operator(graph).await?).clone();
-        if planned.base.is_none() {
-            operator
-                .check_credentials(&revision.spec, &self.cluster_args.secrets())
-                .await?;
-            operator.set_first_secrets(&revision.spec, self.cluster_args.secrets())?;
-        }
-        let progress = Arc::new(ProgressLine::new());
-        let events = events(self.format);
-        let mut members = revision
-            .spec
-            .manager_group()
-            .map(|group| group.members.clone())
-            .unwrap_or_default();
-        members.retain(|member| operator.connection.can_run_controller(member));
-        let mut hosted = ControllerSet::start(
-            &operator.connection,
-            &members,
-            &events,
-            IfRunning::Wait,
-            self.hooks(),
-        )?;
-        let _serving = serve(listener, &operator, &revision.spec, &members)?;
-        let mut restarts = planned.restarts;
-        if operator.connection.route() == Route::ProviderOnly {
-            let start = self.start_in_cloud(&operator, revision, restarts, &progress);
-            let manager = tokio::select! {
-                manager = start => manager.map_err(Failure::from),
-                () = interrupt::received() => Err(interrupt::failure()),
-            };
-            match manager.inspect_err(|_| progress.finish())? {
-                Some(manager) => (operator, restarts) = (manager, false),
-                None => {
-                    return self
-                        .wait_through_provider(&operator, revision, &progress, begun, console)
-                        .await;
-                }
-            }
-        }
-        *last_operator = Some(operator.clone());
-        let work = pin!(async {
-            bootstrap_or_restart(
-                &operator,
-                revision,
-                restarts,
-                self.time_limit(&revision.spec),
-                &progress,
-            )
+        Ok(ConfirmedChange {
+            revision,
+            planned,
+            has_changes,
+            evicted,
+        })
+    }
+
+    /// Stores the secrets and the revision in a formed cluster, then evicts and allows outages.
+    async fn carry_out(
+        &self,
+        operator: &Operator,
+        change: &ConfirmedChange<'_>,
+        progress: &ProgressLine,
+    ) -> Result<(), OperatorError> {
+        let revision = change.revision;
+        let cluster_state = operator
+            .cluster_state(&revision.spec, self.time_limit(&revision.spec), progress)
             .await?;
-            let cluster_state = operator
-                .cluster_state(&revision.spec, self.time_limit(&revision.spec), &*progress)
+        self.cluster_args.share_key(operator).await?;
+        operator
+            .store_secrets(&revision.spec, &self.cluster_args.secrets())
+            .await?;
+        if change.has_changes || self.yes {
+            update_iam_policy(operator, revision, progress).await;
+        }
+        if cluster_state.value.revision != revision.spec.revision {
+            self.commit(operator, change, &cluster_state.value.revision, progress)
                 .await?;
-            self.cluster_args.share_key(&operator).await?;
+        } else {
+            operator.repair_revision(revision, progress).await?;
             operator
-                .store_secrets(&revision.spec, &self.cluster_args.secrets())
+                .remember(&cluster_state, Some(&revision.bytes))
+                .await;
+            operator
+                .update_resources(&revision.spec, &revision.spec, progress)
                 .await?;
-            if changes || self.yes {
-                update_iam_policy(&operator, revision, &progress).await;
-            }
-            if cluster_state.value.revision != revision.spec.revision {
-                // The plan was shown for this base. The commit fails if another revision was
-                // committed since.
-                let base = match &planned.base {
-                    Some(base) => base.clone(),
-                    None if planned.restarts
-                        || operator.has_sent_first(&cluster_state.value.revision) =>
-                    {
-                        cluster_state.value.revision.clone()
-                    }
-                    None => revision.spec.revision.clone(),
-                };
-                let committed = if base == cluster_state.value.revision || planned.base.is_some() {
-                    operator
-                        .commit(&base, revision, &*progress)
-                        .await
-                        .map(|_| ())
-                } else {
-                    Err(operator.formed_by_another(&cluster_state.value.revision))
-                };
-                match committed {
-                    Ok(_) => {
-                        let (new, base) = (revision.spec.revision.short(), base.short());
-                        progress.step(&format!("committed revision {new} (was {base})"));
-                    }
-                    // Another revision was committed first: a watch follows that one.
-                    Err(error) if self.watch && error.code == kit_system::codes::BASE_MOVED => {
-                        progress.step(&error.in_one_line());
-                    }
-                    Err(error) => return Err(error),
-                }
-            } else {
-                operator.repair_revision(revision, &*progress).await?;
-                operator
-                    .remember(&cluster_state, Some(&revision.bytes))
-                    .await;
-                operator
-                    .update_resources(&revision.spec, &revision.spec, &*progress)
-                    .await?;
-            }
-            if let Some(address) = &evicted {
-                operator.evict(&revision.spec, address, &*progress).await?;
-            }
-            if self.allow_outage && planned.may_end_services() {
-                operator.allow_ending_services(&revision.spec).await?;
-            }
-            if self.allow_outage
-                && revision
-                    .spec
-                    .manager_group()
-                    .is_some_and(|group| group.count == 1)
-            {
-                operator
-                    .carry_out_outage(&revision.spec, self.time_limit(&revision.spec), &*progress)
-                    .await?;
-            }
-            if self.no_follow {
-                return Ok(Arc::clone(&revision.spec));
-            }
-            match self.watch {
-                true => {
-                    self.follow_commits(&operator, &revision.spec, &progress)
-                        .await
-                }
-                false => {
-                    operator
-                        .follow(&revision.spec, self.time_limit(&revision.spec), &*progress)
-                        .await?;
-                    operator.prune_hosts(&|line| progress.step(line)).await?;
-                    Ok(Arc::clone(&revision.spec))
-                }
-            }
-        });
-        let converged = tokio::select! {
-            converged = host_while(&mut hosted, &operator, work) => converged,
-            () = interrupt::received() => {
-                progress.finish();
-                hosted.stop().await;
-                return Err(interrupt::failure());
-            }
+        }
+        if let Some(address) = &change.evicted {
+            operator.evict(&revision.spec, address, progress).await?;
+        }
+        if self.allow_outage && change.planned.may_end_services() {
+            operator.allow_ending_services(&revision.spec).await?;
+        }
+        if self.allow_outage
+            && revision
+                .spec
+                .manager_group()
+                .is_some_and(|group| group.count == 1)
+        {
+            operator
+                .carry_out_outage(&revision.spec, self.time_limit(&revision.spec), progress)
+                .await?;
+        }
+        Ok(())
+    }
+
+    /// Commits the revision of `change` to a cluster that has the revision `current`.
+    async fn commit(
+        &self,
+        operator: &Operator,
+        change: &ConfirmedChange<'_>,
+        current: &RevisionId,
+        progress: &ProgressLine,
+    ) -> Result<(), OperatorError> {
+        let ConfirmedChange {
+            revision, planned, ..
+        } = change;
+        // The plan was shown for this base. The commit fails if another revision was
+        // committed since.
+        let base = match &planned.base {
+            Some(base) => base.clone(),
+            None if planned.restarts || operator.has_sent_first(current) => current.clone(),
+            None => revision.spec.revision.clone(),
         };
-        progress.finish();
-        let spec = match converged {
-            Ok(spec) => spec,
-            Err(error) => {
-                hosted.stop().await;
-                return Err(error.into());
-            }
+        let committed = if base == *current || planned.base.is_some() {
+            operator.commit(&base, revision, progress).await.map(|_| ())
+        } else {
+            Err(operator.formed_by_another(current))
         };
+        match committed {
+            Ok(_) => {
+                let (new, base) = (revision.spec.revision.short(), base.short());
+                progress.step(&format!("committed revision {new} (was {base})"));
+            }
+            // Another revision was committed first: a watch follows that one.
+            Err(error) if self.watch && error.code == kit_system::codes::BASE_MOVED => {
+                progress.step(&error.in_one_line());
+            }
+            Err(error) => return Err(error),
+        }
+        Ok(())
+    }
+
+    /// Waits for the cluster as the options ask. Returns the revision that it has followed.
+    async fn follow(
+        &self,
+        operator: &Operator,
+        spec: &Arc<Spec>,
+        progress: &ProgressLine,
+    ) -> Result<Arc<Spec>, OperatorError> {
         if self.no_follow {
-            hosted.stop().await;
-            let cluster = operator.connection.cluster();
-            let message = format!(
-                "cluster {cluster} is running, and its controllers create the other machines"
-            );
-            self.print_result(&message, begun, console)?;
-            self.warn_without_controller(&operator, &revision.spec, console)
-                .await?;
-            return Ok(Exit::Success);
+            return Ok(Arc::clone(spec));
         }
-        self.summarize(&operator, &spec, begun.elapsed(), console)
+        if self.watch {
+            return self.follow_commits(operator, spec, progress).await;
+        }
+        operator
+            .follow(spec, self.time_limit(spec), progress)
             .await?;
-        if self.watch && !self.others_run(&members, &operator, &spec).await? {
+        operator.prune_hosts(&|line| progress.step(line)).await?;
+        Ok(Arc::clone(spec))
+    }
+
+    /// Stops the controllers of this process: at once, or at the end of `--watch`.
+    async fn watch_or_stop(
+        &self,
+        mut hosted: ControllerSet,
+        members: &[Address],
+        operator: &Operator,
+        spec: &Arc<Spec>,
+        console: &mut Console,
+    ) -> Result<Exit, Failure> {
+        if self.watch && !self.others_run(members, operator, spec).await? {
             let ended = tokio::select! {
-                ended = self.watch_on(&mut hosted, &operator) => ended,
-                over = watch_exit::until_over(&operator, &spec) => {
-                    watch_exit::print_notice(&operator, &over);
+                ended = self.watch_on(&mut hosted, operator) => ended,
+                over = watch_exit::until_over(operator, spec) => {
+                    watch_exit::print_notice(operator, &over);
                     Ok(())
                 }
             };
@@ -661,14 +712,14 @@ impl Apply {
             // The controllers run on the managers. This process only serves the status page.
             tokio::select! {
                 () = interrupt::received() => {}
-                over = watch_exit::until_over(&operator, &spec) => watch_exit::print_notice(&operator, &over),
+                over = watch_exit::until_over(operator, spec) => watch_exit::print_notice(operator, &over),
             }
             return Ok(Exit::Success);
         }
         if self.watch {
             return Err(nothing_to_watch());
         }
-        self.warn_without_controller(&operator, &spec, console)
+        self.warn_without_controller(operator, spec, console)
             .await?;
         Ok(Exit::Success)
     }
@@ -912,6 +963,15 @@ fn print_done(
         console.out(),
         "cluster {cluster} is up to date (revision {revision}, {seconds:.1} s)"
     )?)
+}
+
+/// A change that the user has confirmed.
+struct ConfirmedChange<'a> {
+    revision: &'a Revision,
+    planned: DryRun,
+    /// False if the cluster is already up to date with `revision`.
+    has_changes: bool,
+    evicted: Option<Address>,
 }
 
 /// Does `work`, and runs the controllers of managers that are committed during it.

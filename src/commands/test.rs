@@ -188,17 +188,7 @@ impl Test {
                 crate::input::load::load_program(&unit.file, &mut findings).map(|root| (root, None))
             }
         };
-        let mut inputs = Inputs::new();
-        if let Some(snapshot) = &self.metadata {
-            let (source, unreadable) = crate::input::load::load(snapshot, &mut findings.sources);
-            match unreadable {
-                Some(unreadable) => findings.diagnostics.push(unreadable),
-                None => {
-                    let wrong = inputs.snapshot(&findings.sources, source).err();
-                    findings.diagnostics.extend(wrong.into_iter().flatten());
-                }
-            }
-        }
+        let inputs = self.load_inputs(&mut findings);
         let mut ran = FileResults {
             unit: unit.clone(),
             findings,
@@ -262,31 +252,11 @@ impl Test {
                 .filter(|_| is_beside)
                 .unwrap_or(&unit.file)
                 .clone();
-            let mut findings = Findings {
-                sources: Sources::new(),
-                ..Findings::default()
-            };
             if let Some(joined) = &joined {
                 joined.map_diagnostics(&mut outcome.findings.diagnostics);
             }
-            findings.diagnostics = std::mem::take(&mut outcome.findings.diagnostics);
-            // Warnings about the file itself are reported once, with the file.
-            findings
-                .diagnostics
-                .retain(|found| !ran.findings.diagnostics.contains(found));
-            findings.omitted = outcome.findings.omitted;
-            self.reporting.judge(&mut findings);
-            let passed = !findings.has_errors();
-            let drawing = (!findings.diagnostics.is_empty()).then(|| {
-                std::mem::swap(&mut findings.sources, &mut ran.findings.sources);
-                let drawing = (drawn(&findings, false), drawn(&findings, true));
-                std::mem::swap(&mut findings.sources, &mut ran.findings.sources);
-                drawing
-            });
-            reported.diagnostics.extend(findings.diagnostics);
-            reported.omitted += findings.omitted;
-            ran.outcomes
-                .push((path, outcome, TestOutput { passed, drawing }));
+            let output = self.judge_test(&mut outcome, &mut ran.findings, &mut reported);
+            ran.outcomes.push((path, outcome, output));
         }
         ran.is_wrong = ran.findings.has_errors();
         if !self.reporting.is_for_people() {
@@ -298,6 +268,51 @@ impl Test {
             ran.findings.omitted += reported.omitted;
         }
         ran
+    }
+
+    fn load_inputs(&self, findings: &mut Findings) -> Inputs {
+        let mut inputs = Inputs::new();
+        if let Some(snapshot) = &self.metadata {
+            let (source, unreadable) = crate::input::load::load(snapshot, &mut findings.sources);
+            match unreadable {
+                Some(unreadable) => findings.diagnostics.push(unreadable),
+                None => {
+                    let wrong = inputs.snapshot(&findings.sources, source).err();
+                    findings.diagnostics.extend(wrong.into_iter().flatten());
+                }
+            }
+        }
+        inputs
+    }
+
+    /// Decides if a test has passed, and moves its diagnostics to `reported`.
+    fn judge_test(
+        &self,
+        outcome: &mut TestOutcome,
+        file_findings: &mut Findings,
+        reported: &mut Findings,
+    ) -> TestOutput {
+        let mut findings = Findings {
+            sources: Sources::new(),
+            ..Findings::default()
+        };
+        findings.diagnostics = std::mem::take(&mut outcome.findings.diagnostics);
+        // Warnings about the file itself are reported once, with the file.
+        findings
+            .diagnostics
+            .retain(|found| !file_findings.diagnostics.contains(found));
+        findings.omitted = outcome.findings.omitted;
+        self.reporting.judge(&mut findings);
+        let passed = !findings.has_errors();
+        let drawing = (!findings.diagnostics.is_empty()).then(|| {
+            std::mem::swap(&mut findings.sources, &mut file_findings.sources);
+            let drawing = (drawn(&findings, false), drawn(&findings, true));
+            std::mem::swap(&mut findings.sources, &mut file_findings.sources);
+            drawing
+        });
+        reported.diagnostics.extend(findings.diagnostics);
+        reported.omitted += findings.omitted;
+        TestOutput { passed, drawing }
     }
 
     /// Prints the results of a file: its errors, and a line for each test, followed by the errors

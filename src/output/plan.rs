@@ -1,6 +1,6 @@
 //! Plans and outputs as text.
 
-use std::io::Write as _;
+use std::io::Write;
 
 use kit_graph::{Properties, Value};
 use kit_lang::Code;
@@ -23,20 +23,7 @@ pub(crate) fn write(
 ) -> Result<(), Failure> {
     let color = console.color_out();
     let out = console.out();
-    let (cluster, new) = (printable_line(&plan.cluster), plan.revision.short());
-    match &plan.base {
-        Some(base) if *base == plan.revision => {
-            writeln!(out, "Cluster {cluster}, revision {new} (committed)")?
-        }
-        Some(base) => writeln!(out, "Cluster {cluster}, revision {} -> {new}", base.short())?,
-        None if plan.restarts => {
-            writeln!(
-                out,
-                "Cluster {cluster}, revision {new}: it was destroyed and starts again on its volumes"
-            )?;
-        }
-        None => writeln!(out, "New cluster {cluster}, revision {new}")?,
-    }
+    write_heading(plan, out)?;
     for warning in &plan.warnings {
         writeln!(out, "Warning: {}", printable_line(warning))?;
     }
@@ -59,20 +46,7 @@ pub(crate) fn write(
             printable_line(why)
         )?;
     }
-    if !parameters.is_empty() {
-        writeln!(out, "Parameters:")?;
-        for parameter in parameters.iter().take(MAX_LINES) {
-            writeln!(out, "  {}", given(parameter))?;
-        }
-        more(out, parameters.len())?;
-    }
-    if !plan.values.is_empty() {
-        writeln!(out, "Changed values:")?;
-        for value in plan.values.iter().take(MAX_LINES) {
-            writeln!(out, "  {}", changed(value))?;
-        }
-        more(out, plan.values.len())?;
-    }
+    write_values(plan, parameters, out)?;
     if plan.is_empty()
         && !plan
             .conditions
@@ -91,8 +65,57 @@ pub(crate) fn write(
         )?;
         return Ok(());
     }
-    writeln!(out, "Plan: {}", counts(&plan.changes))?;
-    for change in plan.changes.iter().take(MAX_LINES) {
+    write_changes(&plan.changes, color, out)?;
+    write_forecast(plan, out)
+}
+
+fn write_heading(plan: &DryRun, out: &mut impl Write) -> Result<(), Failure> {
+    let (cluster, new) = (printable_line(&plan.cluster), plan.revision.short());
+    match &plan.base {
+        Some(base) if *base == plan.revision => {
+            writeln!(out, "Cluster {cluster}, revision {new} (committed)")?
+        }
+        Some(base) => writeln!(out, "Cluster {cluster}, revision {} -> {new}", base.short())?,
+        None if plan.restarts => {
+            writeln!(
+                out,
+                "Cluster {cluster}, revision {new}: it was destroyed and starts again on its volumes"
+            )?;
+        }
+        None => writeln!(out, "New cluster {cluster}, revision {new}")?,
+    }
+    Ok(())
+}
+
+fn write_values(
+    plan: &DryRun,
+    parameters: &[ParameterSource],
+    out: &mut impl Write,
+) -> Result<(), Failure> {
+    if !parameters.is_empty() {
+        writeln!(out, "Parameters:")?;
+        for parameter in parameters.iter().take(MAX_LINES) {
+            writeln!(out, "  {}", given(parameter))?;
+        }
+        more(out, parameters.len())?;
+    }
+    if !plan.values.is_empty() {
+        writeln!(out, "Changed values:")?;
+        for value in plan.values.iter().take(MAX_LINES) {
+            writeln!(out, "  {}", changed(value))?;
+        }
+        more(out, plan.values.len())?;
+    }
+    Ok(())
+}
+
+fn write_changes(
+    changes: &[PlannedChange],
+    color: bool,
+    out: &mut impl Write,
+) -> Result<(), Failure> {
+    writeln!(out, "Plan: {}", counts(changes))?;
+    for change in changes.iter().take(MAX_LINES) {
         let (sign, _, paint) = sign_of(change.change);
         let (paint, plain) = if color { (paint, "\x1b[0m") } else { ("", "") };
         let already = if change.under_way {
@@ -107,7 +130,11 @@ pub(crate) fn write(
             printable_line(&change.why)
         )?;
     }
-    more(out, plan.changes.len())?;
+    more(out, changes.len())
+}
+
+/// Prints what blocks the plan, and its effects on the quorum and on services.
+fn write_forecast(plan: &DryRun, out: &mut impl Write) -> Result<(), Failure> {
     // Of a formed cluster, `kitc status` shows what is pending.
     for cause in plan
         .causes()
@@ -297,7 +324,7 @@ pub(crate) fn json(value: &Option<Value>) -> String {
     printable_line(&text.unwrap_or_else(|| "none".to_owned())).into_owned()
 }
 
-pub(crate) fn more(out: &mut impl std::io::Write, count: usize) -> Result<(), Failure> {
+pub(crate) fn more(out: &mut impl Write, count: usize) -> Result<(), Failure> {
     if count > MAX_LINES {
         writeln!(
             out,

@@ -124,6 +124,12 @@ impl<'a> Page<'a> {
     }
 
     fn summary(&self, out: &mut impl Write) -> Result<(), Failure> {
+        self.recoveries(out)?;
+        self.service_outages(out)?;
+        self.verdict(out)
+    }
+
+    fn recoveries(&self, out: &mut impl Write) -> Result<(), Failure> {
         let run = self.run;
         for recovery in &run.recoveries {
             let address = &recovery.address;
@@ -160,6 +166,11 @@ impl<'a> Page<'a> {
                 }
             }
         }
+        Ok(())
+    }
+
+    fn service_outages(&self, out: &mut impl Write) -> Result<(), Failure> {
+        let run = self.run;
         for outage in &run.outages {
             let service = printable_line(&outage.service);
             match outage {
@@ -208,6 +219,11 @@ impl<'a> Page<'a> {
                 "Kit stopped {times} because of a service, until the simulated operator stepped in."
             )?;
         }
+        Ok(())
+    }
+
+    fn verdict(&self, out: &mut impl Write) -> Result<(), Failure> {
+        let run = self.run;
         let census = &run.totals;
         match &run.violation {
             Some(violation) => {

@@ -101,6 +101,26 @@ pub(super) fn text(
 }
 
 fn cluster_of(report: &Report, out: &mut Exposition) {
+    health_of(report, out);
+    nodes_of(report, out);
+    conditions_of(report, out);
+    services_of(report, out);
+    out.family(
+        "kit_failed_replacements",
+        GAUGE,
+        "Failed replacements in a row, summed over all members.",
+    )
+    .sample(
+        &[],
+        report
+            .members
+            .iter()
+            .map(|member| u64::from(member.failures))
+            .sum::<u64>(),
+    );
+}
+
+fn health_of(report: &Report, out: &mut Exposition) {
     for (name, help, holds) in [
         (
             "kit_cluster_problem",
@@ -138,6 +158,9 @@ fn cluster_of(report: &Report, out: &mut Exposition) {
         )
         .sample(&[], epoch);
     }
+}
+
+fn nodes_of(report: &Report, out: &mut Exposition) {
     out.family("kit_nodes", GAUGE, "Nodes by group and state.");
     let mut groups: BTreeMap<&str, BTreeMap<&str, u64>> = BTreeMap::new();
     for member in &report.members {
@@ -165,6 +188,9 @@ fn cluster_of(report: &Report, out: &mut Exposition) {
             .filter(|member| member.outdated)
             .count(),
     );
+}
+
+fn conditions_of(report: &Report, out: &mut Exposition) {
     out.family(
         "kit_conditions",
         GAUGE,
@@ -181,6 +207,9 @@ fn cluster_of(report: &Report, out: &mut Exposition) {
     for (code, count) in conditions {
         out.sample(&[("code", code)], count);
     }
+}
+
+fn services_of(report: &Report, out: &mut Exposition) {
     if let Some(services) = &report.services {
         out.family(
             "kit_services",
@@ -206,19 +235,6 @@ fn cluster_of(report: &Report, out: &mut Exposition) {
             );
         }
     }
-    out.family(
-        "kit_failed_replacements",
-        GAUGE,
-        "Failed replacements in a row, summed over all members.",
-    )
-    .sample(
-        &[],
-        report
-            .members
-            .iter()
-            .map(|member| u64::from(member.failures))
-            .sum::<u64>(),
-    );
 }
 
 const GAUGE: &str = "gauge";

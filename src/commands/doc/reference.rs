@@ -75,12 +75,6 @@ impl Module {
 
 fn entry(declaration: &Decl) -> Option<Entry> {
     let name = declaration.name()?.text().to_owned();
-    let typed = |ty: Option<ast::Type>| ty.map(|ty| format!(": {}", text(&ty))).unwrap_or_default();
-    let valued = |value: Option<ast::Expr>| {
-        value
-            .map(|value| format!(" = {}", text(&value)))
-            .unwrap_or_default()
-    };
     let (mut fields, mut requires) = (Vec::new(), Vec::new());
     let (kind, signature) = match declaration {
         Decl::Param(param) => {
@@ -108,26 +102,7 @@ fn entry(declaration: &Decl) -> Option<Entry> {
         ),
         Decl::Type(one) => {
             requires.extend(one.refinement().map(|one| refinement(&one)));
-            let ty = one.ty();
-            match &ty {
-                Some(ast::Type::Record(record)) => {
-                    fields.extend(
-                        record
-                            .fields()
-                            .into_iter()
-                            .flat_map(|all| all.fields())
-                            .map(|one| field(&one)),
-                    );
-                    ("type", format!("type {name}"))
-                }
-                _ => (
-                    "type",
-                    format!(
-                        "type {name} = {}",
-                        ty.map(|ty| text(&ty)).unwrap_or_default()
-                    ),
-                ),
-            }
+            ("type", type_signature(&name, one.ty(), &mut fields))
         }
         Decl::Fn(function) => {
             let arguments = arguments(function.params());
@@ -184,6 +159,34 @@ fn entry(declaration: &Decl) -> Option<Entry> {
         fields,
         requires,
     })
+}
+
+/// Returns the signature of a type. The fields of a record go to `fields` instead.
+fn type_signature(name: &str, ty: Option<ast::Type>, fields: &mut Vec<Field>) -> String {
+    if let Some(ast::Type::Record(record)) = &ty {
+        fields.extend(
+            record
+                .fields()
+                .into_iter()
+                .flat_map(|all| all.fields())
+                .map(|one| field(&one)),
+        );
+        return format!("type {name}");
+    }
+    format!(
+        "type {name} = {}",
+        ty.map(|ty| text(&ty)).unwrap_or_default()
+    )
+}
+
+fn typed(ty: Option<ast::Type>) -> String {
+    ty.map(|ty| format!(": {}", text(&ty))).unwrap_or_default()
+}
+
+fn valued(value: Option<ast::Expr>) -> String {
+    value
+        .map(|value| format!(" = {}", text(&value)))
+        .unwrap_or_default()
 }
 
 fn inside(declaration: &Decl, fields: &mut Vec<Field>, requires: &mut Vec<Require>) {

@@ -168,59 +168,12 @@ fn convert(
     if let Some(name) = [BUDGET_LABEL, ORDER_LABEL].into_iter().find(is_misplaced) {
         return Err(ServiceError::ContainerLabel(name));
     }
-    let mode = match deploy
-        .mode
-        .as_deref()
-        .map(interpolate)
-        .transpose()?
-        .as_deref()
-    {
-        None | Some("replicated") => {
-            ServiceMode::Replicated(number("replicas", deploy.replicas.as_ref())?.unwrap_or(1))
-        }
-        Some("global") => ServiceMode::Global,
-        Some("replicated-job" | "global-job") => ServiceMode::Job,
-        Some(other) => return Err(wrong("mode", other, "replicated, global or a job")),
-    };
-    let constraints = deploy
-        .placement
-        .constraints
-        .iter()
-        .map(|text| interpolate(text));
-    let constraints = constraints.collect::<Result<Vec<String>, _>>()?;
-    if let Some(text) = constraints
-        .iter()
-        .find(|text| Constraint::parse(text).is_none())
-    {
-        return Err(wrong(
-            "a constraint",
-            text,
-            "one such as node.role == worker",
-        ));
-    }
-    let restart = &deploy.restart_policy;
-    let has_limit =
-        number("max_attempts", restart.max_attempts.as_ref())?.is_some_and(|attempts| attempts > 0);
-    let hazard = match restart.condition.as_deref() {
-        Some("none") => Some(DrainHazard::NoRestart),
-        _ => (has_limit && restart.window.is_none()).then_some(DrainHazard::RestartLimit),
-    };
+    let mode = deploy.service_mode()?;
+    let constraints = deploy.placement.checked_constraints()?;
+    let hazard = deploy.restart_policy.drain_hazard()?;
     let defaults = StackService::new(name, mode);
     let start_ms = match healthcheck.filter(|check| !check.disable && check.test[0] != "NONE") {
-        Some(check) => {
-            let read = |field, text: &Option<String>| {
-                text.as_ref()
-                    .map_or(Ok(0), |text| milliseconds(field, text))
-            };
-            let times = [
-                read("start_period", &check.start_period)?,
-                read("interval", &check.interval)?,
-            ];
-            times
-                .into_iter()
-                .find(|time| *time > 0)
-                .unwrap_or(HEALTH_INTERVAL_MS)
-        }
+        Some(check) => check.start_ms()?,
         None => defaults.start_ms,
     };
     let read_label = |name| {
@@ -258,6 +211,65 @@ fn convert(
         start_ms,
         ..defaults
     })
+}
+
+impl Deploy {
+    fn service_mode(&self) -> Result<ServiceMode, ServiceError> {
+        let mode = self.mode.as_deref().map(interpolate).transpose()?;
+        Ok(match mode.as_deref() {
+            None | Some("replicated") => {
+                ServiceMode::Replicated(number("replicas", self.replicas.as_ref())?.unwrap_or(1))
+            }
+            Some("global") => ServiceMode::Global,
+            Some("replicated-job" | "global-job") => ServiceMode::Job,
+            Some(other) => return Err(wrong("mode", other, "replicated, global or a job")),
+        })
+    }
+}
+
+impl Placement {
+    fn checked_constraints(&self) -> Result<Vec<String>, ServiceError> {
+        let constraints = self.constraints.iter().map(|text| interpolate(text));
+        let constraints = constraints.collect::<Result<Vec<String>, _>>()?;
+        if let Some(text) = constraints
+            .iter()
+            .find(|text| Constraint::parse(text).is_none())
+        {
+            return Err(wrong(
+                "a constraint",
+                text,
+                "one such as node.role == worker",
+            ));
+        }
+        Ok(constraints)
+    }
+}
+
+impl RestartPolicy {
+    fn drain_hazard(&self) -> Result<Option<DrainHazard>, ServiceError> {
+        let has_limit = number("max_attempts", self.max_attempts.as_ref())?
+            .is_some_and(|attempts| attempts > 0);
+        Ok(match self.condition.as_deref() {
+            Some("none") => Some(DrainHazard::NoRestart),
+            _ => (has_limit && self.window.is_none()).then_some(DrainHazard::RestartLimit),
+        })
+    }
+}
+
+impl Healthcheck {
+    /// Returns the time until a new task is healthy.
+    fn start_ms(&self) -> Result<u64, ServiceError> {
+        let read = |field, text: &Option<String>| {
+            text.as_ref()
+                .map_or(Ok(0), |text| milliseconds(field, text))
+        };
+        let times = [
+            read("start_period", &self.start_period)?,
+            read("interval", &self.interval)?,
+        ];
+        let first = times.into_iter().find(|time| *time > 0);
+        Ok(first.unwrap_or(HEALTH_INTERVAL_MS))
+    }
 }
 
 /// Replaces `$NAME`, `${NAME}` and `${NAME:-default}` by the variables of the environment.
