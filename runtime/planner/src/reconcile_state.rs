@@ -25,6 +25,8 @@ pub struct ReconcileState {
     leader: Option<(NodeId, u64)>,
     /// True if the Swarm knew the state of the leader's own node at the last observation.
     was_leader_known: bool,
+    /// Version of that node at the last observation, if it was ready.
+    leader_version: Option<u64>,
     #[serde(rename = "looked_ms")]
     observed_ms: Option<u64>,
     /// Healthy managers, and healthy members with an open operation or failures.
@@ -501,6 +503,12 @@ impl ReconcileState {
         let unseen = self
             .observed_ms
             .is_some_and(|observed| now.since(observed) >= UNSEEN_ELECTION_MS);
+        // An election rewrites each ready node. So the same version proves that there was none,
+        // however long a slow request has delayed this observation.
+        let ready = leader.filter(|node| node.state == kit_model::NodeState::Ready);
+        let version = ready.map(|node| node.version);
+        let former = std::mem::replace(&mut self.leader_version, version);
+        let unseen = unseen && (version.is_none() || version != former);
         // Each election makes the state of all nodes unknown, also if the same manager wins it.
         let is_known = leader.is_some_and(|node| !node.is_unknown());
         let unseen =

@@ -4,17 +4,28 @@ use kit_model::Policy;
 use kit_simulator::{Fault, FaultKind, SimulatedCluster, Simulator, shape_of};
 
 /// Lines with managers, workers, members of a stateful service, seed, and faults. Without the first
-/// three, the seed selects the cluster.
+/// three, the seed selects the cluster. `--no-tokens` at the start is that flag of `explore`.
 const SCHEDULES: &str = include_str!("regressions/schedules.txt");
+
+fn shapes_without_tokens() -> Vec<SimulatedCluster> {
+    let mut shapes = SimulatedCluster::shapes().expect("the clusters");
+    shapes.retain(|cluster| !cluster.has_hosts());
+    shapes.into_iter().map(|it| it.without_tokens()).collect()
+}
 
 #[test]
 fn fixed_schedules_break_nothing() {
     let shapes = SimulatedCluster::shapes().expect("the clusters");
+    let shapes_without_tokens = shapes_without_tokens();
     for line in SCHEDULES
         .lines()
         .filter(|line| !line.trim().is_empty() && !line.starts_with('#'))
     {
-        let words: Vec<&str> = line.split_whitespace().collect();
+        let (rest, shapes) = match line.strip_prefix("--no-tokens") {
+            Some(rest) => (rest, &shapes_without_tokens),
+            None => (line, &shapes),
+        };
+        let words: Vec<&str> = rest.split_whitespace().collect();
         let numbers: Vec<u32> = words.iter().map_while(|word| word.parse().ok()).collect();
         let faults: Vec<Fault> = words[numbers.len()..]
             .chunks(2)
@@ -24,7 +35,7 @@ fn fixed_schedules_break_nothing() {
             })
             .collect();
         let (cluster, seed) = match numbers[..] {
-            [seed] => (shape_of(seed.into(), &shapes).expect(line).clone(), seed),
+            [seed] => (shape_of(seed.into(), shapes).expect(line).clone(), seed),
             [managers, workers, 0, seed] => (
                 SimulatedCluster::of_size(managers, workers).expect(line),
                 seed,
@@ -76,12 +87,11 @@ fn unlisted_creation_is_not_repeated() {
 
 #[test]
 fn cloud_without_tokens_breaks_nothing() {
-    let mut shapes = SimulatedCluster::shapes().expect("the clusters");
-    shapes.retain(|cluster| !cluster.has_hosts());
+    let shapes = shapes_without_tokens();
     let kinds = kit_simulator::FAULTS.iter().map(|info| info.kind).collect();
     for seed in 1..=200 {
         let cluster = shape_of(seed, &shapes).expect("a cluster").clone();
-        let simulator = Simulator::new(cluster.without_tokens(), Policy::default());
+        let simulator = Simulator::new(cluster, Policy::default());
         let run = simulator.run(seed, &simulator.schedule(seed, &kinds), 0, false);
         assert_eq!(run.violation, None, "seed {seed}");
     }

@@ -305,6 +305,12 @@ impl SimCloud {
         if elected {
             swarm.elected_ms = now;
         }
+        // Docker rewrites all nodes that are not down. Only the leader's matters to the planner.
+        let mut entries = swarm.entries.values_mut();
+        if elected && let Some(entry) = entries.rfind(|it| it.machine == Some(leader)) {
+            swarm.next_version += 1;
+            entry.version = swarm.next_version;
+        }
         if moved {
             let nodes: Vec<Key> = swarm.entries.keys().copied().collect();
             for node in nodes {
