@@ -25,15 +25,14 @@ macro_rules! store_promises {
     };
 }
 
-/// Creates all tests of a provider. The expression returns a new [`crate::CloudWorld`].
+/// Creates the tests that every provider passes, also one whose machines are existing hosts. The
+/// expression returns a new [`crate::CloudWorld`].
 #[macro_export]
-macro_rules! provider_promises {
+macro_rules! machine_promises {
     ($world:expr) => {
         $crate::promises!(
             provider,
             $world,
-            cluster_name_is_claimed_once,
-            only_the_owner_releases_a_cluster_name,
             refused_lease_check_sends_nothing,
             token_creates_one_machine,
             token_creates_one_volume,
@@ -45,10 +44,26 @@ macro_rules! provider_promises {
             new_machine_runs_with_its_tags,
             starting_a_running_machine_succeeds,
             terminating_a_terminated_machine_succeeds,
-            volume_has_one_machine,
-            forced_detach_from_another_machine_is_refused,
             volume_survives_its_machine,
             formed_tag_of_a_volume_is_permanent,
+            late_termination_spares_the_next_machine,
+        );
+    };
+}
+
+/// Creates all tests of a cloud: those of [`machine_promises`], and those of objects that hosts do
+/// not have, such as a claim or a volume that can move.
+#[macro_export]
+macro_rules! provider_promises {
+    ($world:expr) => {
+        $crate::machine_promises!($world);
+        $crate::promises!(
+            provider,
+            $world,
+            cluster_name_is_claimed_once,
+            only_the_owner_releases_a_cluster_name,
+            volume_has_one_machine,
+            forced_detach_from_another_machine_is_refused,
             retired_volume_is_listed_separately,
             listing_has_only_its_own_cluster,
             machine_of_another_cluster_is_unmanaged,

@@ -71,15 +71,13 @@ fn call(address: &Address, action: Action) -> Call {
     }
 }
 
-async fn send_as(world: &impl CloudWorld, uid: &ClusterUid, action: Action) -> Outcome {
-    world
-        .provider()
-        .send(uid, &call(&"contract.a".into(), action), &|| Ok(()))
-        .await
+async fn send_for(world: &impl CloudWorld, member: &Address, action: Action) -> Outcome {
+    let call = call(member, action);
+    world.provider().send(&world.uid(), &call, &|| Ok(())).await
 }
 
 async fn send(world: &impl CloudWorld, action: Action) -> Outcome {
-    send_as(world, &world.uid(), action).await
+    send_for(world, &"contract.a".into(), action).await
 }
 
 async fn done(world: &impl CloudWorld, action: Action) {
@@ -201,6 +199,10 @@ async fn running(world: &impl CloudWorld, id: &str, ip: u8) -> MachineId {
 }
 
 async fn runs(world: &impl CloudWorld, id: &str, request: &MachineRequest) -> MachineId {
+    if world.provider().hosts().is_some() {
+        // Each machine on a host has a volume: Docker's data directory.
+        done(world, create_volume(world, id)).await;
+    }
     done(world, create(request)).await;
     until(world, "running machine", |seen| {
         live(seen, id, MachineState::Running)
@@ -232,9 +234,9 @@ fn has_ended(inventory: &Inventory, id: &MachineId) -> bool {
 }
 
 /// Repeats a call until it succeeds. An earlier attempt may still be at work in the cloud.
-async fn repeat(world: &impl CloudWorld, action: Action) {
+async fn repeat(world: &impl CloudWorld, member: &Address, action: Action) {
     for _ in 0..ATTEMPTS {
-        match send(world, action.clone()).await {
+        match send_for(world, member, action.clone()).await {
             Outcome::Done => return,
             Outcome::Refused(error) => assert_ne!(error.class, ErrorClass::Fatal, "{error}"),
             Outcome::Unknown(_) | Outcome::NotSent(_) => {}
@@ -243,12 +245,12 @@ async fn repeat(world: &impl CloudWorld, action: Action) {
             .pass(world.timeout_ms().div_ceil(ATTEMPTS).max(250))
             .await;
     }
-    done(world, action).await;
+    assert_eq!(send_for(world, member, action).await, Outcome::Done);
 }
 
 /// Abandons a call just after its changing request number `step`, and then repeats it. Returns
 /// false if the call had ended before.
-async fn lose_reply(world: &impl CloudWorld, action: Action, step: u64) -> bool {
+async fn lose_reply(world: &impl CloudWorld, member: &Address, action: Action, step: u64) -> bool {
     let requests = AtomicU64::new(0);
     let lease = || {
         requests.fetch_add(1, Ordering::Relaxed);
@@ -263,13 +265,13 @@ async fn lose_reply(world: &impl CloudWorld, action: Action, step: u64) -> bool 
         .await;
         world.pass(5).await;
     };
-    let (uid, call) = (world.uid(), call(&"contract.a".into(), action.clone()));
+    let (uid, call) = (world.uid(), call(member, action.clone()));
     select(
         world.provider().send(&uid, &call, &lease),
         Box::pin(is_sent),
     )
     .await;
-    repeat(world, action).await;
+    repeat(world, member, action).await;
     requests.into_inner() >= step
 }
 
@@ -403,7 +405,7 @@ pub async fn token_creates_one_volume(world: &impl CloudWorld) {
 /// The refusal is permanent.
 pub async fn token_with_another_request_is_refused(world: &impl CloudWorld) {
     let first = request(world, "a", 1, 1);
-    done(world, create(&first)).await;
+    runs(world, "a", &first).await;
     let mut other = request(world, "a", 2, 2);
     other.token = first.token;
     assert_eq!(
@@ -476,8 +478,9 @@ pub async fn call_without_a_reply_can_be_repeated(world: &impl CloudWorld) {
     for step in 1.. {
         let id = &format!("a{step}");
         let request = request_of(world, id, 1, 1, true);
-        let mut is_lost = lose_reply(world, create_volume(world, id), step).await;
-        is_lost |= lose_reply(world, create(&request), step).await;
+        let member = &request.address;
+        let mut is_lost = lose_reply(world, member, create_volume(world, id), step).await;
+        is_lost |= lose_reply(world, member, create(&request), step).await;
         let is_running = |seen: &Inventory| live(seen, id, MachineState::Running);
         let machine = until(world, "running machine", is_running).await.id;
 
@@ -492,7 +495,7 @@ pub async fn call_without_a_reply_can_be_repeated(world: &impl CloudWorld) {
         let terminate = Action::TerminateMachine {
             machine: machine.clone(),
         };
-        is_lost |= lose_reply(world, terminate, step).await;
+        is_lost |= lose_reply(world, member, terminate, step).await;
         until(world, "terminated machine", |seen| {
             has_ended(seen, &machine).then_some(())
         })
@@ -558,6 +561,17 @@ pub async fn terminating_a_terminated_machine_succeeds(world: &impl CloudWorld) 
     let machine = running(world, "a", 1).await;
     terminated(world, &machine).await;
     done(world, Action::TerminateMachine { machine }).await;
+}
+
+/// A late request does no harm after the member has got a new machine at the same IP address.
+pub async fn late_termination_spares_the_next_machine(world: &impl CloudWorld) {
+    let machine = running(world, "a", 1).await;
+    terminated(world, &machine).await;
+    let next = runs(world, "a", &request(world, "a", 2, 1)).await;
+    done(world, Action::TerminateMachine { machine }).await;
+    world.pass(world.timeout_ms()).await;
+    let machine = live(&list(world).await, "a", MachineState::Running);
+    assert_eq!(machine.map(|it| it.id), Some(next));
 }
 
 /// An attached volume is not attached to another machine.

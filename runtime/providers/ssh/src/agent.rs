@@ -442,6 +442,9 @@ impl Agent<'_> {
             secrets,
         } = new;
         match &record.machine {
+            Some(last) if last.token == token && last.generation != boot.generation => {
+                return Err(fatal("the token has already created another machine"));
+            }
             Some(last) if last.token == token => return Ok(()),
             Some(last) if !last.is_terminated || last.generation > boot.generation => {
                 return Err(refusal(

@@ -1,0 +1,114 @@
+//! Runs the provider conformance tests on hosts with a real SSH server, systemd and `kitc host`:
+//! `tests/lab/drills/hosts conformance`.
+
+use std::io::Write as _;
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use kit_conformance::CloudWorld;
+use kit_graph::{Graph, Instance, Properties};
+use kit_model::{Address, ClusterUid, Provider, Spec};
+use kit_ssh::DEFINITION;
+use tokio::sync::{Mutex, MutexGuard};
+
+/// All tests use the same three hosts.
+static HOSTS: Mutex<()> = Mutex::const_new(());
+
+struct World {
+    provider: Arc<dyn Provider>,
+    spec: Spec,
+    uid: ClusterUid,
+    _hosts: MutexGuard<'static, ()>,
+}
+
+fn open(spec: &Spec) -> Arc<dyn Provider> {
+    let hosts = DEFINITION.hosts.expect("hosts")(spec).expect("logins");
+    let operator = (DEFINITION.for_operator)(&spec.cluster, &hosts.into());
+    operator.expect("a provider").provider
+}
+
+async fn claim(provider: &dyn Provider, spec: &Spec) -> Option<ClusterUid> {
+    let claim = provider.cluster_claim(&spec.cluster).await;
+    Some(claim.expect("hosts that answer")?.uid)
+}
+
+impl World {
+    /// Removes the cluster of the previous test from the hosts, and enrolls them in a new one.
+    async fn new() -> Option<Self> {
+        let Some(path) = std::env::var_os("KIT_LAB_HOSTS_GRAPH") else {
+            // The test runner would capture the output of `eprintln!`.
+            let why = "no hosts; run `tests/lab/drills/hosts conformance`";
+            let _ = writeln!(std::io::stderr(), "SKIPPED: {why}");
+            return None;
+        };
+        let _hosts = HOSTS.lock().await;
+        let graph = Graph::from_bytes(&std::fs::read(path).expect("a file")).expect("a graph");
+        let spec = Spec::from_graph(&graph).expect("a cluster");
+        let previous = open(&spec);
+        if let Some(uid) = claim(&*previous, &spec).await {
+            let release = previous.release_cluster(&spec.cluster, &uid);
+            release.await.expect("released hosts");
+        }
+        let provider = open(&spec);
+        let hosts = provider.hosts().expect("hosts");
+        let enrollment = hosts.prepare_hosts(&spec, &|_| ());
+        enrollment.await.expect("enrolled hosts");
+        let uid = claim(&*provider, &spec).await.expect("a cluster");
+        Some(Self {
+            provider,
+            spec,
+            uid,
+            _hosts,
+        })
+    }
+}
+
+#[async_trait]
+impl CloudWorld for World {
+    fn provider(&self) -> &dyn Provider {
+        &*self.provider
+    }
+
+    fn cluster(&self) -> String {
+        self.spec.cluster.clone()
+    }
+
+    fn uid(&self) -> ClusterUid {
+        self.uid.clone()
+    }
+
+    fn resource(&self) -> (Address, Arc<Instance>) {
+        unreachable!("`std/ssh` declares no resources")
+    }
+
+    fn machine(&self) -> Arc<Instance> {
+        let member = self.spec.members.values().next().expect("a member");
+        Arc::clone(&member.machine)
+    }
+
+    fn volume(&self) -> Arc<Properties> {
+        Arc::default()
+    }
+
+    fn ip(&self, number: u8) -> IpAddr {
+        let member = self.spec.members.values().nth(usize::from(number) - 1);
+        member.and_then(|it| it.ip).expect("a host")
+    }
+
+    async fn pass(&self, ms: u64) {
+        tokio::time::sleep(Duration::from_millis(ms)).await;
+    }
+
+    fn timeout_ms(&self) -> u64 {
+        1_000
+    }
+}
+
+kit_conformance::machine_promises!({
+    let Some(world) = World::new().await else {
+        return;
+    };
+    world
+});
