@@ -1125,7 +1125,9 @@ mod tests {
         // The provider's credentials are only for managers.
         let provider = |secret: &str| Instance {
             kind: "sim.Provider".to_owned(),
-            properties: [("key".to_owned(), Value::Secret(secret.to_owned()))].into_iter().collect(),
+            properties: [("key".to_owned(), Value::Secret(secret.to_owned()))]
+                .into_iter()
+                .collect(),
         };
         assert!(check_credentials(&group("swarm.Worker"), &provider("other")).is_ok());
         assert!(check_credentials(&group("swarm.Worker"), &provider("token")).is_err());

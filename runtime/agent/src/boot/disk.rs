@@ -19,7 +19,7 @@ use find::{AttachedDisk, DevicePaths, SearchResult, UnresponsiveDisks, find};
 use kit_model::{BootDisk, BootDocument, DataDisk};
 use kit_planner::{DiskName, DiskStep, disk as decide};
 use kit_system::{OperatorError, atomic_file, codes};
-use rustix::fs::{major, minor, statvfs};
+use rustix::fs::{Dev, major, minor, statvfs};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 use tools::Check;
@@ -293,7 +293,7 @@ impl<'a> Disk<'a> {
             return Ok(());
         }
         let serial = &self.disk.serial;
-        let number = format!("{}:{}", major(mounted.dev()), minor(mounted.dev()));
+        let number = major_and_minor(mounted.dev());
         let why =
             format!("the file system at {place} (device {number}) is not disk {serial} ({device})");
         Err(OperatorError::new(codes::WRONG_VOLUME, why)
@@ -373,13 +373,15 @@ async fn grow(device: &str, warnings: &mut Vec<String>) -> bool {
     grown.unwrap_or_default()
 }
 
+/// Returns a device number as the kernel prints it, such as `259:0`.
+fn major_and_minor(number: u64) -> String {
+    // `Dev` has 32 bits on macOS.
+    format!("{}:{}", major(number as Dev), minor(number as Dev))
+}
+
 /// True if the kernel reports the disk as read-only.
 fn is_read_only(at: &AttachedDisk) -> bool {
-    let path = format!(
-        "/sys/dev/block/{}:{}/ro",
-        major(at.number),
-        minor(at.number)
-    );
+    let path = format!("/sys/dev/block/{}/ro", major_and_minor(at.number));
     fs::read_to_string(path).is_ok_and(|printed| printed.trim() == "1")
 }
 

@@ -182,8 +182,7 @@ mod tests {
 
     use super::*;
 
-    const VOLUME: &str =
-        r#"{"Name":"a","Driver":"local","Mountpoint":"/a","Labels":{},"Scope":"local","Options":{}}"#;
+    const VOLUME: &str = r#"{"Name":"a","Driver":"local","Mountpoint":"/a","Labels":{},"Scope":"local","Options":{}}"#;
 
     #[tokio::test]
     async fn request_line_has_the_negotiated_version() {
