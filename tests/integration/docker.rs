@@ -72,7 +72,7 @@ impl Cluster {
             // `eprintln!` would be captured.
             let _ = writeln!(
                 std::io::stderr(),
-                "SKIPPED: no Docker Engine with the image {IMAGE} answers; tests/lab/image build makes both"
+                "SKIPPED: no Docker Engine with the image {IMAGE} answers; tests/lab/machines/image build makes both"
             );
             return None;
         };

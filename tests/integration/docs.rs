@@ -67,7 +67,7 @@ fn docker() {
             "DOCKER_HOST is not set"
         );
         // `eprintln!` would be captured.
-        let why = "SKIPPED docs/docker.md: it needs a Docker Engine for the lab; eval \"$(tests/lab/engine env)\" selects it";
+        let why = "SKIPPED docs/docker.md: it needs a Docker Engine for the lab; eval \"$(tests/lab/machines/engine env)\" selects it";
         let _ = writeln!(std::io::stderr(), "{why}");
         return;
     }

@@ -143,7 +143,7 @@ ec2.create_tags(Resources=[volume['VolumeId']], Tags=[dict(Key='kit:formed', Val
 
     /// Runs a Python script that uses the account outside of Kit. Returns the words that it prints.
     fn by_hand(&self, script: &str) -> Vec<String> {
-        let tool = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/lab/ec2");
+        let tool = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/lab/apis/ec2/moto");
         let script = format!(
             "import boto3, json, os, urllib.request
 ec2, iam = boto3.client('ec2'), boto3.client('iam')

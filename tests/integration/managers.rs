@@ -49,12 +49,12 @@ fn manager() -> Option<Manager> {
         let _ = writeln!(std::io::stderr(), "{why}");
         return None;
     }
-    let mut holder = Command::new(root().join("tests/lab/swarm"))
+    let mut holder = Command::new(root().join("tests/lab/machines/swarm"))
         .args(["1", "0", UID])
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .spawn()
-        .expect("tests/lab/swarm can be run");
+        .expect("tests/lab/machines/swarm can be run");
     let open = holder.stdin.take();
     let (mut outer, mut machine) = (String::new(), Vec::new());
     for line in BufReader::new(holder.stdout.take().expect("its output")).lines() {

@@ -141,7 +141,8 @@ fn each_failpoint_is_passed_in_one_place() {
 fn lab_reaches_each_failpoint() {
     let names: BTreeSet<&str> = Point::ALL.iter().map(|point| point.name()).collect();
     assert_eq!(names.len(), Point::ALL.len());
-    let script = fs::read_to_string(root().join("tests/lab/failpoints")).expect("the script");
+    let script =
+        fs::read_to_string(root().join("tests/lab/drills/failpoints")).expect("the script");
     let (_, table) = script
         .split_once("# POINT | N | WHAT | HEAL | THEN\n")
         .expect("its table");

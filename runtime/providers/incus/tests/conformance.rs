@@ -1,4 +1,4 @@
-//! Runs the provider conformance tests with a real Incus server: `tests/lab/incus start`.
+//! Runs the provider conformance tests with a real Incus server: `tests/lab/apis/incus start`.
 
 use std::io::Write as _;
 use std::net::IpAddr;
@@ -48,8 +48,7 @@ fn lab_fingerprint() -> Option<String> {
 impl World {
     async fn new() -> Option<Self> {
         let Some(fingerprint) = lab_fingerprint() else {
-            let why =
-                "no Incus server; run `tests/lab/incus start`, and eval \"$(tests/lab/incus env)\"";
+            let why = "no Incus server; run `tests/lab/apis/incus start`, and eval \"$(tests/lab/apis/incus env)\"";
             assert!(std::env::var_os("KIT_LAB_REQUIRED").is_none(), "{why}");
             // The test runner would capture the output of `eprintln!`.
             let _ = writeln!(std::io::stderr(), "SKIPPED: {why}");

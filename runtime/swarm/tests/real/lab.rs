@@ -62,7 +62,7 @@ pub(crate) struct Lab {
 fn root() -> PathBuf {
     let here = Path::new(env!("CARGO_MANIFEST_DIR"));
     here.ancestors()
-        .find(|above| above.join("tests/lab/swarm").is_file())
+        .find(|above| above.join("tests/lab/machines/swarm").is_file())
         .expect("the lab is there")
         .to_owned()
 }
@@ -113,12 +113,12 @@ pub(crate) async fn leader(lab: &Lab) -> usize {
 
 impl Machines {
     async fn make() -> Self {
-        let mut holder = Command::new(root().join("tests/lab/swarm"))
+        let mut holder = Command::new(root().join("tests/lab/machines/swarm"))
             .args(["3", "1", UID])
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .spawn()
-            .expect("tests/lab/swarm can be run");
+            .expect("tests/lab/machines/swarm can be run");
         let open = holder.stdin.take();
         let mut lines = BufReader::new(holder.stdout.take().expect("its output")).lines();
         let (mut engine, mut managers, mut containers) = (String::new(), Vec::new(), Vec::new());

@@ -153,7 +153,10 @@ pub async fn until<T>(world: &World, what: &str, see: impl Fn(&Inventory) -> Opt
 
 /// Runs a boto3 script, as an external tool would. Returns the words that it prints.
 pub fn by_hand(script: &str) -> Vec<String> {
-    let tool = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../tests/lab/ec2");
+    let tool = concat!(
+        env!("CARGO_MANIFEST_DIR"),
+        "/../../../tests/lab/apis/ec2/moto"
+    );
     let script = format!("import boto3\nec2 = boto3.client('ec2')\n{script}");
     // A test may limit the key that Kit uses.
     let mut python = std::process::Command::new(tool);

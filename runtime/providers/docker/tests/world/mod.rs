@@ -107,7 +107,7 @@ pub async fn engine() -> Option<World> {
         // Not with `eprintln!`, because the test runner captures its output.
         let _ = writeln!(
             std::io::stderr(),
-            "SKIPPED: no Docker Engine with the image {} found; run `tests/lab/image build`",
+            "SKIPPED: no Docker Engine with the image {} found; run `tests/lab/machines/image build`",
             image()
         );
         return None;

@@ -1,0 +1,54 @@
+# shellcheck shell=bash
+# Sourced by the drills on EC2, after lab.sh: an empty account with machines, and an operator who reaches only public addresses.
+root=$(cd "$LAB_HOME/../.." && pwd)
+kitc=${KITC:-$root/target/x86_64-unknown-linux-gnu/debug/kitc}
+[ -x "$kitc" ] || die "no kitc at $kitc: cargo build --features aws"
+
+row() { printf '%-58s %6s s\n' "$1" "$2"; }
+py() { AWS_ACCESS_KEY_ID=root "$LAB_HOME/apis/ec2/moto" python -c "$@"; }
+ctl() { "$LAB_HOME/hypervisor" ctl "$@" >/dev/null; }
+kit() { as_operator "$kitc" "$@"; }
+fail() {
+  echo "FAIL  $*"
+  tail -n 20 "$dir"/*.log 2>/dev/null | sed 's/^/      /'
+  for id in $(docker ps -q --filter label=kit.lab.instance); do
+    echo "      $(docker inspect -f '{{.Name}} {{range .NetworkSettings.Networks}}{{.IPAddress}}{{end}}' "$id"):"
+    docker exec "$id" sh -c 'tail -n 6 /var/log/cloud-init-output.log; tail -n 12 /var/log/kit-boot.log /var/log/kit.log' 2>/dev/null | sed 's/^/        /' || true
+  done
+  exit 1
+}
+
+close_account() {
+  trap '' INT TERM HUP
+  "$LAB_HOME/hypervisor" stop || true
+  rm -rf "$dir"
+}
+
+# Starts a hypervisor with the key pair `ops`, and enters the empty directory $dir/work. Machines can download $kitc at /_lab/share/kitc.
+open_account() { # HYPERVISOR OPTION...
+  ! "$LAB_HOME/hypervisor" env >/dev/null 2>&1 || die "a hypervisor is already running"
+  apt_need ssh=openssh-client jq=jq
+  dir=$(mktemp -d)
+  trap close_account EXIT
+  trap 'exit 1' INT TERM HUP
+  "$LAB_HOME/machines/image" build
+  use_engine
+  mkdir "$dir/share" "$dir/work"
+  objcopy --strip-all "$kitc" "$dir/share/kitc"
+  kitc=$dir/share/kitc
+  "$LAB_HOME/hypervisor" start --share "$dir/share" --docker-off "$@" >/dev/null
+  eval "$("$LAB_HOME/hypervisor" env)"
+  py 'import boto3, sys; boto3.client("ec2").import_key_pair(KeyName="ops", PublicKeyMaterial=open(sys.argv[1]).read())' "$LAB_DIR/hypervisor/ssh/id_ed25519.pub"
+  cd "$dir/work" || exit
+}
+
+check_account_is_empty() {
+  local left
+  left=$(py '
+import boto3
+e, i = boto3.client("ec2"), boto3.client("iam")
+print(*[v["VolumeId"] for v in e.describe_volumes()["Volumes"]],
+      *[v["VpcId"] for v in e.describe_vpcs(Filters=[{"Name": "tag-key", "Values": ["kit:cluster"]}])["Vpcs"]],
+      *[r["RoleName"] for r in i.list_roles()["Roles"] if r["RoleName"].startswith("kit-")])')
+  [ -z "$left" ] || fail "left behind: $left"
+}

@@ -1,0 +1,54 @@
+# shellcheck shell=bash
+# Sourced by the drills of services: a stack, and a client that never stops. The drill defines `machines`, which prints a line
+# "ADDRESS IP CONFIGURATION" for each machine that runs.
+
+# stack CONSTRAINT SECONDS : prints a Compose file. The database is pinned by the constraint, and `web` needs the seconds to start.
+stack() {
+  cat <<END
+version: "3.8"
+x-app: &app
+  image: kit-lab/app:1
+  command: [sh, -c, "sleep \$\${START_S:-0}; echo ready >/www/ready; exec httpd -f -p 80 -h /www"]
+  healthcheck: { test: [CMD, test, -e, /www/ready], interval: 2s, start_period: 2m }
+  stop_grace_period: 1s
+  volumes: ["/srv/shop:/srv"]
+services:
+  web:
+    <<: *app
+    environment: { START_S: $2 }
+    ports: [{ target: 80, published: 8080, mode: host }]
+    deploy: { replicas: 2, endpoint_mode: dnsrr }
+  proxy:
+    <<: *app
+    environment: { START_S: 10 }
+    ports: [{ target: 80, published: 8081, mode: host }]
+    deploy: { endpoint_mode: dnsrr, labels: { kit.drain-order: start-first } }
+  agent:
+    <<: *app
+    ports: [{ target: 80, published: 8082, mode: host }]
+    deploy: { mode: global, endpoint_mode: dnsrr }
+  db:
+    <<: *app
+    ports: [{ target: 80, published: 8083, mode: host }]
+    deploy: { endpoint_mode: dnsrr, placement: { constraints: [$1] } }
+END
+}
+
+# all_tasks_run COMMAND... : the command runs its arguments on a manager.
+all_tasks_run() { "$@" docker service ls --format '{{.Replicas}}' | awk -F/ '$1 != $2 { short = 1 } END { exit short || !NR }'; }
+
+# Starts the client. Sets `client` to the IDs of its processes.
+start_client() {
+  apt_need python3=python3
+  machines >machines
+  while sleep 1; do machines >machines.new 2>/dev/null && mv machines.new machines; done &
+  client=($!)
+  "$LAB_HOME/drills/tools/stack-client" machines web=8080 proxy=8081 agent=8082 db=8083 >rounds &
+  client+=($!)
+}
+
+# Prints the rounds of the client in which a service other than the database had no answer.
+failed_rounds() { grep -E '"(web|proxy|agent)": \[\]' rounds; }
+
+# note TEXT : records an event for the picture.
+note() { printf '{"time": %s, "note": "%s"}\n' "$(date +%s.%3N)" "$1" >>notes; }
