@@ -1,21 +1,16 @@
 # shellcheck shell=bash
 # Sourced by the drills on EC2, after lab.sh: an empty account with machines, and an operator who reaches only public addresses.
-root=$(cd "$LAB_HOME/../.." && pwd)
-kitc=${KITC:-$root/target/x86_64-unknown-linux-gnu/debug/kitc}
-[ -x "$kitc" ] || die "no kitc at $kitc: cargo build --features aws"
+need_kitc --features aws
 
-row() { printf '%-58s %6s s\n' "$1" "$2"; }
 py() { AWS_ACCESS_KEY_ID=root "$LAB_HOME/apis/ec2/moto" python -c "$@"; }
 ctl() { "$LAB_HOME/hypervisor" ctl "$@" >/dev/null; }
 kit() { as_operator "$kitc" "$@"; }
-fail() {
-  echo "FAIL  $*"
+diagnose() {
   tail -n 20 "$dir"/*.log 2>/dev/null | sed 's/^/      /'
   for id in $(docker ps -q --filter label=kit.lab.instance); do
     echo "      $(docker inspect -f '{{.Name}} {{range .NetworkSettings.Networks}}{{.IPAddress}}{{end}}' "$id"):"
     docker exec "$id" sh -c 'tail -n 6 /var/log/cloud-init-output.log; tail -n 12 /var/log/kit-boot.log /var/log/kit.log' 2>/dev/null | sed 's/^/        /' || true
   done
-  exit 1
 }
 
 close_account() {

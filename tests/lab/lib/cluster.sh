@@ -2,9 +2,7 @@
 # Sourced by scripts that test a cluster of Kit on real machines. Creates examples/swarm-docker.kit, with three managers and a worker by default, and
 # has functions to observe it. Removes everything that it created. $KITC: the program to test; default: the debug build.
 
-root=$(cd "$LAB_HOME/../.." && pwd)
-kitc=${KITC:-$root/target/x86_64-unknown-linux-gnu/debug/kitc}
-[ -x "$kitc" ] || die "no kitc at $kitc: cargo build"
+need_kitc
 name=$(basename "$0")-$$ dir=$(mktemp -d) uid='' applying='' following=''
 managers=() nodes=0
 # Sets the size of the cluster.
@@ -39,16 +37,13 @@ end_cluster() { # removes all containers, networks and volumes of the cluster
   done
 }
 
-row() { printf '%-50s %6s s\n' "$1" "$2"; }
-fail() {
-  echo "FAIL  $*"
+diagnose() {
   tail -n 20 "$dir/apply.log" 2>/dev/null | sed 's/^/      /'
   for m in "${managers[@]}"; do
     echo "      $m:"
     { on "$m" tail -n 8 /var/log/cloud-init-output.log; on "$m" tail -n 8 /var/log/kit.log; } 2>/dev/null | sed 's/^/        /'
     docker logs --tail 12 "$(machine "$m")" 2>&1 | sed 's/^/        /'
   done
-  exit 1
 }
 LAB_POLL_S=0.1
 
@@ -69,11 +64,7 @@ new_leader() { # OLD : true if another manager knows a new leader
   done
   return 1
 }
-all_ready() { # FROM : true if all nodes are Ready and all managers Reachable
-  local seen
-  seen=$(listed "$1") || return 1
-  [ "$(grep -cE ' Ready (Leader|Reachable)' <<<"$seen")" = ${#managers[@]} ] && [ "$(grep -c ' Ready' <<<"$seen")" = $nodes ]
-}
+all_ready() { lists_ready ${#managers[@]} $nodes listed "$1"; } # FROM : true if all nodes are Ready and all managers Reachable
 about() { # MEMBER : its IP and volume, which never change
   docker inspect -f '{{range .NetworkSettings.Networks}}{{.IPAMConfig.IPv4Address}}{{end}} {{range .Mounts}}{{.Name}}{{end}}' "$(machine "$1")"
 }
@@ -88,7 +79,7 @@ file_of() { # prints the example with the given number of managers; the number o
   for n in 2 3; do [ "$n" -le ${#managers[@]} ] || less+="/^  member m$n /d; "; done
   for n in $(seq 4 ${#managers[@]}); do more+="  member m$n { ip = 172.31.16.$((100 + n)), volume = { size = 20GiB } }\\n"; done
   sed "${less}s#docker.Provider {}#docker.Provider { host = \"$DOCKER_HOST\" }#; s#docker:27-dind#$LAB_IMAGE#; s#^  member m3 .*#&${more:+\\n${more%\\n}}#" \
-    "$root/examples/swarm-docker.kit"
+    "${root:?}/examples/swarm-docker.kit"
 }
 prepare() { # writes the cluster's file to a temporary directory
   trap cleanup EXIT
@@ -102,7 +93,7 @@ prepare() { # writes the cluster's file to a temporary directory
 apply_all() {
   local t0 rc=0
   t0=$(now_ms)
-  "$kitc" apply cluster.kit --yes >apply.log 2>&1 &
+  "${kitc:?}" apply cluster.kit --yes >apply.log 2>&1 &
   applying=$!
   wait "$applying" || rc=$?
   applying=''
@@ -120,6 +111,8 @@ declare -A pairing
 # Prints the first manager that answers, except the given one.
 witness() { local m; for m in "${managers[@]}"; do [ "$m" = "${1:-}" ] || { listed "$m" >/dev/null 2>&1 && echo "$m" && return; }; done; return 1; }
 back() { local w; w=$(witness) && all_ready "$w" && same_pairing; }
+same_managers() { [ "$(ids "$(witness)" | grep managers-)" = "$1" ]; } # IDS : the managers' lines of an earlier `ids`
+recover() { "$kitc" recover cluster.kit --yes "$@" >recover.txt 2>&1; }
 up_to_date() { "$kitc" status cluster.kit --format json | grep -q '"converged": true'; }
 note_pairing() { local m; for m in "${managers[@]}"; do pairing[$m]=$(about "$m"); done; }
 same_pairing() { local m; for m in "${managers[@]}"; do [ "$(about "$m")" = "${pairing[$m]}" ] || return 1; done; }

@@ -2,9 +2,7 @@
 # Sourced by scripts that test Kit on hosts over SSH. Host N is a container with systemd and sshd at 10.77.0.N, in which `admin` may use sudo.
 # Removes everything that it created. $KITC: the program to test; default: the debug build.
 
-root=$(cd "$LAB_HOME/../.." && pwd)
-built=${KITC:-$root/target/x86_64-unknown-linux-gnu/debug/kitc}
-[ -x "$built" ] || die "no kitc at $built: cargo build"
+need_kitc
 net=${KIT_LAB_HOSTS_NET:-10.77.0}
 name=kit-hosts-$$ dir=$(mktemp -d) background=()
 LAB_IMAGE=kit-lab/host
@@ -17,11 +15,8 @@ cleanup() {
   rm -rf "$dir"
 }
 
-row() { printf '%-66s %6s s\n' "$1" "$(secs "$t0" "$(now_ms)")"; t0=$(now_ms); }
-fail() {
-  echo "FAIL  $*"
+diagnose() {
   { tail -n 15 "$dir/log"; timeout 60 kitc status; timeout 60 kitc events --last 25; } 2>&1 | sed 's/^/      /'
-  exit 1
 }
 LAB_POLL_S=1
 run() { "$@" >"$dir/log" 2>&1 </dev/null || fail "$* ended with $?"; }
@@ -48,7 +43,7 @@ prepare() {
   cd "$dir" || exit
   mkdir -p bin bmc/cgi-bin
   # Each host gets a copy.
-  strip -o bin/kitc "$built"
+  strip -o bin/kitc "${kitc:?}"
   ssh-keygen -q -t ed25519 -N '' -f key
   printf 'IdentityFile %s/key\nUserKnownHostsFile %s/known_hosts\nStrictHostKeyChecking yes\n' "$dir" "$dir" >ssh_config
   printf '#!/bin/sh\nexec %s -F %s/ssh_config "$@"\n' "$(command -v ssh)" "$dir" >bin/ssh

@@ -1,5 +1,5 @@
 # shellcheck shell=bash disable=SC2034  # the drills read the variables
-# Sourced by the lab's scripts: paths, access to the Docker Engine, and the options of machine containers.
+# Sourced by the lab's scripts: paths, polling, results, access to the Docker Engine, and the options of machine containers.
 LAB_HOME=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
 LAB_DIR=${KIT_LAB_DIR:-/var/tmp/kit-lab}
 LAB_IMAGE=${KIT_LAB_IMAGE:-kit-lab/node}
@@ -25,6 +25,13 @@ apt_need() {
   DEBIAN_FRONTEND=noninteractive apt-get install -y -q --no-install-recommends "${want[@]}" >/dev/null || rc=$?
   [ -z "$made" ] || rm -f $policy
   return $rc
+}
+
+# Sets $root to the repository, and $kitc to the program to test: $KITC, or the debug build.
+need_kitc() { # [OPTION OF CARGO...] : for the message if it is missing
+  root=$(cd "$LAB_HOME/../.." && pwd)
+  kitc=${KITC:-$root/target/x86_64-unknown-linux-gnu/debug/kitc}
+  [ -x "$kitc" ] || die "no kitc at $kitc: cargo build${*:+ $*}"
 }
 
 # alive PIDFILE NAME : true if the process of the PID file runs and has this name.
@@ -63,6 +70,28 @@ within() {
 
 now_ms() { date +%s%3N; }
 secs() { awk -v a="$1" -v b="$2" 'BEGIN { printf "%.1f", (b - a) / 1000 }'; }
+
+row() { printf '%-66s %6s s\n' "$1" "$2"; } # TEXT SECONDS
+# lap TEXT : prints the time since $t0, and sets $t0 to the current time.
+lap() { row "$1" "$(secs "${t0:?}" "$(now_ms)")"; t0=$(now_ms); }
+# passed TEXT : prints "ok" and the time since $begun, and sets $begun to the current time.
+passed() { row "ok    $1" "$(secs "${begun:?}" "$(now_ms)")"; begun=$(now_ms); }
+
+# fail TEXT : ends a drill. A drill redefines `diagnose` to print the logs that explain a failure.
+fail() {
+  echo "FAIL  $*"
+  diagnose
+  exit 1
+}
+diagnose() { :; }
+
+# lists_ready MANAGERS NODES COMMAND... : true if the command lists so many reachable managers, and so many Ready nodes in all.
+# Its lines end with {{.Status}} {{.ManagerStatus}} of `docker node ls`.
+lists_ready() {
+  local seen
+  seen=$("${@:3}") || return 1
+  [ "$(grep -cE '(^| )Ready (Leader|Reachable)' <<<"$seen")" = "$1" ] && [ "$(grep -cE '(^| )Ready' <<<"$seen")" = "$2" ]
+}
 
 # Sets MACHINE_FLAGS: the same permissions as --privileged, except capabilities that this host lacks. With those, --privileged fails.
 machine_flags() {
