@@ -27,6 +27,7 @@ pub(crate) use listener::Listener;
 use server::Server;
 
 use crate::failure::Failure;
+use crate::input::arguments::Expected;
 
 /// Options of the HTTP server.
 #[derive(Debug, Default, Args)]
@@ -40,9 +41,9 @@ pub(crate) struct Listen {
     allow_remote: bool,
 }
 
-fn address(text: &str) -> Result<SocketAddr, String> {
+fn address(text: &str) -> Result<SocketAddr, Expected> {
     text.parse()
-        .map_err(|_| "expected IP:PORT, such as 127.0.0.1:24864 or [::1]:24864".to_owned())
+        .map_err(|_| Expected("IP:PORT, such as 127.0.0.1:24864 or [::1]:24864"))
 }
 
 impl Listen {

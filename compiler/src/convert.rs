@@ -191,7 +191,7 @@ fn script(text: &str) -> Result<Data, Problem> {
             text: text.into(),
             variables: ValueMap::default(),
         }))),
-        Err(reason) => Err(Problem::new(reason)),
+        Err(reason) => Err(Problem::new(reason.to_string())),
     }
 }
 

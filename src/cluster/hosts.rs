@@ -53,7 +53,7 @@ impl Hosts {
             .cloned();
         let spec = spec.ok_or_else(|| view.via.err().unwrap_or_else(|| operator.not_formed()));
         let silent = |why| Failure::new(Code(kit_system::codes::PROVIDER_SILENT), why);
-        let inventory = view.inventory.map_err(silent)?;
+        let inventory = view.inventory.map_err(|error| silent(error.message))?;
         let shells = operator.connection.shells().await;
         let mut shells = shells.map_err(|error| silent(error.to_string()))?;
         let has_login = |it: &Machine| operator.connection.login(&it.ownership.address).is_some();

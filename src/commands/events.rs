@@ -84,7 +84,10 @@ impl Events {
                 if let Err(why) = outcome
                     && brought.is_empty()
                 {
-                    return Err(Failure::new(Code(kit_system::codes::NOT_REACHABLE), why));
+                    return Err(Failure::new(
+                        Code(kit_system::codes::NOT_REACHABLE),
+                        why.to_string(),
+                    ));
                 }
             }
             let mut events = reader.new_events()?;

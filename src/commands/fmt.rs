@@ -8,6 +8,7 @@ use similar::{DiffOp, TextDiff};
 
 use crate::exit::Exit;
 use crate::failure::Failure;
+use crate::input::arguments::Expected;
 use crate::input::find_files::files_of;
 use crate::output::console::Console;
 use crate::output::findings::Findings;
@@ -42,13 +43,13 @@ pub(crate) struct Fmt {
     lines: Option<(usize, usize)>,
 }
 
-fn lines(text: &str) -> Result<(usize, usize), String> {
+fn lines(text: &str) -> Result<(usize, usize), Expected> {
     let parsed = text
         .split_once(':')
         .and_then(|(first, last)| Some((first.parse().ok()?, last.parse().ok()?)));
     parsed
         .filter(|(first, last)| (1..=*last).contains(first))
-        .ok_or_else(|| "expected FIRST:LAST, such as 3:10".to_owned())
+        .ok_or(Expected("FIRST:LAST, such as 3:10"))
 }
 
 impl Fmt {

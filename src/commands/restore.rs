@@ -88,8 +88,7 @@ impl Restore {
             }
             return Ok(Exit::Success);
         }
-        let refused = |why| Failure::new(Code(kit_system::codes::CHANGE_REFUSED), why);
-        let (source, data) = self.source(&snapshots, &retired).map_err(refused)?;
+        let (source, data) = self.source(&snapshots, &retired)?;
         let question = format!(
             "{address} returns to {data}. If it has a volume now, that is kept, but no longer used."
         );
@@ -136,7 +135,7 @@ impl Restore {
         &self,
         snapshots: &[Snapshot],
         retired: &[Volume],
-    ) -> Result<(VolumeSource, String), String> {
+    ) -> Result<(VolumeSource, String), Failure> {
         let Some(id) = &self.volume else {
             let snapshot = self.chosen(snapshots)?;
             let time = timestamp::date_and_second(snapshot.at_wall_ms);
@@ -146,10 +145,10 @@ impl Restore {
             ));
         };
         if !retired.iter().any(|volume| volume.id.as_str() == id) {
-            return Err(format!(
+            return Err(refused(format!(
                 "{} has no retired volume {id}; `--list` shows its retired volumes",
                 self.address
-            ));
+            )));
         }
         Ok((
             VolumeSource::Retired(id.as_str().into()),
@@ -158,7 +157,7 @@ impl Restore {
     }
 
     /// Returns the snapshot that was named, or the last complete one.
-    fn chosen<'s>(&self, snapshots: &'s [Snapshot]) -> Result<&'s Snapshot, String> {
+    fn chosen<'s>(&self, snapshots: &'s [Snapshot]) -> Result<&'s Snapshot, Failure> {
         let address = &self.address;
         match &self.snapshot {
             Some(named) => match snapshots
@@ -166,17 +165,23 @@ impl Restore {
                 .find(|snapshot| snapshot.id.as_str() == named)
             {
                 Some(snapshot) if snapshot.complete => Ok(snapshot),
-                Some(_) => Err(format!("snapshot {named} is not complete yet")),
-                None => Err(format!(
+                Some(_) => Err(refused(format!("snapshot {named} is not complete yet"))),
+                None => Err(refused(format!(
                     "{address} has no snapshot {named}; `--list` shows its snapshots"
-                )),
+                ))),
             },
             None => {
                 let last = snapshots.iter().find(|snapshot| snapshot.complete);
                 last.ok_or_else(|| {
-                    format!("{address} has no complete snapshot; `--list` shows what it has")
+                    refused(format!(
+                        "{address} has no complete snapshot; `--list` shows what it has"
+                    ))
                 })
             }
         }
     }
+}
+
+fn refused(why: String) -> Failure {
+    Failure::new(Code(kit_system::codes::CHANGE_REFUSED), why)
 }

@@ -16,7 +16,7 @@ const MAX_NAME_BYTES: usize = 512;
 #[derive(Debug, Clone)]
 pub(crate) struct DockerSource {
     /// The Engine's socket if the provider does not set one, or the reason why none was found.
-    pub(crate) default_socket: Result<PathBuf, String>,
+    pub(crate) default_socket: Result<PathBuf, MetadataError>,
 }
 
 impl MetadataSource for DockerSource {
@@ -40,7 +40,7 @@ impl MetadataSource for DockerSource {
                 Value::String(text),
                 format!("the Docker Engine at {}", engine.socket.display()),
             ),
-            Err(absent) => MetadataAnswer::absent(absent),
+            Err(absent) => MetadataAnswer::absent(absent.why),
         })
     }
 }
@@ -53,7 +53,7 @@ struct Engine {
 impl Engine {
     fn of(
         provider: Option<&Instance>,
-        default: &Result<PathBuf, String>,
+        default: &Result<PathBuf, MetadataError>,
     ) -> Result<Self, MetadataError> {
         let host = provider
             .and_then(|provider| provider.properties.get("host"))
@@ -61,12 +61,11 @@ impl Engine {
         let socket = match host {
             None => default.clone(),
             Some(host) => host.strip_prefix("unix://").map(PathBuf::from).ok_or_else(|| {
-                format!("Kit connects to Docker only over a Unix socket of this machine, not at {host}")
+                MetadataError::new(format!("Kit connectsto Docker only over a Unix socket of this machine, not at{host}"))
             }),
         };
-        let socket = socket.map_err(|why| {
-            MetadataError::new(why)
-                .with_help("to use a recorded value instead, add --metadata SNAPSHOT.json")
+        let socket = socket.map_err(|error| {
+            error.with_help("to use a recorded value instead, add --metadata SNAPSHOT.json")
         })?;
         let limits = Limits {
             time: QUERY_TIMEOUT,
@@ -106,7 +105,7 @@ impl Engine {
         }
     }
 
-    fn version(&self) -> Result<Result<String, String>, MetadataError> {
+    fn version(&self) -> Result<Result<String, MetadataError>, MetadataError> {
         let answer = self.get("/version").map_err(|error| self.failed(&error))?;
         text_at(&answer, "/Version")
             .map(Ok)
@@ -123,7 +122,7 @@ impl Engine {
     }
 
     /// Returns the image with its digest from the registry, or else from the Engine's local copy.
-    fn image(&self, name: &str) -> Result<Result<String, String>, MetadataError> {
+    fn image(&self, name: &str) -> Result<Result<String, MetadataError>, MetadataError> {
         let allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"._/:@-".contains(&byte);
         if name.is_empty()
             || name.len() > MAX_NAME_BYTES
@@ -157,9 +156,9 @@ impl Engine {
             },
             Err(error) if error.is_absent() => {
                 let status = remote.status.unwrap_or_default();
-                Ok(Err(format!(
+                Ok(Err(MetadataError::new(format!(
                     "image {name} does not exist locally, and its registry answered with HTTP status {status}"
-                )))
+                ))))
             }
             Err(error) => Err(self.failed(&error)),
         }

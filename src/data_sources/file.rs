@@ -56,8 +56,21 @@ impl MetadataSource for FileSource {
     }
 }
 
+/// Reason why a file has no text.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum ReadError {
+    #[error(transparent)]
+    Io(#[from] std::io::Error),
+    #[error("it is not a regular file")]
+    NotAFile,
+    #[error("it is larger than {0} bytes")]
+    TooLarge(usize),
+    #[error("invalid UTF-8 at byte {}", .0.utf8_error().valid_up_to())]
+    NotUtf8(#[from] std::string::FromUtf8Error),
+}
+
 /// Returns the text of a regular file, or `None` if it does not exist.
-pub(super) fn read(path: &Path, max_bytes: usize) -> Result<Option<String>, String> {
+pub(super) fn read(path: &Path, max_bytes: usize) -> Result<Option<String>, ReadError> {
     // Prevents blocking on a named pipe without a writer.
     let nonblock = i32::try_from(rustix::fs::OFlags::NONBLOCK.bits()).unwrap_or(0);
     let file = match OpenOptions::new()
@@ -69,28 +82,16 @@ pub(super) fn read(path: &Path, max_bytes: usize) -> Result<Option<String>, Stri
         Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => {
             return Ok(None);
         }
-        Err(error) => return Err(error.to_string()),
+        Err(error) => return Err(error.into()),
     };
-    if !file
-        .metadata()
-        .map_err(|error| error.to_string())?
-        .is_file()
-    {
-        return Err("it is not a regular file".to_owned());
+    if !file.metadata()?.is_file() {
+        return Err(ReadError::NotAFile);
     }
     let mut bytes = Vec::new();
     // Reads one byte more than allowed, to detect larger files.
-    file.take(max_bytes as u64 + 1)
-        .read_to_end(&mut bytes)
-        .map_err(|error| error.to_string())?;
+    file.take(max_bytes as u64 + 1).read_to_end(&mut bytes)?;
     if bytes.len() > max_bytes {
-        return Err(format!("it is larger than {max_bytes} bytes"));
+        return Err(ReadError::TooLarge(max_bytes));
     }
-    match String::from_utf8(bytes) {
-        Ok(text) => Ok(Some(text)),
-        Err(error) => Err(format!(
-            "invalid UTF-8 at byte {}",
-            error.utf8_error().valid_up_to()
-        )),
-    }
+    Ok(Some(String::from_utf8(bytes)?))
 }

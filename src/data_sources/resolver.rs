@@ -71,7 +71,8 @@ impl DataSourceResolver {
             }),
             Arc::new(VarsSource::new(clusters)),
             Arc::new(DockerSource {
-                default_socket: kit_swarm::engine_socket().map_err(|why| why.to_string()),
+                default_socket: kit_swarm::engine_socket()
+                    .map_err(|why| MetadataError::new(why.to_string())),
             }),
         ];
         sources.extend(

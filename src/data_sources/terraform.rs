@@ -45,7 +45,7 @@ impl MetadataSource for TerraformSource {
                 "write the result of `terraform output -json` to a new file, and use its path",
             )
         };
-        let text = file::read(&path, MAX_FILE_BYTES).map_err(|why| unreadable(&why))?;
+        let text = file::read(&path, MAX_FILE_BYTES).map_err(|why| unreadable(&why.to_string()))?;
         // Otherwise a wrong path would turn optional outputs into `none`.
         let text = text.ok_or_else(|| unreadable("it does not exist"))?;
         let mut outputs = match serde_json::from_str(&text) {

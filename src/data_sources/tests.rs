@@ -49,7 +49,7 @@ fn why(answer: Result<MetadataAnswer, MetadataError>) -> String {
 
 fn docker_source() -> DockerSource {
     DockerSource {
-        default_socket: Err("no socket".to_owned()),
+        default_socket: Err(kit_model::MetadataError::new("no socket")),
     }
 }
 

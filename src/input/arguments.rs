@@ -47,11 +47,16 @@ pub(crate) struct InputArgs {
     metadata: Option<PathBuf>,
 }
 
+/// Form that the value of an option must have.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error("expected {0}")]
+pub(crate) struct Expected(pub(crate) &'static str);
+
 /// Checks that an argument has the form NAME=VALUE. The compiler checks name and value.
-pub(crate) fn assignment(text: &str) -> Result<String, String> {
+pub(crate) fn assignment(text: &str) -> Result<String, Expected> {
     match text.split_once('=') {
         Some((name, _)) if !name.is_empty() => Ok(text.to_owned()),
-        _ => Err("expected NAME=VALUE, such as size=4".to_owned()),
+        _ => Err(Expected("NAME=VALUE, such as size=4")),
     }
 }
 

@@ -43,10 +43,7 @@ pub(crate) fn files_of(
 pub(crate) fn below(directory: &Path) -> Result<BTreeSet<PathBuf>, Failure> {
     let mut found = BTreeSet::new();
     let mut left = MAX_FILES;
-    walk(directory, 0, &mut left, &mut found).map_err(|what| {
-        Failure::new(codes::TOO_MANY_FILES, what)
-            .with_help("name smaller directories, or the files")
-    })?;
+    walk(directory, 0, &mut left, &mut found)?;
     Ok(found)
 }
 
@@ -55,17 +52,23 @@ fn walk(
     depth: usize,
     left: &mut usize,
     found: &mut BTreeSet<PathBuf>,
-) -> Result<(), String> {
+) -> Result<(), Failure> {
+    let too_many = |what: String| {
+        Failure::new(codes::TOO_MANY_FILES, what)
+            .with_help("name smaller directories, or the files")
+    };
     let entries = fs::read_dir(directory).map_err(|error| {
-        format!(
+        too_many(format!(
             "the directory `{}` cannot be read: {error}",
             files::display_path(directory)
-        )
+        ))
     })?;
     for entry in entries.flatten() {
-        *left = left
-            .checked_sub(1)
-            .ok_or_else(|| format!("the directories contain more than {MAX_FILES} files"))?;
+        *left = left.checked_sub(1).ok_or_else(|| {
+            too_many(format!(
+                "the directories contain more than {MAX_FILES} files"
+            ))
+        })?;
         let name = entry.file_name();
         let name = name.to_string_lossy();
         // Skip hidden files and copies of remote modules.
@@ -82,10 +85,10 @@ fn walk(
         };
         if kind.is_dir() {
             if depth == MAX_DEPTH {
-                return Err(format!(
+                return Err(too_many(format!(
                     "`{}` is more than {MAX_DEPTH} directories deep",
                     files::display_path(&path)
-                ));
+                )));
             }
             walk(&path, depth + 1, left, found)?;
         } else if name.ends_with(".kit") && (kind.is_file() || leads_to_no_directory(&path)) {

@@ -60,7 +60,12 @@ const ALL_WARNINGS: &str = "warnings";
 /// Prefix of the codes of warnings.
 const WARNING_PREFIX: &str = "KIT6";
 
-fn denied(text: &str) -> Result<String, String> {
+/// Error of a value of `--deny`.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error("expected `{ALL_WARNINGS}` or the code of a warning, which begins with {WARNING_PREFIX}")]
+struct NotAWarning;
+
+fn denied(text: &str) -> Result<String, NotAWarning> {
     if text.eq_ignore_ascii_case(ALL_WARNINGS) {
         return Ok(ALL_WARNINGS.to_owned());
     }
@@ -69,9 +74,7 @@ fn denied(text: &str) -> Result<String, String> {
     if let Some(info) = codes::all().find(|info| is_meant(info.code)) {
         return Ok(info.code.to_owned());
     }
-    Err(format!(
-        "expected `{ALL_WARNINGS}` or the code of a warning, which begins with {WARNING_PREFIX}"
-    ))
+    Err(NotAWarning)
 }
 
 impl DiagnosticArgs {

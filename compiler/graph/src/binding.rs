@@ -13,6 +13,26 @@ use crate::{Graph, Value};
 #[serde(transparent)]
 pub struct Binding(pub BTreeMap<String, i64>);
 
+/// Reason why a parameter cannot get its value.
+#[derive(Debug, thiserror::Error)]
+pub enum BindingError {
+    /// Nothing is at this JSON pointer.
+    #[error("the graph has no {0}")]
+    NoPlace(String),
+    /// The JSON pointer leads to a number, and the text is none.
+    #[error("{0}: expected a whole number, found \"{1}\"")]
+    NotANumber(String, String),
+    /// The graph is invalid with this value.
+    #[error("invalid value {0}: {1}")]
+    InvalidValue(String, #[source] serde_json::Error),
+    /// A line is not a binding.
+    #[error(transparent)]
+    InvalidBinding(#[from] serde_json::Error),
+    /// The text ends with a binding.
+    #[error("the last value is missing")]
+    MissingValue,
+}
+
 impl Binding {
     /// Returns the places where `other` differs from `graph`, which was compiled with `value`.
     /// [`Graph::with_value`] shows if they explain the whole difference.
@@ -63,26 +83,26 @@ impl Graph {
     ///
     /// # Errors
     /// If the graph lacks one of the places, or the value does not fit there.
-    pub fn with_value(&self, binding: &Binding, text: &str) -> Result<Self, String> {
+    pub fn with_value(&self, binding: &Binding, text: &str) -> Result<Self, BindingError> {
         let mut graph = json!(self);
         for (pointer, offset) in &binding.0 {
             let place = graph
                 .pointer_mut(pointer)
-                .ok_or_else(|| format!("the graph has no {pointer}"))?;
+                .ok_or_else(|| BindingError::NoPlace(pointer.clone()))?;
             *place = if place.is_number() {
                 let number = text
                     .parse::<i64>()
                     .ok()
                     .and_then(|number| number.checked_add(*offset));
                 number
-                    .ok_or_else(|| format!("{pointer}: expected a whole number, found \"{text}\""))?
+                    .ok_or_else(|| BindingError::NotANumber(pointer.clone(), text.to_owned()))?
                     .into()
             } else {
                 text.into()
             };
         }
         let graph: Self = serde_json::from_str(&graph.to_string())
-            .map_err(|why| format!("invalid value {text}: {why}"))?;
+            .map_err(|why| BindingError::InvalidValue(text.to_owned(), why))?;
         Ok(graph.sealed())
     }
 
@@ -91,11 +111,11 @@ impl Graph {
     ///
     /// # Errors
     /// If the text is invalid, and those of [`Graph::with_value`].
-    pub fn with_values(mut self, text: &str) -> Result<Self, String> {
+    pub fn with_values(mut self, text: &str) -> Result<Self, BindingError> {
         let mut lines = text.lines();
         while let Some(binding) = lines.next() {
-            let binding = serde_json::from_str(binding).map_err(|why| why.to_string())?;
-            self = self.with_value(&binding, lines.next().ok_or("the last value is missing")?)?;
+            let binding = serde_json::from_str(binding)?;
+            self = self.with_value(&binding, lines.next().ok_or(BindingError::MissingValue)?)?;
         }
         Ok(self)
     }

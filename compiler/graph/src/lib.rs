@@ -19,7 +19,7 @@ mod value;
 /// JSON Schema of the graph format.
 pub const SCHEMA: &str = include_str!("../graph.schema.json");
 
-pub use binding::Binding;
+pub use binding::{Binding, BindingError};
 pub use canonical::{MAX_GRAPH_BYTES, sha256_hex};
 pub use error::GraphError;
 pub use explain::Explained;
@@ -35,5 +35,5 @@ pub use quantity::{
 pub use script::{
     Answers, MAX_SCRIPT_BYTES, Rendered, Script, ScriptError, Shell, shell_of, why_no_variable,
 };
-pub use secret::{SecretText, Secrets};
+pub use secret::{InvalidSecrets, SecretText, Secrets};
 pub use value::{Properties, Value};

@@ -1,7 +1,5 @@
 //! Canonical text form of sizes, durations and percentages.
 
-use std::fmt;
-
 const BYTE_UNITS: [(&str, u64); 4] = [
     ("TiB", 1 << 40),
     ("GiB", 1 << 30),
@@ -17,21 +15,14 @@ const DURATION_UNITS: [(&str, u64); 5] = [
 ];
 
 /// Error when parsing a quantity.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("expected {expected}, found \"{text}\"")]
 pub struct QuantityError {
     /// The invalid text.
     pub text: String,
     /// Expected format with an example.
     pub expected: &'static str,
 }
-
-impl fmt::Display for QuantityError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "expected {}, found \"{}\"", self.expected, self.text)
-    }
-}
-
-impl std::error::Error for QuantityError {}
 
 fn format_in(amount: u64, units: &[(&str, u64)], smallest: &str) -> String {
     for (name, factor) in units {

@@ -4,7 +4,6 @@
 //! every value arrives byte for byte. Values that a shell cannot represent are errors.
 
 use std::collections::BTreeSet;
-use std::fmt;
 
 use crate::fingerprint::secrets_in;
 use crate::secret::{SecretText, Secrets};
@@ -63,11 +62,13 @@ pub struct Rendered {
 }
 
 /// Reason why a script cannot run. Contains names of variables, never values.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ScriptError {
     /// Invalid shell code, with the reason.
+    #[error("{0}")]
     Text(String),
     /// Reserved or invalid variable name.
+    #[error("variable {name}: {why}")]
     Name {
         /// Name of the variable.
         name: String,
@@ -75,16 +76,19 @@ pub enum ScriptError {
         why: String,
     },
     /// The value contains a NUL character, which shell variables cannot hold.
+    #[error("variable {name} contains a NUL character")]
     Nul {
         /// Name of the variable.
         name: String,
     },
     /// The value is not a scalar.
+    #[error("variable {name} must be a single value")]
     NotSingle {
         /// Name of the variable.
         name: String,
     },
     /// A part of the value is not yet known.
+    #[error("variable {name} depends on {what}, which is not known yet")]
     NotKnown {
         /// Name of the variable.
         name: String,
@@ -92,23 +96,6 @@ pub enum ScriptError {
         what: String,
     },
 }
-
-impl fmt::Display for ScriptError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Text(why) => f.write_str(why),
-            Self::Name { name, why } => write!(f, "variable {name}: {why}"),
-            Self::Nul { name } => write!(f, "variable {name} contains a NUL character"),
-            Self::NotSingle { name } => write!(f, "variable {name} must be a single value"),
-            Self::NotKnown { name, what } => write!(
-                f,
-                "variable {name} depends on {what}, which is not known yet"
-            ),
-        }
-    }
-}
-
-impl std::error::Error for ScriptError {}
 
 /// Maximum size of a script in bytes. Four times the usual limit for user data, because some
 /// scripts reach their machines by another way.
@@ -218,15 +205,17 @@ pub fn why_no_variable(name: &str) -> Option<String> {
 /// If the first line selects another program than sh, dash and bash, or options other than `-e` and
 /// `-u`; if the script contains a NUL character or is too long. The error is a message for the
 /// user.
-pub fn shell_of(text: &str) -> Result<(Shell, usize), String> {
+pub fn shell_of(text: &str) -> Result<(Shell, usize), ScriptError> {
     if text.len() > MAX_SCRIPT_BYTES {
-        return Err(format!(
+        return Err(ScriptError::Text(format!(
             "the script has {} bytes; the maximum is {MAX_SCRIPT_BYTES}",
             text.len()
-        ));
+        )));
     }
     if text.contains('\0') {
-        return Err("the script has a NUL character, which no shell supports".to_owned());
+        return Err(ScriptError::Text(
+            "the script has a NUL character, which no shell supports".to_owned(),
+        ));
     }
     let Some(rest) = text.strip_prefix("#!") else {
         return Ok((Shell::Sh, 0));
@@ -242,9 +231,9 @@ pub fn shell_of(text: &str) -> Result<(Shell, usize), String> {
         "dash" => Shell::Dash,
         "bash" => Shell::Bash,
         other => {
-            return Err(format!(
+            return Err(ScriptError::Text(format!(
                 "expected a script for sh, dash or bash, found one for `{other}`"
-            ));
+            )));
         }
     };
     for option in words {
@@ -253,9 +242,9 @@ pub fn shell_of(text: &str) -> Result<(Shell, usize), String> {
             .strip_prefix('-')
             .is_some_and(|letters| letters.bytes().all(|one| matches!(one, b'e' | b'u')));
         if !allowed {
-            return Err(format!(
+            return Err(ScriptError::Text(format!(
                 "unsupported option `{option}` in the first line: use only -e and -u"
-            ));
+            )));
         }
     }
     Ok((shell, 2 + line.len()))
@@ -323,7 +312,7 @@ impl Script {
         secrets_file: &str,
         answers: &dyn Answers,
     ) -> Result<Rendered, ScriptError> {
-        let (_, first_line) = shell_of(&self.text).map_err(ScriptError::Text)?;
+        let (_, first_line) = shell_of(&self.text)?;
         let (head, body) = self.text.split_at(first_line);
         let body = if head.is_empty() {
             body

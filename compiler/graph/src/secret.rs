@@ -34,6 +34,15 @@ impl fmt::Debug for SecretText {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Secrets(BTreeMap<String, SecretText>);
 
+/// Position of an error in the JSON of secrets. It has no source, because the parser's error may
+/// quote a secret.
+#[derive(Debug, thiserror::Error)]
+#[error("invalid JSON at line {line}, column {column}")]
+pub struct InvalidSecrets {
+    line: usize,
+    column: usize,
+}
+
 impl Secrets {
     /// Returns a secret by name.
     #[must_use]
@@ -76,14 +85,12 @@ impl Secrets {
     ///
     /// # Errors
     /// If the JSON is invalid. The error contains no part of the input.
-    pub fn from_json(bytes: &[u8]) -> Result<Self, String> {
-        let read: BTreeMap<String, String> = serde_json::from_slice(bytes).map_err(|error| {
-            format!(
-                "invalid JSON at line {}, column {}",
-                error.line(),
-                error.column()
-            )
-        })?;
+    pub fn from_json(bytes: &[u8]) -> Result<Self, InvalidSecrets> {
+        let read: BTreeMap<String, String> =
+            serde_json::from_slice(bytes).map_err(|error| InvalidSecrets {
+                line: error.line(),
+                column: error.column(),
+            })?;
         Ok(read
             .into_iter()
             .map(|(name, text)| (name, SecretText::new(text)))
@@ -110,9 +117,13 @@ mod tests {
         let json = secrets.to_json();
         assert_eq!(Secrets::from_json(&json).unwrap(), secrets);
         assert!(!format!("{secrets:?}").contains("hunter2"));
-        let torn = Secrets::from_json(b"{\"token\":\"hunter2").unwrap_err();
+        let torn = Secrets::from_json(b"{\"token\":\"hunter2")
+            .unwrap_err()
+            .to_string();
         assert!(!torn.contains("hunter2"), "{torn}");
-        let number = Secrets::from_json(b"{\"token\":48613}").unwrap_err();
+        let number = Secrets::from_json(b"{\"token\":48613}")
+            .unwrap_err()
+            .to_string();
         assert!(!number.contains("48613"), "{number}");
     }
 

@@ -41,7 +41,7 @@ impl Resolver<'_> {
         if let Err(reason) = kit_graph::shell_of(&text) {
             let span = self.span(span);
             self.report
-                .push(|_| diagnostics::script_text(span, &reason));
+                .push(|_| diagnostics::script_text(span, &reason.to_string()));
             return Expr::Error;
         }
         if let Some(token) = script.text() {

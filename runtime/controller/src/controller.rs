@@ -10,11 +10,11 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use kit_model::{
-    Action, Address, Authority, BootId, Call, ClusterClaim, ClusterState, ClusterUid, CommitResult,
-    ControllerIdentity, Effect, EffectId, Event, Host, HostState, Inventory, LeaderDetector,
-    Leadership, Level, MachineRequest, Now, Observation, Outcome, Policy, Provider, Report,
-    RevisionId, Spec, StateError, StateStore, StateVersion, StoreError, SwarmControl, SwarmView,
-    Versioned,
+    Action, Address, Authority, BootId, Call, ClusterState, ClusterUid, CommitResult,
+    ControllerIdentity, Effect, EffectError, EffectId, Event, Host, HostState, Inventory,
+    LeaderDetector, Leadership, Level, MachineRequest, Now, Observation, Outcome, Policy, Provider,
+    Report, RevisionId, Spec, StateError, StateStore, StateVersion, StoreError, SwarmControl,
+    SwarmView, Versioned,
 };
 use kit_planner::{LeaseGuard, Reconciler};
 use kit_swarm::failpoints::{Point, fail_point};
@@ -342,7 +342,7 @@ impl RunningEffects {
                 )
             }
             Effect::LoadRevision { id, revision } => {
-                let failed = Event::Revision(id, revision.clone(), Err(died()));
+                let failed = Event::Revision(id, revision.clone(), Err(died().into()));
                 (
                     self.tasks
                         .spawn(async move { executor.load(id, revision).await }),
@@ -390,16 +390,14 @@ impl RunningEffects {
                 let limit = Duration::from_millis(kit_model::HOOK_TIMEOUT_MS);
                 let answer = async move {
                     let value = match hooks {
-                        Hooks::Run => hook::run(&run, limit)
-                            .await
-                            .map_err(|error| error.to_string()),
-                        Hooks::Refuse => Err(hook::REFUSED.to_owned()),
+                        Hooks::Run => hook::run(&run, limit).await.map_err(EffectError::new),
+                        Hooks::Refuse => Err(EffectError::new(hook::REFUSED)),
                     };
                     Event::HookAnswered(id, value)
                 };
                 (
                     self.tasks.spawn(answer),
-                    Event::HookAnswered(id, Err(died())),
+                    Event::HookAnswered(id, Err(died().into())),
                 )
             }
             // The caller executes these at once.
@@ -540,8 +538,8 @@ impl Executor {
             leadership: Leadership::Unknown(why.to_owned()),
             cluster_state: Err(StoreError::Unavailable(why.to_owned())),
             state_unreadable: None,
-            inventory: full.then(|| Err(why.to_owned())),
-            swarm: full.then(|| Err(why.to_owned())),
+            inventory: full.then(|| Err(EffectError::new(why))),
+            swarm: full.then(|| Err(EffectError::new(why))),
             boot_reports: Vec::new(),
             cluster_claim: None,
         }
@@ -594,7 +592,8 @@ impl Executor {
             cluster_claim: None,
         };
         if full {
-            let cluster_claim = self.cluster_claim().await;
+            let request = self.context.provider.cluster_claim(&self.context.cluster);
+            let cluster_claim = self.answer_of("the provider", request).await;
             let unclaimed = match &cluster_claim {
                 Ok(_) => format!("cluster {} does not exist", self.context.cluster),
                 Err(why) => format!(
@@ -617,12 +616,12 @@ impl Executor {
                 async {
                     match &uid {
                         Some(uid) => self.list(uid).await,
-                        None => Err(unclaimed),
+                        None => Err(unclaimed.into()),
                     }
                 },
                 async {
                     match leaderless {
-                        Some(why) => Err(why),
+                        Some(why) => Err(why.into()),
                         None => self.nodes(tasks).await,
                     }
                 },
@@ -633,20 +632,20 @@ impl Executor {
         Event::Observed(id, Box::new(observation))
     }
 
-    async fn cluster_claim(&self) -> Result<Option<ClusterClaim>, String> {
+    /// Waits for the answer of `who` until the time limit.
+    async fn answer_of<T, E: std::error::Error + Send + Sync + 'static>(
+        &self,
+        who: &str,
+        request: impl Future<Output = Result<T, E>>,
+    ) -> Result<T, EffectError> {
         let time_limit = self.time_limit();
-        match timeout(
-            time_limit,
-            self.context.provider.cluster_claim(&self.context.cluster),
-        )
-        .await
-        {
-            Ok(answer) => answer.map_err(|error| error.to_string()),
-            Err(_) => Err(timeout_message("the provider", time_limit)),
-        }
+        timeout(time_limit, request)
+            .await
+            .map_err(|_| timeout_message(who, time_limit))?
+            .map_err(EffectError::new)
     }
 
-    async fn list(&self, uid: &ClusterUid) -> Result<Arc<Inventory>, String> {
+    async fn list(&self, uid: &ClusterUid) -> Result<Arc<Inventory>, EffectError> {
         let ips: Vec<IpAddr> = self
             .ips
             .lock()
@@ -654,27 +653,18 @@ impl Executor {
             .iter()
             .copied()
             .collect();
-        let time_limit = self.time_limit();
-        match timeout(time_limit, self.context.provider.list(uid, &ips)).await {
-            Ok(Ok(inventory)) => Ok(Arc::new(inventory)),
-            Ok(Err(error)) => Err(error.to_string()),
-            Err(_) => Err(timeout_message("the provider", time_limit)),
-        }
+        let request = self.context.provider.list(uid, &ips);
+        self.answer_of("the provider", request).await.map(Arc::new)
     }
 
-    async fn nodes(&self, with_tasks: bool) -> Result<Arc<SwarmView>, String> {
-        let (time_limit, swarm) = (self.time_limit(), &self.context.swarm);
-        timeout(
-            time_limit,
-            if with_tasks {
-                swarm.nodes_with_tasks()
-            } else {
-                swarm.nodes()
-            },
-        )
-        .await
-        .unwrap_or_else(|_| Err(timeout_message("the Swarm", time_limit)))
-        .map(Arc::new)
+    async fn nodes(&self, with_tasks: bool) -> Result<Arc<SwarmView>, EffectError> {
+        let swarm = &self.context.swarm;
+        let request = if with_tasks {
+            swarm.nodes_with_tasks()
+        } else {
+            swarm.nodes()
+        };
+        self.answer_of("the Swarm", request).await.map(Arc::new)
     }
 
     /// Caches each version of the cluster state once, for quorum recovery.
@@ -692,16 +682,13 @@ impl Executor {
         Event::Revision(id, revision, loaded)
     }
 
-    async fn spec(&self, revision: &RevisionId) -> Result<Arc<Spec>, String> {
+    async fn spec(&self, revision: &RevisionId) -> Result<Arc<Spec>, EffectError> {
         if let Ok(spec) = self.cached_spec(revision).await {
             return Ok(spec);
         }
-        let time_limit = self.time_limit();
-        let bytes = timeout(time_limit, self.context.store.revision(revision))
-            .await
-            .map_err(|_| timeout_message("the Swarm", time_limit))?
-            .map_err(|error| error.to_string())?;
-        let spec = spec_of(&bytes, revision).map_err(|error| error.to_string())?;
+        let request = self.context.store.revision(revision);
+        let bytes = self.answer_of("the Swarm", request).await?;
+        let spec = spec_of(&bytes, revision).map_err(EffectError::new)?;
         // After an error, it is read again after a restart.
         let _ = self.state.revisions().put_revision(revision, &bytes).await;
         if let Some(cluster_state) = self.state.cached_state() {
@@ -816,7 +803,10 @@ impl Executor {
         let call = match self.with_join_ticket(&call).await {
             Ok(None) => call.clone(),
             Ok(Some(whole)) => whole,
-            Err(why) => return Event::Called(call.id, Outcome::NotSent(why)),
+            Err(error) => {
+                let why = format!("cannot create its join ticket: {error}");
+                return Event::Called(call.id, Outcome::NotSent(why));
+            }
         };
         let send = async {
             let sent = async {
@@ -837,19 +827,13 @@ impl Executor {
 
     /// Adds the join ticket to the request for a new machine. None if the request needs no change.
     /// During quorum recovery, a machine gets no ticket, because it continues as the same node.
-    async fn with_join_ticket(&self, call: &Call) -> Result<Option<Call>, String> {
+    async fn with_join_ticket(&self, call: &Call) -> Result<Option<Call>, EffectError> {
         let (Action::CreateMachine(request), Authority::Lease(_)) = (&call.action, call.authority)
         else {
             return Ok(None);
         };
-        let time_limit = self.time_limit();
-        let entry = timeout(
-            time_limit,
-            self.context.swarm.join_credentials(&request.boot),
-        )
-        .await
-        .unwrap_or_else(|_| Err(timeout_message("the Swarm", time_limit)))
-        .map_err(|why| format!("cannot create its join ticket: {why}"))?;
+        let request_for_ticket = self.context.swarm.join_credentials(&request.boot);
+        let entry = self.answer_of("the Swarm", request_for_ticket).await?;
         fail_point(Point::TicketCreated, call.action.verb());
         Ok(entry.map(|entry| {
             let mut request = MachineRequest::clone(request);
@@ -864,23 +848,19 @@ impl Executor {
     /// Stops the Docker Engine of this machine.
     pub(crate) async fn stop_engine(&self, id: EffectId) -> Event {
         fail_point(Point::EngineToStop, "");
-        let time_limit = self.time_limit();
-        let stopped = timeout(time_limit, self.context.swarm.stop_local_engine())
-            .await
-            .unwrap_or_else(|_| Err(timeout_message("Docker", time_limit)));
+        let request = self.context.swarm.stop_local_engine();
+        let stopped = self.answer_of("Docker", request).await;
         fail_point(Point::EngineStopped, "");
-        Event::EngineStopped(id, stopped)
+        Event::EngineStopped(id, stopped.map_err(String::from))
     }
 
     /// Starts the Docker Engine of this machine, if it does not run.
     pub(crate) async fn start_engine(&self, id: EffectId) -> Event {
         fail_point(Point::EngineToStart, "");
-        let time_limit = self.time_limit();
-        let started = timeout(time_limit, self.context.swarm.start_local_engine())
-            .await
-            .unwrap_or_else(|_| Err(timeout_message("Docker", time_limit)));
+        let request = self.context.swarm.start_local_engine();
+        let started = self.answer_of("Docker", request).await;
         fail_point(Point::EngineStarted, "");
-        Event::EngineStarted(id, started)
+        Event::EngineStarted(id, started.map_err(String::from))
     }
 }
 

@@ -5,7 +5,6 @@
 //! deletes or formats a volume: a machine formats its own new disk at boot.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
 use std::net::IpAddr;
 use std::sync::Arc;
 
@@ -315,7 +314,8 @@ pub enum Outcome {
 }
 
 /// Error of a refused request.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+#[error("{code}: {message}")]
 pub struct CallError {
     /// Class.
     pub class: ErrorClass,
@@ -339,12 +339,6 @@ pub enum ErrorClass {
     Conflict,
     /// The request can never succeed.
     Fatal,
-}
-
-impl fmt::Display for CallError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}: {}", self.code, self.message)
-    }
 }
 
 impl Action {

@@ -2,7 +2,6 @@
 //! operations.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
 use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
@@ -448,41 +447,26 @@ impl Approval {
 }
 
 /// Error of a cluster state.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum StateError {
     /// A newer kitc wrote it.
+    #[error(
+        "the cluster state has format {format}, and this kitc supports only {STATE_FORMAT}: upgrade kitc on this machine"
+    )]
     TooNew {
         /// Its format.
         format: u64,
     },
     /// It cannot be parsed.
+    #[error("cannot parse the cluster state: {0}")]
     Malformed(String),
     /// It exceeds [`MAX_STATE_BYTES`].
+    #[error("the cluster state would have {bytes} bytes, and the limit is {MAX_STATE_BYTES}")]
     TooLarge {
         /// Size in bytes.
         bytes: usize,
     },
 }
-
-impl fmt::Display for StateError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::TooNew { format } => write!(
-                f,
-                "the cluster state has format {format}, and this kitc supports only {STATE_FORMAT}: upgrade kitc on this machine"
-            ),
-            Self::Malformed(why) => write!(f, "cannot parse the cluster state: {why}"),
-            Self::TooLarge { bytes } => {
-                write!(
-                    f,
-                    "the cluster state would have {bytes} bytes, and the limit is {MAX_STATE_BYTES}"
-                )
-            }
-        }
-    }
-}
-
-impl std::error::Error for StateError {}
 
 impl Operation {
     /// Creates an operation without requests.

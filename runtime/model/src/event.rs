@@ -9,6 +9,7 @@ use crate::autoscale::HookRun;
 use crate::boot::BootReport;
 use crate::clock::Now;
 use crate::cluster_state::{ClusterState, StateError, Versioned};
+use crate::effect_error::EffectError;
 use crate::identity::{Address, BootId, ClusterUid, RevisionId};
 use crate::inventory::{ClusterClaim, Inventory};
 use crate::plan::Condition;
@@ -33,9 +34,9 @@ pub struct Observation {
     /// Error of a cluster state that this version cannot parse.
     pub state_unreadable: Option<StateError>,
     /// Machines and volumes, in a full observation.
-    pub inventory: Option<Result<Arc<Inventory>, String>>,
+    pub inventory: Option<Result<Arc<Inventory>, EffectError>>,
     /// Nodes of the Swarm, in a full observation.
-    pub swarm: Option<Result<Arc<SwarmView>, String>>,
+    pub swarm: Option<Result<Arc<SwarmView>, EffectError>>,
     /// Boot reports of machines, if this is the leader.
     pub boot_reports: Vec<(Address, BootReport)>,
     /// Claim of the cluster name, in a full observation.
@@ -50,7 +51,7 @@ pub enum Event {
     /// Answer to [`Effect::Observe`].
     Observed(EffectId, Box<Observation>),
     /// Answer to [`Effect::LoadRevision`].
-    Revision(EffectId, RevisionId, Result<Arc<Spec>, String>),
+    Revision(EffectId, RevisionId, Result<Arc<Spec>, EffectError>),
     /// Answer to [`Effect::CommitState`] or [`Effect::CreateState`].
     Committed(EffectId, CommitResult),
     /// Answer to [`Effect::Mutate`].
@@ -60,7 +61,7 @@ pub enum Event {
     /// Answer to [`Effect::StartLocalEngine`].
     EngineStarted(EffectId, Result<(), String>),
     /// Answer to [`Effect::RunHook`]: the value as the hook wrote it, or its error.
-    HookAnswered(EffectId, Result<String, String>),
+    HookAnswered(EffectId, Result<String, EffectError>),
 }
 
 /// Effect for the driver, to be executed once.

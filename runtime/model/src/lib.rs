@@ -11,6 +11,7 @@ mod cluster_state;
 mod codes;
 mod constraint;
 mod docker_api;
+mod effect_error;
 mod event;
 mod graph_format;
 mod guarded_call;
@@ -49,6 +50,7 @@ pub use cluster_state::{
 pub use codes::{ConditionPage, REASONS};
 pub use constraint::{Constraint, ENGINE_LABELS, NODE_LABELS, NodeAttributes};
 pub use docker_api::DockerApiVersion;
+pub use effect_error::EffectError;
 pub use event::{ControllerIdentity, Effect, EffectId, Event, Level, Observation, Report};
 pub use graph_format::{NEWER_FIELDS, newest_field};
 pub use guarded_call::GuardedCall;

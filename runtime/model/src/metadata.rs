@@ -1,7 +1,5 @@
 //! Data sources. The compiler queries them; controllers never do.
 
-use std::fmt;
-
 use kit_graph::{Instance, Value};
 
 /// Query of a data source.
@@ -69,7 +67,8 @@ impl MetadataAnswer {
 }
 
 /// Error of a data source. It never contains a value that was read, which may be secret.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{why}")]
 pub struct MetadataError {
     /// Cause.
     pub why: String,
@@ -96,14 +95,6 @@ impl MetadataError {
         }
     }
 }
-
-impl fmt::Display for MetadataError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.why)
-    }
-}
-
-impl std::error::Error for MetadataError {}
 
 /// Data source, such as `meta.sim`. A query changes nothing. It may block, but the caller enforces
 /// a timeout.

@@ -2,7 +2,6 @@
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
@@ -255,21 +254,14 @@ pub struct SnapshotPolicy {
 }
 
 /// Error of a graph that this runtime cannot apply.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{address}: {why}")]
 pub struct SpecError {
     /// Group or member.
     pub address: String,
     /// Problem.
     pub why: String,
 }
-
-impl fmt::Display for SpecError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}: {}", self.address, self.why)
-    }
-}
-
-impl std::error::Error for SpecError {}
 
 /// Default time for the tasks of a drained node to move. It exceeds the usual stop grace period of
 /// services.
@@ -723,13 +715,14 @@ fn group_of(
         address: group.name.clone(),
         why,
     };
-    let role = role_of(group).map_err(error)?;
+    let invalid = |cause: GroupError| error(cause.to_string());
+    let role = role_of(group).map_err(invalid)?;
     let fields = &group.role.properties;
     let update = fields.get("update");
-    let (max_unavailable, max_surge) = update_limits(group, role).map_err(error)?;
+    let (max_unavailable, max_surge) = update_limits(group, role).map_err(invalid)?;
     let health = match fields.get("health") {
         Some(Value::Script(script)) if role != Role::Stateful => {
-            check_script("health", script).map_err(error)?;
+            check_script("health", script).map_err(invalid)?;
             Some(Arc::new(Script::clone(script)))
         }
         _ => None,
@@ -744,18 +737,18 @@ fn group_of(
         .get("start_timeout")
         .filter(|value| **value != Value::Null);
     let service = if role == Role::Stateful {
-        Some(Arc::new(service_of(fields).map_err(error)?))
+        Some(Arc::new(service_of(fields).map_err(invalid)?))
     } else {
         None
     };
     let content_of = |machine: &Instance, address: &str| {
         let content = content_of(machine, fingerprints, address)?;
-        with_service(content, service.as_deref()).map_err(error)
+        with_service(content, service.as_deref()).map_err(invalid)
     };
     let machine = Arc::new(group.machine.clone());
     let content = content_of(&machine, &group.name)?;
     let addresses = add_members(group, (&machine, &content), content_of, members)?;
-    let labels = labels_of(fields).map_err(error)?;
+    let labels = labels_of(fields).map_err(invalid)?;
     let count = match &group.population {
         Population::Members(members) => u32::try_from(members.len()).unwrap_or(u32::MAX),
         Population::Count(count) | Population::Range { min: count, .. } => *count,
@@ -797,13 +790,42 @@ fn group_of(
     })
 }
 
-fn role_of(group: &kit_graph::Group) -> Result<Role, String> {
+/// Reason why the fields of a group are invalid.
+#[derive(Debug, thiserror::Error)]
+enum GroupError {
+    #[error("unknown role \"{0}\"")]
+    UnknownRole(String),
+    #[error("its setup script reads the secret {0}, which only machines of a Swarm may do")]
+    SecretOutsideSwarm(String),
+    #[error("{0} is out of range")]
+    OutOfRange(&'static str),
+    #[error("{0}: {1}")]
+    Percentage(&'static str, #[source] kit_graph::QuantityError),
+    #[error("{0}: expected a number or a percentage")]
+    NotAnAmount(&'static str),
+    #[error(transparent)]
+    Json(#[from] serde_json::Error),
+    #[error("the label \"{0}\" is not a string")]
+    LabelNotAString(String),
+    #[error("labels are not a map")]
+    LabelsNotAMap,
+    #[error("the script {0} is missing")]
+    NoScript(&'static str),
+    #[error("data is missing")]
+    NoData,
+    #[error("the script {0} reads the secret {1}: only `setup` can do so, and write it to a file")]
+    ReadsSecret(&'static str, String),
+    #[error("the script {0} reads {1}, which only `setup` can do")]
+    ReadsRuntimeField(&'static str, String),
+}
+
+fn role_of(group: &kit_graph::Group) -> Result<Role, GroupError> {
     let role = match group.role.kind.as_str() {
         "swarm.Manager" => Role::Manager,
         "swarm.Worker" => Role::Worker,
         "plain.Node" => Role::Plain,
         "stateful.Member" => Role::Stateful,
-        other => return Err(format!("unknown role \"{other}\"")),
+        other => return Err(GroupError::UnknownRole(other.to_owned())),
     };
     let own = group.members().iter().map(|member| &member.machine);
     let secret = own
@@ -812,26 +834,25 @@ fn role_of(group: &kit_graph::Group) -> Result<Role, String> {
         .next();
     if let Some(secret) = secret.filter(|_| role == Role::Plain) {
         // Only machines with a join ticket can get secrets.
-        return Err(format!(
-            "its setup script reads the secret {secret}, which only machines of a Swarm may do"
-        ));
+        return Err(GroupError::SecretOutsideSwarm(secret.to_string()));
     }
     Ok(role)
 }
 
 /// Returns `max_unavailable` and `max_surge`.
-fn update_limits(group: &kit_graph::Group, role: Role) -> Result<(Amount, Amount), String> {
+fn update_limits(group: &kit_graph::Group, role: Role) -> Result<(Amount, Amount), GroupError> {
     let update = group.role.properties.get("update");
-    let amount = |name: &str, default: Amount| match update.and_then(|update| update.get(name)) {
-        None | Some(Value::Null) => Ok(default),
-        Some(Value::Int(count)) => u32::try_from(*count)
-            .map(Amount::Count)
-            .map_err(|_| format!("{name} is out of range")),
-        Some(Value::String(text)) => parse_percent(text)
-            .map(Amount::Percent)
-            .map_err(|cause| format!("{name}: {cause}")),
-        Some(_) => Err(format!("{name}: expected a number or a percentage")),
-    };
+    let amount =
+        |name: &'static str, default: Amount| match update.and_then(|update| update.get(name)) {
+            None | Some(Value::Null) => Ok(default),
+            Some(Value::Int(count)) => u32::try_from(*count)
+                .map(Amount::Count)
+                .map_err(|_| GroupError::OutOfRange(name)),
+            Some(Value::String(text)) => parse_percent(text)
+                .map(Amount::Percent)
+                .map_err(|cause| GroupError::Percentage(name, cause)),
+            Some(_) => Err(GroupError::NotAnAmount(name)),
+        };
     let max_unavailable = amount(
         "max_unavailable",
         if role == Role::Stateful {
@@ -864,12 +885,12 @@ fn duration_ms(value: Option<&Value>, name: &str, default: u64) -> Result<u64, S
 fn with_service(
     content: ContentHash,
     service: Option<&ServiceSpec>,
-) -> Result<ContentHash, String> {
+) -> Result<ContentHash, GroupError> {
     let Some(service) = service else {
         return Ok(content);
     };
     let scripts = ["run", "health"].map(|name| service.scripts.get(name));
-    let scripts = serde_json::to_vec(&scripts).map_err(|cause| cause.to_string())?;
+    let scripts = serde_json::to_vec(&scripts)?;
     Ok(ContentHash::of(&[
         content.as_str().as_bytes(),
         service.data.as_bytes(),
@@ -937,30 +958,28 @@ fn add_members(
     Ok(addresses)
 }
 
-fn labels_of(fields: &Properties) -> Result<BTreeMap<String, String>, String> {
+fn labels_of(fields: &Properties) -> Result<BTreeMap<String, String>, GroupError> {
     match fields.get("labels") {
         None | Some(Value::Null) => Ok(BTreeMap::new()),
         Some(Value::Map(labels)) => labels
             .iter()
             .map(|(name, value)| match value {
                 Value::String(text) => Ok((name.clone(), text.clone())),
-                _ => Err(format!("the label \"{name}\" is not a string")),
+                _ => Err(GroupError::LabelNotAString(name.clone())),
             })
             .collect(),
-        Some(_) => Err("labels are not a map".to_owned()),
+        Some(_) => Err(GroupError::LabelsNotAMap),
     }
 }
 
 /// Reads the fields of a stateful service.
-fn service_of(fields: &Properties) -> Result<ServiceSpec, String> {
+fn service_of(fields: &Properties) -> Result<ServiceSpec, GroupError> {
     let scripts = ServiceScripts::NAMES
         .into_iter()
         .filter_map(|name| Some((name.to_owned(), fields.get(name)?.clone())));
     let scripts = ServiceScripts(scripts.collect());
     for name in ["run", "health"] {
-        scripts
-            .get(name)
-            .ok_or_else(|| format!("the script {name} is missing"))?;
+        scripts.get(name).ok_or(GroupError::NoScript(name))?;
     }
     for name in ServiceScripts::NAMES {
         scripts
@@ -970,17 +989,15 @@ fn service_of(fields: &Properties) -> Result<ServiceSpec, String> {
     let data = fields
         .get("data")
         .and_then(Value::as_str)
-        .ok_or("data is missing")?
+        .ok_or(GroupError::NoData)?
         .to_owned();
     Ok(ServiceSpec { data, scripts })
 }
 
 /// Checks that a script other than `setup` reads no secret and no runtime field.
-fn check_script(name: &str, script: &Script) -> Result<(), String> {
+fn check_script(name: &'static str, script: &Script) -> Result<(), GroupError> {
     if let Some(secret) = script.secrets().first() {
-        return Err(format!(
-            "the script {name} reads the secret {secret}: only `setup` can do so, and write it to a file"
-        ));
+        return Err(GroupError::ReadsSecret(name, secret.to_string()));
     }
     let mut runtime_field = None;
     script
@@ -988,9 +1005,7 @@ fn check_script(name: &str, script: &Script) -> Result<(), String> {
         .values()
         .for_each(|value| value.each_ref(&mut |name| runtime_field = Some(name.to_owned())));
     runtime_field.map_or(Ok(()), |field| {
-        Err(format!(
-            "the script {name} reads {field}, which only `setup` can do"
-        ))
+        Err(GroupError::ReadsRuntimeField(name, field))
     })
 }
 

@@ -28,14 +28,17 @@ pub enum CommitResult {
 }
 
 /// Error of the store.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[serde(rename_all = "kebab-case")]
 pub enum StoreError {
     /// The Swarm has no leader, or the store does not answer.
+    #[error("the store does not answer: {0}")]
     Unavailable(String),
     /// The content cannot be parsed, for this reason.
+    #[error("cannot parse the content of the store: {0}")]
     Corrupt(String),
     /// The content is too large.
+    #[error("{bytes} bytes exceed the limit of {limit}")]
     TooLarge {
         /// Size in bytes.
         bytes: usize,
@@ -43,31 +46,14 @@ pub enum StoreError {
         limit: usize,
     },
     /// The revision does not exist.
+    #[error("the store has no revision {0}")]
     NoRevision(String),
     /// A newer kitc wrote the cluster state.
+    #[error(
+        "the cluster state has format {format}, which this kitc is too old for: upgrade kitc on this machine"
+    )]
     TooNew {
         /// Its format.
         format: u64,
     },
 }
-
-impl fmt::Display for StoreError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Unavailable(why) => write!(f, "the store does not answer: {why}"),
-            Self::Corrupt(why) => write!(f, "cannot parse the content of the store: {why}"),
-            Self::TooLarge { bytes, limit } => {
-                write!(f, "{bytes} bytes exceed the limit of {limit}")
-            }
-            Self::NoRevision(revision) => write!(f, "the store has no revision {revision}"),
-            Self::TooNew { format } => {
-                write!(
-                    f,
-                    "the cluster state has format {format}, which this kitc is too old for: upgrade kitc on this machine"
-                )
-            }
-        }
-    }
-}
-
-impl std::error::Error for StoreError {}

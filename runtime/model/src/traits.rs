@@ -11,6 +11,7 @@ use crate::action::{Call, MachineRequest, Outcome};
 use crate::boot::{BootDocument, BootReport};
 use crate::capabilities::{Console, Hosts, Permissions, SecretStore, Snapshots};
 use crate::cluster_state::{ClusterState, Versioned};
+use crate::effect_error::EffectError;
 use crate::identity::{Address, BootId, ClusterUid, RevisionId};
 use crate::inventory::{ClusterClaim, Inventory};
 use crate::spec::Spec;
@@ -200,33 +201,33 @@ pub trait LeaderDetector: Send + Sync {
 #[async_trait]
 pub trait SwarmControl: Send + Sync {
     /// Returns all nodes. It need not read their tasks.
-    async fn nodes(&self) -> Result<SwarmView, String>;
+    async fn nodes(&self) -> Result<SwarmView, EffectError>;
 
     /// Returns all nodes, and all services with their tasks. If only the tasks cannot be read,
     /// [`SwarmView::workload`] has the error. The default is for implementations whose
     /// [`Self::nodes`] has them.
-    async fn nodes_with_tasks(&self) -> Result<SwarmView, String> {
+    async fn nodes_with_tasks(&self) -> Result<SwarmView, EffectError> {
         self.nodes().await
     }
 
     /// Returns the address pools of overlay networks. Empty if they are not known.
-    async fn overlay_pools(&self) -> Result<Vec<IpNet>, String>;
+    async fn overlay_pools(&self) -> Result<Vec<IpNet>, EffectError>;
 
     /// Sends a request for which [`crate::Action::is_for_swarm`] is true.
     async fn send(&self, call: &Call, admission: Admission<'_>) -> Outcome;
 
     /// Stops the local Docker Engine.
-    async fn stop_local_engine(&self) -> Result<(), String>;
+    async fn stop_local_engine(&self) -> Result<(), EffectError>;
 
     /// Starts the local Docker Engine. No error if it runs.
-    async fn start_local_engine(&self) -> Result<(), String>;
+    async fn start_local_engine(&self) -> Result<(), EffectError>;
 
     /// Returns the join ticket and the pinned managers for a boot document. It is the same until
     /// the CA of the Swarm changes. `None` for machines that do not join.
     async fn join_credentials(
         &self,
         _boot: &BootDocument,
-    ) -> Result<Option<JoinCredentials>, String> {
+    ) -> Result<Option<JoinCredentials>, EffectError> {
         Ok(None)
     }
 }

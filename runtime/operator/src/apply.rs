@@ -17,6 +17,7 @@ use kit_model::{
     Snapshot, Spec, Step, StoreError, Token, Volume, VolumeSource,
 };
 use kit_planner::{ChangeRefused, LeaseGuard, Resume, RetryTracker};
+use kit_provider::user_data::UserDataError;
 use kit_provider::{Revision, damaged};
 use kit_swarm::failpoints::{Point, fail_point};
 use kit_system::random::random_uid;
@@ -226,7 +227,7 @@ impl Operator {
         let why = if has_other_groups {
             format!("{why}, even with only the group of managers")
         } else {
-            too_large
+            too_large.to_string()
         };
         Err(kit_provider::invalid_settings(
             &revision.spec.provider.kind,
@@ -234,7 +235,7 @@ impl Operator {
         ))
     }
 
-    fn check_size(&self, revision: &Revision) -> Result<(), String> {
+    fn check_size(&self, revision: &Revision) -> Result<(), UserDataError> {
         // As long as a real ID, and with more different characters, so that it compresses worse.
         let uid = ClusterUid::from("7dzf3k52-w86b-49xq-b3h5-0cpf8nv2ay17");
         let seed = revision.spec.seed().and_then(|seed| {

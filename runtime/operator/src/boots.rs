@@ -7,6 +7,7 @@ use std::io::Write as _;
 use std::time::Duration;
 
 use kit_model::{Address, Inventory, Machine, MachineId, MachineState, RevisionId, Spec};
+use kit_provider::AccessError;
 use kit_system::console::{BootState, ConsoleLog};
 use kit_system::ssh::{SshLogin, working_login};
 use kit_system::{OperatorError, codes, machine_program, private_directory};
@@ -158,17 +159,18 @@ impl Operator {
         Ok(())
     }
 
-    async fn send_program(&self, inventory: &Inventory, machine: &Machine) -> Result<(), String> {
+    async fn send_program(
+        &self,
+        inventory: &Inventory,
+        machine: &Machine,
+    ) -> Result<(), AccessError> {
         let login = Logins::of(&self.connection)
             .working(inventory, machine)
             .await
-            .map_err(|it| it.to_string())?;
-        let path = machine_program::path().map_err(|error| error.to_string())?;
-        let sha256 = machine_program::sha256().map_err(|error| error.to_string())?;
-        login
-            .install_kitc(&path, sha256)
-            .await
-            .map_err(|error| error.to_string())
+            .map_err(AccessError::other)?;
+        let path = machine_program::path()?;
+        let sha256 = machine_program::sha256()?;
+        Ok(login.install_kitc(&path, sha256).await?)
     }
 
     /// Sends the running managers what they wait for, if the provider runs commands on them.

@@ -190,7 +190,8 @@ impl Connection {
                 .lock()
                 .get(member)
                 .map_or(search::NOT_CONNECTED, String::as_str)
-                .to_owned()),
+                .to_owned()
+                .into()),
         };
         MemberMachine::new(self, member, machines).into_context()
     }
@@ -326,7 +327,7 @@ impl Connection {
                 Ok(tunnel.run_kitc(ip, arguments).await?)
             }
             Endpoints::Direct(machines) => machines.run_kitc(member, arguments).await,
-            Endpoints::ProviderOnly { .. } => Ok(self.run_kitc_by_login(member, arguments).await?),
+            Endpoints::ProviderOnly { .. } => self.run_kitc_by_login(member, arguments).await,
         }
     }
 

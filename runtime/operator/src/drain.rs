@@ -133,8 +133,14 @@ impl Operator {
                 format!("cannot change {address}: {why}"),
             )
         };
-        let nodes = &view.swarm.as_ref().map_err(|why| cannot(why))?.nodes;
-        view.inventory.as_ref().map_err(|why| cannot(why))?;
+        let nodes = &view
+            .swarm
+            .as_ref()
+            .map_err(|error| cannot(&error.to_string()))?
+            .nodes;
+        view.inventory
+            .as_ref()
+            .map_err(|error| cannot(&error.to_string()))?;
         let (spec, state) = view
             .committed()
             .zip(view.cluster_state.as_ref())

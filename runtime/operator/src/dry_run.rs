@@ -217,10 +217,9 @@ impl Operator {
             };
             view.specs.insert(spec);
         }
-        let inventory = view
-            .inventory
-            .as_ref()
-            .map_err(|why| OperatorError::new(kit_system::codes::PROVIDER_SILENT, why.clone()))?;
+        let inventory = view.inventory.as_ref().map_err(|why| {
+            OperatorError::new(kit_system::codes::PROVIDER_SILENT, why.to_string())
+        })?;
         if !kit_planner::is_formed(inventory) {
             let Some(cluster_claim) = &view.cluster_claim else {
                 return Ok(DryRun::of_unclaimed(new, self.has_hosts()));
@@ -251,7 +250,7 @@ impl Operator {
             (None, Ok(_)) => return Err(self.not_formed()),
         };
         let swarm = view.swarm.as_ref().map_err(|why| {
-            OperatorError::new(kit_system::codes::NO_MANAGER_ANSWERS, why.clone())
+            OperatorError::new(kit_system::codes::NO_MANAGER_ANSWERS, why.to_string())
         })?;
         let mut plan = self
             .under_state(new, &view, inventory, swarm, cluster_state)

@@ -60,7 +60,8 @@ impl Operator {
                 format!("cannot evict {address}: {why}"),
             )
         };
-        let nodes = self.view(Some(spec)).await?.swarm.map_err(failed)?.nodes;
+        let swarm = self.view(Some(spec)).await?.swarm;
+        let nodes = swarm.map_err(|error| failed(error.into()))?.nodes;
         let hosts = self
             .connection
             .provider()

@@ -7,6 +7,7 @@ use std::time::Duration;
 use kit_graph::format_duration;
 use kit_model::{Address, Inventory, ManagerState, Spec};
 use kit_planner::ForceNewCluster;
+use kit_provider::AccessError;
 use kit_system::ssh::SshTunnel;
 use kit_system::{OperatorError, codes};
 use tokio::time::{Instant, timeout};
@@ -135,7 +136,8 @@ impl Operator {
         self.run_kitc(spec, member, recovery, &["boot", "--force-new-cluster"])
             .await
             .map(drop)
-            .map_err(|why| {
+            .map_err(|error| {
+                let why = error.to_string();
                 // Without the error code of the other process.
                 let why = why.split_once("]: ").map_or(why.as_str(), |(_, why)| why);
                 OperatorError::new(codes::NOT_IN_SWARM, format!("{member}: {why}"))
@@ -149,14 +151,14 @@ impl Operator {
         spec: &Spec,
         member: &Address,
         recovery: &Recovery,
-    ) -> Result<ManagerState, String> {
+    ) -> Result<ManagerState, AccessError> {
         let answer = self.run_kitc(spec, member, recovery, &["boot", "--state"]);
         let printed = timeout(self.time_limit(), answer)
             .await
-            .map_err(|_| "no answer in time".to_owned())??;
+            .map_err(|_| "no answer in time")??;
         let state: Option<ManagerState> =
-            serde_json::from_slice(&printed).map_err(|error| error.to_string())?;
-        state.ok_or_else(|| "its volume has no Swarm state".to_owned())
+            serde_json::from_slice(&printed).map_err(AccessError::other)?;
+        state.ok_or_else(|| "its volume has no Swarm state".into())
     }
 
     async fn run_kitc(
@@ -165,15 +167,11 @@ impl Operator {
         member: &Address,
         recovery: &Recovery,
         arguments: &[&str],
-    ) -> Result<Vec<u8>, String> {
+    ) -> Result<Vec<u8>, AccessError> {
         let ip = spec.members.get(member).and_then(|member| member.ip);
         match (&recovery.tunnel, ip) {
-            (Some(tunnel), Some(ip)) => tunnel
-                .run_kitc(ip, arguments)
-                .await
-                .map_err(|error| error.to_string()),
-            _ => (self.connection.run_kitc(member, arguments).await)
-                .map_err(|error| error.to_string()),
+            (Some(tunnel), Some(ip)) => Ok(tunnel.run_kitc(ip, arguments).await?),
+            _ => self.connection.run_kitc(member, arguments).await,
         }
     }
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kit_model::{
-    Address, BlockedCondition, ClusterState, Condition, MachineState, Spec, Versioned,
+    Address, BlockedCondition, ClusterState, Condition, EffectError, MachineState, Spec, Versioned,
 };
 use kit_planner::{Drift, DriftKind, drift};
 use kit_system::{OperatorError, codes};
@@ -129,6 +129,7 @@ impl Operator {
                         if let Err(error) = self.recover_if_lost(spec, &mut lost, progress).await {
                             progress.waits_for(&error.in_one_line());
                         }
+                        let why = why.to_string();
                         progress.waits_for(&why);
                         why
                     }
@@ -291,8 +292,11 @@ fn stopped_for_services(view: &ClusterView) -> Option<OperatorError> {
     )))
 }
 
-fn seen(spec: &Spec, view: &ClusterView) -> Result<Vec<Drift>, String> {
-    let inventory = view.inventory.as_ref().map_err(Clone::clone)?;
+fn seen(spec: &Spec, view: &ClusterView) -> Result<Vec<Drift>, EffectError> {
+    let inventory = view
+        .inventory
+        .as_ref()
+        .map_err(|error| EffectError::new(error.clone()))?;
     let cluster_state = view.cluster_state.as_ref().ok_or_else(|| {
         let error = view.via.as_ref().err();
         error.map_or(

@@ -6,6 +6,7 @@ use kit_controller::Context;
 use kit_model::{
     Address, ClusterState, HostState, Leadership, Spec, StateStore, StoreError, Versioned,
 };
+use kit_provider::AccessError;
 use kit_system::{OperatorError, codes};
 use tokio::time::timeout;
 
@@ -113,19 +114,19 @@ impl Operator {
         self.reach(&others).await.map_err(|_| error)
     }
 
-    async fn ask(&self, via: &Address) -> Result<Reached, String> {
+    async fn ask(&self, via: &Address) -> Result<Reached, AccessError> {
         let context = self.connection.context_of(via);
         let time_limit = self.time_limit();
         let answer = async {
             match context.host.state().await {
                 HostState::Running(_) => {}
-                HostState::Frozen => return Err("does not answer".to_owned()),
-                HostState::Down(why) => return Err(why),
+                HostState::Frozen => return Err("does not answer".into()),
+                HostState::Down(why) => return Err(why.into()),
             }
             let leader = match context.detector.observe().await {
                 Leadership::Leader => Some(via.clone()),
                 Leadership::Follower(leader) => leader,
-                other => return Err(other.why_no_leader().unwrap_or_default().to_owned()),
+                other => return Err(other.why_no_leader().unwrap_or_default().into()),
             };
             let cluster_state =
                 context
@@ -133,10 +134,10 @@ impl Operator {
                     .cluster_state()
                     .await
                     .map_err(|error| match error {
-                        StoreError::Unavailable(why) => why,
-                        other => other.to_string(),
+                        StoreError::Unavailable(why) => AccessError::Unavailable(why),
+                        other => AccessError::other(other),
                     })?;
-            Ok((leader, cluster_state))
+            Ok::<_, AccessError>((leader, cluster_state))
         };
         let (leader, cluster_state) = timeout(time_limit, answer)
             .await

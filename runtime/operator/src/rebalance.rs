@@ -128,7 +128,7 @@ impl Operator {
                 "Kit is creating, updating or repairing {name}"
             )));
         }
-        let swarm = view.swarm.clone().map_err(later)?;
+        let swarm = view.swarm.clone().map_err(|error| later(error.into()))?;
         match &swarm.workload {
             Workload::Unreadable(why) => Err(later(why.clone())),
             _ if has_unknown_tasks(&swarm) => Err(later(

@@ -543,7 +543,7 @@ impl Operator {
                     Ok(_) => Leadership::NoLeader(
                         "its Docker is not running, or knows no leader".to_owned(),
                     ),
-                    Err(why) => Leadership::Unknown(why),
+                    Err(error) => Leadership::Unknown(error.to_string()),
                 },
                 false => self.leadership_at(member).await,
             };

@@ -5,6 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use kit_model::Address;
+use kit_provider::AccessError;
 use kit_system::event_log::{EVENTS, FORMER_EVENTS, PEERS};
 use tempfile::TempDir;
 use tokio::time::timeout;
@@ -56,7 +57,7 @@ impl Operator {
         brought: &CopiedFiles,
         members: &[Address],
         names: &[&str],
-    ) -> Result<(), String> {
+    ) -> Result<(), AccessError> {
         let mut outcome = Ok(());
         for member in members {
             let directory = brought.of(member);
@@ -75,7 +76,7 @@ impl Operator {
                             .and_then(|()| fs::write(&path, bytes));
                     }
                     Ok(None) => {}
-                    Err(why) => outcome = Err(why.to_string()),
+                    Err(error) => outcome = Err(error),
                 }
             }
         }
@@ -87,7 +88,7 @@ impl Operator {
     ///
     /// # Errors
     /// As [`Self::bring`].
-    pub async fn copy_events(&self, copies: &CopiedFiles) -> Result<(), String> {
+    pub async fn copy_events(&self, copies: &CopiedFiles) -> Result<(), AccessError> {
         let mut names = vec![EVENTS.to_owned(), FORMER_EVENTS.to_owned()];
         for peer in self.connection.other_managers() {
             names.extend([EVENTS, FORMER_EVENTS].map(|name| format!("{PEERS}/{peer}/{name}")));

@@ -8,8 +8,8 @@ use kit_controller::{
     MEMORY, PublishedState, PublishedStatus, STATUS, StateDirectory, memory_in, spec_of, status_in,
 };
 use kit_model::{
-    Address, ClusterClaim, ClusterState, ClusterUid, HostState, Inventory, IpNet, Leadership,
-    LeaseHolder, Now, Spec, StateStore as _, SwarmView, Versioned, overlap,
+    Address, ClusterClaim, ClusterState, ClusterUid, EffectError, HostState, Inventory, IpNet,
+    Leadership, LeaseHolder, Now, Spec, StateStore as _, SwarmView, Versioned, overlap,
 };
 use kit_planner::{Specs, identify_nodes};
 use kit_system::OperatorError;
@@ -28,7 +28,7 @@ pub struct ClusterView {
     /// The cluster's claim on its name.
     pub cluster_claim: Option<ClusterClaim>,
     /// The provider's inventory.
-    pub inventory: Result<Inventory, String>,
+    pub inventory: Result<Inventory, OperatorError>,
     /// The manager that answered, or why none did.
     pub via: Result<Address, OperatorError>,
     /// The Swarm leader.
@@ -36,7 +36,7 @@ pub struct ClusterView {
     /// The cluster state. None if no manager answers, or there is none yet.
     pub cluster_state: Option<Versioned<ClusterState>>,
     /// The Swarm's nodes.
-    pub swarm: Result<SwarmView, String>,
+    pub swarm: Result<SwarmView, EffectError>,
     /// The address pools of overlay networks, if the Swarm reports them.
     pub overlay_pools: Vec<IpNet>,
     /// The revisions in the cluster state that could be read.
@@ -160,7 +160,8 @@ impl Operator {
             .as_ref()
             .err()
             .map(|error| error.in_one_line())
-            .unwrap_or_default());
+            .unwrap_or_default()
+            .into());
         let (mut cluster_state, mut leader) = (None, None);
         let mut overlay_pools = Vec::new();
         if let Ok(reached) = &reached {
@@ -171,7 +172,7 @@ impl Operator {
             }
             swarm = timeout(self.time_limit(), reached.context.swarm.nodes_with_tasks())
                 .await
-                .unwrap_or_else(|_| Err("the Swarm did not answer in time".to_owned()));
+                .unwrap_or_else(|_| Err(EffectError::new("the Swarm did not answer in time")));
             let pools = timeout(self.time_limit(), reached.context.swarm.overlay_pools()).await;
             overlay_pools = pools.ok().and_then(Result::ok).unwrap_or_default();
         }
@@ -179,10 +180,7 @@ impl Operator {
             .as_ref()
             .and_then(|cluster_state| specs.get(&cluster_state.value.revision))
             .map(Arc::as_ref);
-        let inventory = self
-            .list(&claimed.uid, committed.or(spec))
-            .await
-            .map_err(|error| error.message);
+        let inventory = self.list(&claimed.uid, committed.or(spec)).await;
         if let (Ok(nodes), Ok(inventory)) = (&mut swarm, &inventory) {
             *nodes = identify_nodes(nodes, inventory);
         }
@@ -237,7 +235,7 @@ impl Operator {
             via: Err(no_manager),
             leader: None,
             cluster_state: None,
-            swarm: Err(why),
+            swarm: Err(why.into()),
             overlay_pools: Vec::new(),
             specs: Specs::new(),
             cached: None,

@@ -5,9 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
 
 use kit_model::{
-    Action, Address, Availability, Batch, BootReport, Call, ClusterState, ContentHash, ErrorClass,
-    Generation, HostWork, Inventory, Machine, MachineId, MachineState, Node, NodeId, Now, Outcome,
-    Policy, RevisionId, Role, Spec, SwarmService, SwarmView, TaskState, Token, WaveStage, Workload,
+    Action, Address, Availability, Batch, BootReport, Call, ClusterState, ContentHash, EffectError,
+    ErrorClass, Generation, HostWork, Inventory, Machine, MachineId, MachineState, Node, NodeId,
+    Now, Outcome, Policy, RevisionId, Role, Spec, SwarmService, SwarmView, TaskState, Token,
+    WaveStage, Workload,
 };
 use serde::{Deserialize, Serialize};
 
@@ -112,7 +113,7 @@ pub(crate) struct HookAnswer {
     /// Time of the answer.
     pub(crate) at_ms: u64,
     /// Wanted number of machines, or the error.
-    pub(crate) wanted: Result<u32, String>,
+    pub(crate) wanted: Result<u32, EffectError>,
 }
 
 /// Reads the value of a hook, and rounds it up. A negative one is 0.
@@ -121,7 +122,7 @@ pub(crate) struct HookAnswer {
     clippy::cast_sign_loss,
     reason = "the cast saturates"
 )]
-fn machines_in(value: &str) -> Result<u32, String> {
+fn machines_in(value: &str) -> Result<u32, EffectError> {
     /// Rounding errors are smaller: 0.1 * 3 / 0.1 is not 3, but needs no fourth machine.
     const TOLERANCE: f64 = 1e-9;
     const QUOTED_CHARS: usize = 40;
@@ -131,7 +132,8 @@ fn machines_in(value: &str) -> Result<u32, String> {
         _ => Err(format!(
             "expected one number, found {:?}",
             value.chars().take(QUOTED_CHARS).collect::<String>()
-        )),
+        )
+        .into()),
     }
 }
 
@@ -406,7 +408,7 @@ impl ReconcileState {
         group: &str,
         revision: RevisionId,
         count: u32,
-        value: Result<String, String>,
+        value: Result<String, EffectError>,
         now: Now,
     ) {
         let wanted = value.and_then(|value| machines_in(&value));

@@ -10,10 +10,10 @@ use std::sync::Arc;
 
 use kit_model::{
     Address, Approval, Authority, BlockedCondition, Call, CallId, ClusterState, CommitResult,
-    Condition, ControllerIdentity, Effect, EffectId, Epoch, Event, Inventory, Leadership, Lease,
-    LeaseHolder, LeaseState, Level, MAX_STATE_BYTES, Machine, Now, Observation, OperationKind,
-    Outcome, Plan, Policy, Report, RevisionId, Spec, StateError, StateVersion, Step, StoreError,
-    SwarmView, Versioned, Workload,
+    Condition, ControllerIdentity, Effect, EffectError, EffectId, Epoch, Event, Inventory,
+    Leadership, Lease, LeaseHolder, LeaseState, Level, MAX_STATE_BYTES, Machine, Now, Observation,
+    OperationKind, Outcome, Plan, Policy, Report, RevisionId, Spec, StateError, StateVersion, Step,
+    StoreError, SwarmView, Versioned, Workload,
 };
 
 use self::hooks::count_changes;
@@ -706,12 +706,12 @@ impl Reconciler {
             self.observe_in(0, now);
             return Ok(());
         }
-        let inventory = inventory
-            .as_ref()
-            .map_err(|why| Condition::ListingFailed { why: why.clone() })?;
-        let swarm = swarm
-            .as_ref()
-            .map_err(|why| Condition::SwarmUnreadable { why: why.clone() })?;
+        let inventory = inventory.as_ref().map_err(|why| Condition::ListingFailed {
+            why: why.to_string(),
+        })?;
+        let swarm = swarm.as_ref().map_err(|why| Condition::SwarmUnreadable {
+            why: why.to_string(),
+        })?;
         if self.role != ControllerRole::LeaseHolder {
             self.role = ControllerRole::LeaseHolder;
             out.push(report(
@@ -852,7 +852,11 @@ impl Reconciler {
     ) -> Result<(), Condition> {
         let inventory = match &seen.inventory {
             Some(Ok(inventory)) => inventory,
-            Some(Err(why)) => return Err(Condition::ListingFailed { why: why.clone() }),
+            Some(Err(why)) => {
+                return Err(Condition::ListingFailed {
+                    why: why.to_string(),
+                });
+            }
             None => {
                 self.observe_in(0, now);
                 return Ok(());
@@ -937,7 +941,7 @@ impl Reconciler {
         &mut self,
         id: EffectId,
         revision: RevisionId,
-        answer: Result<Arc<Spec>, String>,
+        answer: Result<Arc<Spec>, EffectError>,
         now: Now,
         out: &mut Vec<Effect>,
     ) {
@@ -953,10 +957,9 @@ impl Reconciler {
                 }
             }
             answer => {
-                let why = answer.map_or_else(
-                    |why| why,
-                    |spec| format!("it contains revision {}", spec.revision),
-                );
+                let why = answer.map_or_else(String::from, |spec| {
+                    format!("it contains revision {}", spec.revision)
+                });
                 out.push(report(
                     Level::Warn,
                     "revision",

@@ -141,7 +141,7 @@ impl Recovery {
                 inventory: self.full.then(|| Ok(Arc::new(inventory))),
                 swarm: self.full.then(|| match leadership {
                     Leadership::Leader => Ok(Arc::new(self.cluster.swarm.clone())),
-                    _ => Err("no leader".to_owned()),
+                    _ => Err(kit_model::EffectError::new("no leader")),
                 }),
                 boot_reports: Vec::new(),
                 cluster_claim: None,

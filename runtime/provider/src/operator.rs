@@ -13,6 +13,7 @@ use kit_model::{
 use kit_system::OperatorError;
 use kit_system::ssh::SshLogin;
 
+use crate::user_data::UserDataError;
 use crate::{CloudError, Revision};
 
 /// A provider on an operator's computer.
@@ -44,7 +45,7 @@ pub trait Bootstrap: Send + Sync {
     ///
     /// # Errors
     /// If they do not. The cluster then starts with only its managers, and a commit adds the rest.
-    fn check_size(&self, _seed: &MachineRequest, _revision: &[u8]) -> Result<(), String> {
+    fn check_size(&self, _seed: &MachineRequest, _revision: &[u8]) -> Result<(), UserDataError> {
         Ok(())
     }
 
@@ -101,6 +102,16 @@ pub enum AccessError {
     /// ssh or its command has failed.
     #[error(transparent)]
     Ssh(#[from] kit_system::ssh::SshError),
+    /// Any other error.
+    #[error(transparent)]
+    Other(Box<dyn std::error::Error + Send + Sync>),
+}
+
+impl AccessError {
+    /// Wraps an error that has no variant of its own.
+    pub fn other(error: impl std::error::Error + Send + Sync + 'static) -> Self {
+        Self::Other(Box::new(error))
+    }
 }
 
 impl From<String> for AccessError {

@@ -14,7 +14,7 @@ use flate2::{Compression, GzBuilder};
 use kit_graph::{Graph, Script, Value};
 use kit_model::BootDocument;
 
-pub use program::Program;
+pub use program::{InvalidProgram, Program};
 
 /// Line length of base64 text that every `base64` program accepts.
 const LINE: usize = 76;
@@ -61,6 +61,12 @@ pub enum UserDataError {
     /// A file cannot be written as JSON.
     #[error(transparent)]
     Json(#[from] serde_json::Error),
+    /// The setup script has a variable without a value.
+    #[error(transparent)]
+    Setup(#[from] kit_graph::ScriptError),
+    /// The machine's `kitc` is invalid.
+    #[error(transparent)]
+    Program(#[from] InvalidProgram),
 }
 
 impl UserData<'_> {

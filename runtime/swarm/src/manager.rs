@@ -18,10 +18,10 @@ use bollard::query_parameters::ListNodesOptions;
 use kit_graph::{ClusterKey, KEY_BYTES, SecretText, Secrets};
 use kit_model::{
     Address, Admission, Availability, BootDocument, CaDigest, Call, Claim, ClusterState,
-    ClusterUid, CommitResult, Generation, IpNet, JoinCredentials, LeaderDetector, Leadership,
-    MEMBER_LABEL, ManagerStatus, Node, NodeId, NodeRole, NodeState, Outcome, Reachability,
-    RevisionId, StateStore, StateVersion, StoreError, SwarmControl, SwarmPin, SwarmView, Ticket,
-    TicketKey, Versioned, Workload,
+    ClusterUid, CommitResult, EffectError, Generation, IpNet, JoinCredentials, LeaderDetector,
+    Leadership, MEMBER_LABEL, ManagerStatus, Node, NodeId, NodeRole, NodeState, Outcome,
+    Reachability, RevisionId, StateStore, StateVersion, StoreError, SwarmControl, SwarmPin,
+    SwarmView, Ticket, TicketKey, Versioned, Workload,
 };
 use thiserror::Error;
 use tokio::sync::Mutex;
@@ -256,55 +256,45 @@ impl LeaderDetector for ManagerEngine {
 
 #[async_trait]
 impl SwarmControl for ManagerEngine {
-    async fn nodes(&self) -> Result<SwarmView, String> {
+    async fn nodes(&self) -> Result<SwarmView, EffectError> {
         list_nodes(&self.engine, &self.uid, false)
             .await
-            .map_err(|error| error.to_string())
+            .map_err(EffectError::new)
     }
 
-    async fn nodes_with_tasks(&self) -> Result<SwarmView, String> {
+    async fn nodes_with_tasks(&self) -> Result<SwarmView, EffectError> {
         list_nodes(&self.engine, &self.uid, true)
             .await
-            .map_err(|error| error.to_string())
+            .map_err(EffectError::new)
     }
 
-    async fn overlay_pools(&self) -> Result<Vec<IpNet>, String> {
-        self.engine
-            .overlay_pools()
-            .await
-            .map_err(|error| error.to_string())
+    async fn overlay_pools(&self) -> Result<Vec<IpNet>, EffectError> {
+        self.engine.overlay_pools().await.map_err(EffectError::new)
     }
 
     async fn send(&self, call: &Call, admission: Admission<'_>) -> Outcome {
         control::send(&self.engine, call, admission).await
     }
 
-    async fn stop_local_engine(&self) -> Result<(), String> {
-        self.service.stop().await.map_err(|error| error.to_string())
+    async fn stop_local_engine(&self) -> Result<(), EffectError> {
+        self.service.stop().await.map_err(EffectError::new)
     }
 
-    async fn start_local_engine(&self) -> Result<(), String> {
-        self.service
-            .start()
-            .await
-            .map_err(|error| error.to_string())
+    async fn start_local_engine(&self) -> Result<(), EffectError> {
+        self.service.start().await.map_err(EffectError::new)
     }
 
     async fn join_credentials(
         &self,
         boot: &BootDocument,
-    ) -> Result<Option<JoinCredentials>, String> {
+    ) -> Result<Option<JoinCredentials>, EffectError> {
         // A machine without known managers joins no Swarm.
         if boot.seed || boot.manager_ips.is_empty() {
             return Ok(None);
         }
-        let key = self.ticket_key().await.map_err(|error| error.to_string())?;
+        let key = self.ticket_key().await.map_err(EffectError::new)?;
         let ticket = Ticket::of(&key, &boot.uid, &boot.address, boot.generation);
-        let pin = self
-            .engine
-            .swarm_pin()
-            .await
-            .map_err(|error| error.to_string())?;
+        let pin = self.engine.swarm_pin().await.map_err(EffectError::new)?;
         Ok(Some(JoinCredentials { ticket, pin }))
     }
 }

@@ -120,7 +120,7 @@ fn template(options: &CloudFormation, console: &mut Console) -> Result<serde_jso
         release: release.as_ref(),
         parameters: &parameters,
     };
-    stack.template().map_err(cannot)
+    stack.template().map_err(|error| cannot(error.to_string()))
 }
 
 #[cfg(not(feature = "aws"))]

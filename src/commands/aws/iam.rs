@@ -90,7 +90,8 @@ impl Iam {
             Principal::Operator => kit_aws::of_operator(&graph),
             Principal::Administrator => kit_aws::of_administrator(&spec, &graph.lookups),
             Principal::Managers => kit_aws::of_managers(&spec),
-            Principal::Importer => kit_aws::of_importer(&spec, &self.resources).map_err(refused)?,
+            Principal::Importer => kit_aws::of_importer(&spec, &self.resources)
+                .map_err(|error| refused(error.to_string()))?,
         };
         writeln!(console.out(), "{policy:#}")?;
         Ok(Exit::Success)
@@ -120,7 +121,8 @@ async fn apply(spec: &kit_model::Spec) -> Result<String, Failure> {
     use kit_model::Provider as _;
 
     let refused = |why: String| Failure::new(kit_lang::Code(kit_system::codes::CANNOT_APPLY), why);
-    let provider = kit_aws::AwsProvider::of(&spec.cluster, &spec.provider).map_err(refused)?;
+    let provider = kit_aws::AwsProvider::of(&spec.cluster, &spec.provider)
+        .map_err(|error| refused(error.to_string()))?;
     let uid = kit_system::random::random_uid().map_err(|error| refused(error.to_string()))?;
     let provider_error = |error: kit_model::ProviderError| refused(error.to_string());
     if provider

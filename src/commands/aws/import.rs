@@ -10,6 +10,7 @@ use crate::cluster::ClusterArgs;
 use crate::exit::Exit;
 use crate::failure::Failure;
 use crate::input::Input;
+use crate::input::arguments::Expected;
 use crate::output::console::Console;
 
 /// Adopt existing EC2 resources into a cluster
@@ -39,12 +40,12 @@ pub(crate) struct Import {
 }
 
 /// Parses `ADDRESS=ID`.
-pub(crate) fn adoption(text: &str) -> Result<(Address, String), String> {
+pub(crate) fn adoption(text: &str) -> Result<(Address, String), Expected> {
     match text.split_once('=') {
         Some((address, id)) if !address.is_empty() && !id.is_empty() => {
             Ok((address.into(), id.to_owned()))
         }
-        _ => Err("expected ADDRESS=ID, such as net.vpc=vpc-0123".to_owned()),
+        _ => Err(Expected("ADDRESS=ID, such as net.vpc=vpc-0123")),
     }
 }
 

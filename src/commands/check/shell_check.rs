@@ -92,18 +92,26 @@ struct Answer {
     text: String,
 }
 
+/// Reason why a shell has not checked a script.
+#[derive(Debug, thiserror::Error)]
+enum ShellError {
+    #[error("all scripts together took longer than {} s", LONGEST_OF_ALL.as_secs())]
+    NoTimeLeft,
+    #[error("{0}: {1}")]
+    Io(String, #[source] std::io::Error),
+    #[error("{0} did not finish within {seconds} s", seconds = .1.as_secs())]
+    Timeout(String, Duration),
+}
+
 /// Checks a script with a shell. The output goes to a file, because a full pipe would block the
 /// shell.
-fn run_shell(shell: &str, text: &str, until: Instant) -> Result<Answer, String> {
+fn run_shell(shell: &str, text: &str, until: Instant) -> Result<Answer, ShellError> {
     let began = Instant::now();
     let until = until.min(began + LONGEST);
     if began >= until {
-        return Err(format!(
-            "all scripts together took longer than {} s",
-            LONGEST_OF_ALL.as_secs()
-        ));
+        return Err(ShellError::NoTimeLeft);
     }
-    let failed = |error: std::io::Error| format!("{shell}: {error}");
+    let failed = |error| ShellError::Io(shell.to_owned(), error);
     let mut script = tempfile::tempfile().map_err(failed)?;
     script
         .write_all(text.as_bytes())
@@ -130,10 +138,7 @@ fn run_shell(shell: &str, text: &str, until: Instant) -> Result<Answer, String> 
             // It may have ended in the meantime.
             let _ = child.kill();
             let _ = child.wait();
-            return Err(format!(
-                "{shell} did not finish within {} s",
-                began.elapsed().as_secs()
-            ));
+            return Err(ShellError::Timeout(shell.to_owned(), began.elapsed()));
         }
         std::thread::sleep(STEP);
     };

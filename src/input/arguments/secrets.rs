@@ -2,7 +2,7 @@
 //! line itself.
 
 use std::io::Read as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use kit_compiler::{Inputs, Sources};
 use kit_lang::{Diagnostic, Span};
@@ -70,9 +70,7 @@ pub(super) fn read(
             continue;
         };
         let text = match (secret, input_taken_by) {
-            (Secret::StandardInput, Some(other)) => Err(format!(
-                "standard input can be read only once, and secret `{other}` already uses it"
-            )),
+            (Secret::StandardInput, Some(other)) => Err(SecretError::InputTaken(other.to_owned())),
             (secret, _) => text_of(secret),
         };
         if secret == Secret::StandardInput {
@@ -80,18 +78,37 @@ pub(super) fn read(
         }
         match text {
             Ok(text) => inputs.secret(sources, flag, name, text),
-            Err(why) => refuse(sources, flag, why),
+            Err(error) => refuse(sources, flag, error.to_string()),
         }
     }
     found
 }
 
+/// Reason why a secret cannot be read. No variant contains a part of the secret.
+#[derive(Debug, thiserror::Error)]
+enum SecretError {
+    #[error("environment variable {0} is not set")]
+    NotSet(String),
+    #[error("standard input can be read only once, and secret `{0}` already uses it")]
+    InputTaken(String),
+    #[error("standard input cannot be read: {0}")]
+    StandardInput(#[source] std::io::Error),
+    #[error("`{path}` cannot be read: {1}", path = files::display_path(.0))]
+    File(PathBuf, #[source] std::io::Error),
+    #[error("`{}` is a directory", files::display_path(.0))]
+    Directory(PathBuf),
+    #[error("the secret is not valid UTF-8")]
+    NotUtf8,
+    #[error("the secret is larger than {MAX_SECRET_BYTES} bytes")]
+    TooLarge,
+}
+
 /// Reads a secret and removes one line break at its end.
-fn text_of(secret: Secret<'_>) -> Result<String, String> {
+fn text_of(secret: Secret<'_>) -> Result<String, SecretError> {
     let bytes = match secret {
         Secret::Variable(name) => {
             let Some(value) = std::env::var_os(name) else {
-                return Err(format!("environment variable {name} is not set"));
+                return Err(SecretError::NotSet(name.to_owned()));
             };
             std::os::unix::ffi::OsStringExt::into_vec(value)
         }
@@ -101,36 +118,28 @@ fn text_of(secret: Secret<'_>) -> Result<String, String> {
                 .lock()
                 .take(MAX_SECRET_BYTES as u64 + 3)
                 .read_to_end(&mut bytes);
-            limited.map_err(|error| format!("standard input cannot be read: {error}"))?;
+            limited.map_err(SecretError::StandardInput)?;
             bytes
         }
         Secret::File(path) => {
-            let unreadable = |error: &std::io::Error| {
-                format!("`{}` cannot be read: {error}", files::display_path(path))
-            };
-            let file = std::fs::File::open(path).map_err(|error| unreadable(&error))?;
-            if file
-                .metadata()
-                .map_err(|error| unreadable(&error))?
-                .is_dir()
-            {
-                return Err(format!("`{}` is a directory", files::display_path(path)));
+            let unreadable = |error| SecretError::File(path.to_owned(), error);
+            let file = std::fs::File::open(path).map_err(unreadable)?;
+            if file.metadata().map_err(unreadable)?.is_dir() {
+                return Err(SecretError::Directory(path.to_owned()));
             }
             let mut bytes = Vec::new();
             file.take(MAX_SECRET_BYTES as u64 + 3)
                 .read_to_end(&mut bytes)
-                .map_err(|error| unreadable(&error))?;
+                .map_err(unreadable)?;
             bytes
         }
     };
     let Ok(text) = String::from_utf8(bytes) else {
-        return Err("the secret is not valid UTF-8".to_owned());
+        return Err(SecretError::NotUtf8);
     };
     let text = without_line_break(&text);
     if text.len() > MAX_SECRET_BYTES {
-        return Err(format!(
-            "the secret is larger than {MAX_SECRET_BYTES} bytes"
-        ));
+        return Err(SecretError::TooLarge);
     }
     Ok(text.to_owned())
 }

@@ -280,6 +280,9 @@ fn read(path: &std::path::Path) -> Result<Option<Secrets>, OperatorError> {
     let bytes = atomic_file::read_limited(path, MAX_FILE_BYTES)
         .map_err(|error| unreadable(error.to_string()))?;
     bytes
-        .map(|bytes| Secrets::from_json(&Zeroizing::new(bytes)).map_err(unreadable))
+        .map(|bytes| {
+            Secrets::from_json(&Zeroizing::new(bytes))
+                .map_err(|error| unreadable(error.to_string()))
+        })
         .transpose()
 }

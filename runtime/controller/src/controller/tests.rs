@@ -5,9 +5,10 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
 use async_trait::async_trait;
 use kit_model::{
-    Action, Address, Admission, Authority, BootDocument, BootReport, CaDigest, CallId, ContentHash,
-    Epoch, Generation, JoinCredentials, LeaderDetector, Lease, MachineId, Provider, ProviderError,
-    SwarmControl, SwarmPin, Ticket, TicketKey, Token, VolumeId,
+    Action, Address, Admission, Authority, BootDocument, BootReport, CaDigest, CallId,
+    ClusterClaim, ContentHash, EffectError, Epoch, Generation, JoinCredentials, LeaderDetector,
+    Lease, MachineId, Provider, ProviderError, SwarmControl, SwarmPin, Ticket, TicketKey, Token,
+    VolumeId,
 };
 
 use super::*;
@@ -79,7 +80,7 @@ impl Provider for World {
         }
         self.sent.fetch_add(1, Ordering::SeqCst);
         if let Action::CreateMachine(request) = &call.action {
-            *self.told.lock().unwrap() = Some(request.boot.clone());
+            *self.told.lock() = Some(request.boot.clone());
         }
         if self.hangs {
             std::future::pending::<()>().await;
@@ -112,31 +113,34 @@ impl LeaderDetector for World {
 
 #[async_trait]
 impl SwarmControl for World {
-    async fn overlay_pools(&self) -> Result<Vec<kit_model::IpNet>, String> {
+    async fn overlay_pools(&self) -> Result<Vec<kit_model::IpNet>, EffectError> {
         Ok(Vec::new())
     }
 
-    async fn nodes(&self) -> Result<SwarmView, String> {
-        Err("no quorum".to_owned())
+    async fn nodes(&self) -> Result<SwarmView, EffectError> {
+        Err(EffectError::new("no quorum"))
     }
 
     async fn send(&self, _: &Call, _: Admission<'_>) -> Outcome {
         Outcome::Done
     }
 
-    async fn stop_local_engine(&self) -> Result<(), String> {
+    async fn stop_local_engine(&self) -> Result<(), EffectError> {
         Ok(())
     }
 
-    async fn start_local_engine(&self) -> Result<(), String> {
+    async fn start_local_engine(&self) -> Result<(), EffectError> {
         Ok(())
     }
 
-    async fn join_credentials(&self, _: &BootDocument) -> Result<Option<JoinCredentials>, String> {
+    async fn join_credentials(
+        &self,
+        _: &BootDocument,
+    ) -> Result<Option<JoinCredentials>, EffectError> {
         self.entry
             .clone()
             .map(Some)
-            .ok_or_else(|| "no quorum".to_owned())
+            .ok_or_else(|| EffectError::new("no quorum"))
     }
 }
 
@@ -410,13 +414,13 @@ async fn new_machine_gets_ticket_except_during_recovery() {
         join: Some(Box::new(entry)),
         ..request.boot.clone()
     };
-    assert_eq!(world.told.lock().unwrap().take(), Some(expected));
+    assert_eq!(world.told.lock().take(), Some(expected));
     executor.publish(LeaseGuard::recovery(10_000));
     assert_eq!(
         outcome(executor.send(create_machine(Authority::Recovery)).await),
         Outcome::Done
     );
-    assert_eq!(world.told.lock().unwrap().take().unwrap().join, None);
+    assert_eq!(world.told.lock().take().unwrap().join, None);
 }
 
 #[tokio::test]
@@ -442,7 +446,7 @@ struct EventRecorder(Mutex<Vec<EventRecord>>);
 
 impl EventSink for EventRecorder {
     fn event(&self, event: &EventRecord) {
-        self.0.lock().unwrap().push(event.clone());
+        self.0.lock().push(event.clone());
     }
 }
 
@@ -450,7 +454,6 @@ impl EventRecorder {
     fn kinds(&self) -> Vec<String> {
         self.0
             .lock()
-            .unwrap()
             .iter()
             .map(|event| event.report.kind.clone())
             .collect()

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use kit_graph::GraphError;
-use kit_model::{ProviderError, SpecError, StoreError};
+use kit_model::{EffectError, ProviderError, SpecError, StoreError};
 use kit_swarm::EngineError;
 use thiserror::Error;
 
@@ -25,7 +25,7 @@ pub(crate) enum JoinServiceError {
     Shared(#[from] Arc<Self>),
     /// Error of [`kit_model::SwarmControl::nodes`].
     #[error("{0}")]
-    Nodes(String),
+    Nodes(#[source] EffectError),
     #[error("the provider did not answer in time")]
     ProviderTimeout,
     #[error("the cluster state does not exist yet")]

@@ -11,10 +11,11 @@ use kit_graph::{
 };
 use kit_model::{
     Admission, Attachment, Availability, BootDocument, BootReport, Call, Claim, ClusterClaim,
-    ClusterState, ClusterUid, CommitResult, Generation, Host, HostState, Inventory, LeaderDetector,
-    Leadership, Machine, MachineState, Node, NodeState, Nonce, Now, Operation, Outcome,
-    OwnershipTags, Provider, ProviderError, RevisionId, StateStore, StateVersion, StoreError,
-    SwarmControl, SwarmPin, SwarmView, Ticket, Token, Versioned, Volume, VolumeId, VolumeState,
+    ClusterState, ClusterUid, CommitResult, EffectError, Generation, Host, HostState, Inventory,
+    LeaderDetector, Leadership, Machine, MachineState, Node, NodeState, Nonce, Now, Operation,
+    Outcome, OwnershipTags, Provider, ProviderError, RevisionId, StateStore, StateVersion,
+    StoreError, SwarmControl, SwarmPin, SwarmView, Ticket, Token, Versioned, Volume, VolumeId,
+    VolumeState,
 };
 use kit_system::clock::Clock;
 use tokio::task::JoinHandle;
@@ -70,11 +71,11 @@ impl LeaderDetector for World {
 
 #[async_trait]
 impl SwarmControl for World {
-    async fn overlay_pools(&self) -> Result<Vec<kit_model::IpNet>, String> {
+    async fn overlay_pools(&self) -> Result<Vec<kit_model::IpNet>, EffectError> {
         Ok(Vec::new())
     }
 
-    async fn nodes(&self) -> Result<SwarmView, String> {
+    async fn nodes(&self) -> Result<SwarmView, EffectError> {
         Ok(self.nodes.lock().unwrap().clone())
     }
 
@@ -82,11 +83,11 @@ impl SwarmControl for World {
         Outcome::NotSent("not supported".to_owned())
     }
 
-    async fn stop_local_engine(&self) -> Result<(), String> {
+    async fn stop_local_engine(&self) -> Result<(), EffectError> {
         Ok(())
     }
 
-    async fn start_local_engine(&self) -> Result<(), String> {
+    async fn start_local_engine(&self) -> Result<(), EffectError> {
         Ok(())
     }
 }

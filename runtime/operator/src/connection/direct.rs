@@ -6,8 +6,8 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use kit_controller::Context;
 use kit_model::{
-    Address, Admission, BootDocument, BootReport, Call, ClusterState, CommitResult, Host,
-    HostState, IpNet, LeaderDetector, Leadership, Outcome, Provider, RevisionId, StateStore,
+    Address, Admission, BootDocument, BootReport, Call, ClusterState, CommitResult, EffectError,
+    Host, HostState, IpNet, LeaderDetector, Leadership, Outcome, Provider, RevisionId, StateStore,
     StateVersion, StoreError, SwarmControl, SwarmView, Versioned,
 };
 use kit_provider::MachineAccess;
@@ -22,14 +22,14 @@ pub(super) struct MemberMachine {
     member: Address,
     provider: Arc<dyn Provider>,
     /// The error is the reason why this process cannot reach it.
-    machines: Result<Arc<dyn MachineAccess>, String>,
+    machines: Result<Arc<dyn MachineAccess>, EffectError>,
 }
 
 impl MemberMachine {
     pub(super) fn new(
         connection: &Connection,
         member: &Address,
-        machines: Result<Arc<dyn MachineAccess>, String>,
+        machines: Result<Arc<dyn MachineAccess>, EffectError>,
     ) -> Self {
         let (cluster, provider) = (connection.cluster.clone(), Arc::clone(&connection.provider));
         Self {
@@ -55,13 +55,13 @@ impl MemberMachine {
 
     /// Returns its Docker Engine. Reads the cluster's ID each time, because the name may belong to
     /// a new cluster.
-    pub(super) async fn manager(&self) -> Result<ManagerEngine, String> {
+    pub(super) async fn manager(&self) -> Result<ManagerEngine, EffectError> {
         let machines = self.machines.clone()?;
         let claim = self
             .provider
             .cluster_claim(&self.cluster)
             .await
-            .map_err(|error| error.to_string())?;
+            .map_err(EffectError::new)?;
         let uid = claim
             .ok_or_else(|| format!("cluster {} does not exist", self.cluster))?
             .uid;
@@ -69,9 +69,15 @@ impl MemberMachine {
             machines
                 .engine_socket(&self.member)
                 .await
-                .map_err(|error| error.to_string())?,
+                .map_err(EffectError::new)?,
         );
-        ManagerEngine::without_service(engine, uid).map_err(|error| error.to_string())
+        ManagerEngine::without_service(engine, uid).map_err(EffectError::new)
+    }
+
+    async fn store(&self) -> Result<ManagerEngine, StoreError> {
+        self.manager()
+            .await
+            .map_err(|error| StoreError::Unavailable(error.into()))
     }
 }
 
@@ -80,7 +86,7 @@ impl Host for MemberMachine {
     async fn state(&self) -> HostState {
         match &self.machines {
             Ok(machines) => machines.state(&self.member).await,
-            Err(why) => HostState::Down(why.clone()),
+            Err(why) => HostState::Down(why.to_string()),
         }
     }
 
@@ -99,37 +105,37 @@ impl LeaderDetector for MemberMachine {
     async fn observe(&self) -> Leadership {
         match self.manager().await {
             Ok(manager) => manager.observe().await,
-            Err(why) => Leadership::Unknown(why),
+            Err(why) => Leadership::Unknown(why.into()),
         }
     }
 }
 
 #[async_trait]
 impl SwarmControl for MemberMachine {
-    async fn nodes(&self) -> Result<SwarmView, String> {
+    async fn nodes(&self) -> Result<SwarmView, EffectError> {
         self.manager().await?.nodes().await
     }
 
-    async fn nodes_with_tasks(&self) -> Result<SwarmView, String> {
+    async fn nodes_with_tasks(&self) -> Result<SwarmView, EffectError> {
         self.manager().await?.nodes_with_tasks().await
     }
 
-    async fn overlay_pools(&self) -> Result<Vec<IpNet>, String> {
+    async fn overlay_pools(&self) -> Result<Vec<IpNet>, EffectError> {
         self.manager().await?.overlay_pools().await
     }
 
     async fn send(&self, call: &Call, admission: Admission<'_>) -> Outcome {
         match self.manager().await {
             Ok(manager) => SwarmControl::send(&manager, call, admission).await,
-            Err(why) => Outcome::NotSent(why),
+            Err(why) => Outcome::NotSent(why.into()),
         }
     }
 
-    async fn stop_local_engine(&self) -> Result<(), String> {
+    async fn stop_local_engine(&self) -> Result<(), EffectError> {
         self.manager().await?.stop_local_engine().await
     }
 
-    async fn start_local_engine(&self) -> Result<(), String> {
+    async fn start_local_engine(&self) -> Result<(), EffectError> {
         self.manager().await?.start_local_engine().await
     }
 }
@@ -137,45 +143,33 @@ impl SwarmControl for MemberMachine {
 #[async_trait]
 impl StateStore for MemberMachine {
     async fn cluster_state(&self) -> Result<Option<Versioned<ClusterState>>, StoreError> {
-        match self.manager().await {
-            Ok(manager) => manager.cluster_state().await,
-            Err(why) => Err(StoreError::Unavailable(why)),
-        }
+        self.store().await?.cluster_state().await
     }
 
     async fn create_state(&self, cluster_state: &ClusterState) -> CommitResult {
         match self.manager().await {
             Ok(manager) => manager.create_state(cluster_state).await,
             // Nothing was sent. The caller may try again.
-            Err(why) => CommitResult::Unknown(why),
+            Err(why) => CommitResult::Unknown(why.into()),
         }
     }
 
     async fn update_state(&self, base: StateVersion, cluster_state: &ClusterState) -> CommitResult {
         match self.manager().await {
             Ok(manager) => manager.update_state(base, cluster_state).await,
-            Err(why) => CommitResult::Unknown(why),
+            Err(why) => CommitResult::Unknown(why.into()),
         }
     }
 
     async fn revision(&self, revision: &RevisionId) -> Result<Arc<[u8]>, StoreError> {
-        match self.manager().await {
-            Ok(manager) => manager.revision(revision).await,
-            Err(why) => Err(StoreError::Unavailable(why)),
-        }
+        self.store().await?.revision(revision).await
     }
 
     async fn put_revision(&self, revision: &RevisionId, bytes: &[u8]) -> Result<(), StoreError> {
-        match self.manager().await {
-            Ok(manager) => manager.put_revision(revision, bytes).await,
-            Err(why) => Err(StoreError::Unavailable(why)),
-        }
+        self.store().await?.put_revision(revision, bytes).await
     }
 
     async fn revisions(&self) -> Result<Vec<RevisionId>, StoreError> {
-        match self.manager().await {
-            Ok(manager) => manager.revisions().await,
-            Err(why) => Err(StoreError::Unavailable(why)),
-        }
+        self.store().await?.revisions().await
     }
 }

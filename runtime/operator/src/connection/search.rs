@@ -5,7 +5,7 @@ use std::process::Stdio;
 use std::sync::Arc;
 
 use kit_model::{Address, Inventory, Provider, ProviderError};
-use kit_provider::Registry;
+use kit_provider::{AccessError, Registry};
 use kit_system::own_program::KITC;
 use kit_system::ssh::{FindManagers, SshTunnel, first_success};
 use kit_system::{OperatorError, codes};
@@ -65,21 +65,20 @@ impl Connection {
         &self,
         member: &Address,
         arguments: &[&str],
-    ) -> Result<Vec<u8>, String> {
+    ) -> Result<Vec<u8>, AccessError> {
         let inventory = inventory_of(&*self.provider, &self.cluster)
             .await
-            .map_err(|error| error.to_string())?;
+            .map_err(AccessError::other)?;
         let machine = running_managers(&inventory)
             .into_iter()
             .find(|machine| machine.ownership.address == *member);
         let login = Logins::of(self)
             .working(&inventory, machine.ok_or(NOT_CONNECTED)?)
             .await;
-        let login = login.map_err(|error| error.to_string())?;
-        login
+        let login = login.map_err(AccessError::other)?;
+        Ok(login
             .run_as_root(&format!("{KITC} {}", arguments.join(" ")), Stdio::null())
-            .await
-            .map_err(|error| error.to_string())
+            .await?)
     }
 
     /// Opens a tunnel to a manager, and reads the cluster through it. Its files on this machine are

@@ -106,7 +106,7 @@ impl Connection {
                 Ok(manager) => ask(Arc::new(manager))
                     .await
                     .map_err(|error| error.to_string()),
-                Err(why) => Err(why),
+                Err(error) => Err(error.into()),
             };
             match answer {
                 Ok(answer) => return Ok(Some(answer)),

@@ -66,7 +66,9 @@ impl<'s> Planner<'s> {
             Err(why) => {
                 self.wait(
                     Some(&Address::from(group.name.as_str())),
-                    Condition::HookFailed { why: why.clone() },
+                    Condition::HookFailed {
+                        why: why.to_string(),
+                    },
                 );
                 None
             }

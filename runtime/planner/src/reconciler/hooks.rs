@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
-use kit_model::{Address, ClusterState, Effect, EffectId, HookRun, Level, Now, RevisionId};
+use kit_model::{
+    Address, ClusterState, Effect, EffectError, EffectId, HookRun, Level, Now, RevisionId,
+};
 
 use super::{ControllerRole, Reconciler, report};
 use crate::reconcile_state::ReconcileState;
@@ -61,7 +63,12 @@ impl Reconciler {
     }
 
     /// Stores the answer of a hook. A new one is planned at once.
-    pub(super) fn on_hook_result(&mut self, id: EffectId, value: Result<String, String>, now: Now) {
+    pub(super) fn on_hook_result(
+        &mut self,
+        id: EffectId,
+        value: Result<String, EffectError>,
+        now: Now,
+    ) {
         let (Some(hook), Some(answers)) = (self.hooks.remove(&id), &mut self.reconcile_state)
         else {
             return;

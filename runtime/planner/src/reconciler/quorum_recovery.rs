@@ -250,7 +250,7 @@ impl Reconciler {
             Some(Ok(_)) => return Err(Condition::PartialListing),
             Some(Err(failed)) => {
                 return Err(Condition::ListingFailed {
-                    why: failed.clone(),
+                    why: failed.to_string(),
                 });
             }
             None => return Err(no_quorum()),

@@ -1037,6 +1037,7 @@ impl TestCluster {
             next = *observation;
         }
         if let Some((revision, count, value, seconds)) = self.hook.clone() {
+            let value = value.map_err(Into::into);
             reconcile_state.record_hook_answer("workers", revision, count, value, at(seconds));
         }
         (reconcile_state, inventory, now)

@@ -12,24 +12,31 @@ pub struct Program {
     sha256: String,
 }
 
+/// Field of a machine's `kitc` that is invalid, with its value.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub enum InvalidProgram {
+    /// The field `url`.
+    #[error("`kitc.url`: expected an http or https URL without spaces, found \"{0}\"")]
+    Url(String),
+    /// The field `sha256`.
+    #[error("`kitc.sha256`: expected {SHA256_DIGITS} hexadecimal digits, found \"{0}\"")]
+    Sha256(String),
+}
+
 impl Program {
     /// Creates a program from its URL and the SHA-256 of the file.
     ///
     /// # Errors
     /// If the URL or the SHA-256 is invalid, with the message for the user.
-    pub fn new(url: &str, sha256: &str) -> Result<Self, String> {
+    pub fn new(url: &str, sha256: &str) -> Result<Self, InvalidProgram> {
         let is_address = ["https://", "http://"]
             .iter()
             .any(|scheme| url.len() > scheme.len() && url.starts_with(scheme));
         if !is_address || !url.bytes().all(|byte| byte.is_ascii_graphic()) {
-            return Err(format!(
-                "`kitc.url`: expected an http or https URL without spaces, found \"{url}\""
-            ));
+            return Err(InvalidProgram::Url(url.to_owned()));
         }
         if sha256.len() != SHA256_DIGITS || !sha256.bytes().all(|byte| byte.is_ascii_hexdigit()) {
-            return Err(format!(
-                "`kitc.sha256`: expected {SHA256_DIGITS} hexadecimal digits, found \"{sha256}\""
-            ));
+            return Err(InvalidProgram::Sha256(sha256.to_owned()));
         }
         Ok(Self {
             url: url.to_owned(),
@@ -43,7 +50,7 @@ impl Program {
     ///
     /// # Errors
     /// See [`Program::new`].
-    pub fn of(machine: &Instance, release: Option<&Self>) -> Result<Option<Self>, String> {
+    pub fn of(machine: &Instance, release: Option<&Self>) -> Result<Option<Self>, InvalidProgram> {
         let Some(Value::Map(fields)) = machine.properties.get("kitc") else {
             return Ok(release.cloned());
         };
@@ -138,7 +145,9 @@ mod tests {
                 "expected 64 hexadecimal digits",
             ),
         ] {
-            let why = Program::of(&machine(url, sha256), None).unwrap_err();
+            let why = Program::of(&machine(url, sha256), None)
+                .unwrap_err()
+                .to_string();
             assert!(why.contains(words), "{why}");
         }
     }

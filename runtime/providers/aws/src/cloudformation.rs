@@ -19,7 +19,7 @@ use crate::stack_parameters::StackParameter;
 use crate::subnets::{Declared, declared};
 use crate::tags::{self, ResourceTag};
 use crate::{cluster_claim, policy, volumes};
-use kit_provider::user_data::{Program, UserData};
+use kit_provider::user_data::{Program, UserData, UserDataError};
 
 /// Placeholder in the user data for the serial number of the first manager's disk, which only
 /// CloudFormation knows. It is as long as a real one.
@@ -48,6 +48,49 @@ pub struct Stack<'a> {
     pub parameters: &'a [StackParameter],
 }
 
+/// Reason why a cluster has no template.
+#[derive(Debug, thiserror::Error)]
+pub enum TemplateError {
+    /// A parameter has this name of a resource.
+    #[error("a parameter and a resource are both named {0} in the template: rename one")]
+    NameTaken(String),
+    /// The user data would exceed the limit of EC2 with the longest parameters.
+    #[error("the user data of the first manager is too large for a template; use `kitc apply`")]
+    TooLarge,
+    /// The tag of this resource would exceed the limit of EC2.
+    #[error("address {0} is too long for an EC2 tag")]
+    AddressTooLong(Address),
+    /// Only the provider creates resources of this type.
+    #[error("a template cannot have a resource of type {0}; use `kitc apply`")]
+    UnsupportedKind(String),
+    /// No subnet of the network fits a machine.
+    #[error("a machine has no subnet")]
+    NoSubnet,
+    /// A volume needs the zone of a subnet that the template does not create.
+    #[error("a template cannot have volumes in an existing subnet; use `kitc apply`")]
+    ExistingSubnet,
+    /// The `size` of this member's volume is absent or invalid.
+    #[error("the volume of {0} has no valid size")]
+    InvalidSize(Address),
+    /// The first manager has settings for its root disk.
+    #[error("a template cannot describe the root disk; use `kitc apply`")]
+    RootDisk,
+    /// The setup script needs this secret.
+    #[error(
+        "the setup script reads the secret {0}, which a template cannot have; use `kitc apply`"
+    )]
+    ReadsSecret(String),
+    /// The setup script has a variable without a value.
+    #[error("setup script: {0}")]
+    Setup(#[source] kit_graph::ScriptError),
+    /// A field has neither a reference nor an ID.
+    #[error("a reference is missing")]
+    NoReference,
+    /// The user data of the first manager cannot be rendered.
+    #[error(transparent)]
+    UserData(#[from] UserDataError),
+}
+
 type Resources = Map<String, Value>;
 
 impl Stack<'_> {
@@ -55,7 +98,7 @@ impl Stack<'_> {
     ///
     /// # Errors
     /// If a resource of the graph is not supported in a template, or does not fit into user data.
-    pub fn template(&self) -> Result<Value, String> {
+    pub fn template(&self) -> Result<Value, TemplateError> {
         let mut resources = Resources::new();
         self.cluster_claim(&mut resources);
         for resource in &self.spec.resources {
@@ -83,10 +126,7 @@ impl Stack<'_> {
             .iter()
             .find(|parameter| resources.contains_key(&parameter.id))
         {
-            return Err(format!(
-                "a parameter and a resource are both named {} in the template: rename one",
-                taken.id
-            ));
+            return Err(TemplateError::NameTaken(taken.id.clone()));
         }
         let parameters = self
             .parameters
@@ -160,13 +200,11 @@ impl Stack<'_> {
 
     /// Returns the user data with the values that only CloudFormation knows: the parameters, and
     /// the serial number of `volume`.
-    fn user_data(&self, script: &str, volume: &str) -> Result<Value, String> {
-        let too_large = || {
-            "the user data of the first manager is too large for a template; use `kitc apply`"
-                .to_owned()
-        };
-        let (before, after) = script.split_once(SERIAL).ok_or_else(too_large)?;
-        let (prelude, document) = before.rsplit_once("kit_file ").ok_or_else(too_large)?;
+    fn user_data(&self, script: &str, volume: &str) -> Result<Value, TemplateError> {
+        let (before, after) = script.split_once(SERIAL).ok_or(TemplateError::TooLarge)?;
+        let (prelude, document) = before
+            .rsplit_once("kit_file ")
+            .ok_or(TemplateError::TooLarge)?;
         let mut parts = vec![format!("{prelude}kit_file \"$KIT_DIR/parameters\" <<'{END}'").into()];
         for parameter in self.parameters {
             parts.extend([
@@ -186,7 +224,7 @@ impl Stack<'_> {
             .sum::<usize>()
             > MAX_USER_DATA_BYTES
         {
-            return Err(too_large());
+            return Err(TemplateError::TooLarge);
         }
         Ok(json!({ "Fn::Base64": { "Fn::Join": ["", parts] } }))
     }
@@ -223,7 +261,7 @@ impl Stack<'_> {
         fields: &Properties,
         content: &ContentHash,
         resources: &mut Resources,
-    ) -> Result<(), String> {
+    ) -> Result<(), TemplateError> {
         let id = logical(address.as_str());
         let mark = ResourceTag {
             address: address.clone(),
@@ -232,7 +270,7 @@ impl Stack<'_> {
         };
         let value = mark
             .value(self.uid)
-            .ok_or_else(|| format!("address {address} is too long for an EC2 tag"))?;
+            .ok_or_else(|| TemplateError::AddressTooLong(address.clone()))?;
         let mut tags: Vec<Value> = pairs(&tags::of_resource(self.cluster(), address, fields));
         tags.extend([
             pair(tags::RESOURCE, &value),
@@ -327,9 +365,7 @@ impl Stack<'_> {
                 resources.insert(id, retained("AWS::EC2::NetworkInterface", interface));
             }
             other => {
-                return Err(format!(
-                    "a template cannot have a resource of type {other}; use `kitc apply`"
-                ));
+                return Err(TemplateError::UnsupportedKind(other.to_owned()));
             }
         }
         Ok(())
@@ -342,7 +378,7 @@ impl Stack<'_> {
         fields: &Properties,
         tags: Vec<Value>,
         resources: &mut Resources,
-    ) -> Result<(), String> {
+    ) -> Result<(), TemplateError> {
         for (number, rule) in list(fields.get("inside")).iter().enumerate() {
             let mut inside = rule_of(rule);
             inside["GroupId"] = json!({ "Fn::GetAtt": [id, "GroupId"] });
@@ -377,7 +413,7 @@ impl Stack<'_> {
     }
 
     /// Returns the network interface of a machine: the declared one, or a new one.
-    fn interface(&self, request: &MachineRequest) -> Result<Value, String> {
+    fn interface(&self, request: &MachineRequest) -> Result<Value, TemplateError> {
         let fields = &request.machine.properties;
         if let declared @ Some(Field::Ref(_)) = fields.get("interface") {
             return Ok(json!({ "DeviceIndex": "0", "NetworkInterfaceId": reference(declared)? }));
@@ -393,17 +429,17 @@ impl Stack<'_> {
     }
 
     /// Returns the subnet of a machine or interface: a reference, or the ID of an existing one.
-    fn subnet(&self, fields: &Properties, ip: Option<IpAddr>) -> Result<Value, String> {
+    fn subnet(&self, fields: &Properties, ip: Option<IpAddr>) -> Result<Value, TemplateError> {
         match declared(self.spec, fields, ip) {
             Some(Declared::Existing(id)) => Ok(id.into()),
             Some(Declared::Created(subnet)) => {
                 Ok(json!({ "Ref": logical(subnet.address.as_str()) }))
             }
-            None => Err("a machine has no subnet".to_owned()),
+            None => Err(TemplateError::NoSubnet),
         }
     }
 
-    fn volume(&self, address: &Address, resources: &mut Resources) -> Result<(), String> {
+    fn volume(&self, address: &Address, resources: &mut Resources) -> Result<(), TemplateError> {
         let Some(member) = self.spec.members.get(address) else {
             return Ok(());
         };
@@ -415,9 +451,7 @@ impl Stack<'_> {
             volumes::ownership(self.uid, address, Generation(0), fields, &token);
         let subnet = self.subnet(&member.machine.properties, member.ip)?;
         if !subnet.is_object() {
-            return Err(
-                "a template cannot have volumes in an existing subnet; use `kitc apply`".to_owned(),
-            );
+            return Err(TemplateError::ExistingSubnet);
         }
         let bytes = fields
             .get("size")
@@ -425,7 +459,7 @@ impl Stack<'_> {
             .and_then(|size| parse_bytes(size).ok());
         let mut volume = json!({
             "AvailabilityZone": { "Fn::GetAtt": [subnet["Ref"], "AvailabilityZone"] },
-            "Size": volumes::gib_of(bytes.ok_or_else(|| format!("the volume of {address} has no valid size"))?),
+            "Size": volumes::gib_of(bytes.ok_or_else(|| TemplateError::InvalidSize(address.clone()))?),
             "VolumeType": fields.get("type").and_then(Field::as_str).unwrap_or("gp3"),
             "Encrypted": !matches!(fields.get("encrypted"), Some(Field::Bool(false))),
             "Tags": pairs(&tags::of_ownership(self.cluster(), &ownership, &request)),
@@ -448,11 +482,11 @@ impl Stack<'_> {
         Ok(())
     }
 
-    fn seed(&self, resources: &mut Resources) -> Result<(), String> {
+    fn seed(&self, resources: &mut Resources) -> Result<(), TemplateError> {
         let request = self.seed;
         let fields = &request.machine.properties;
         if has_root_disk(fields) {
-            return Err("a template cannot describe the root disk; use `kitc apply`".to_owned());
+            return Err(TemplateError::RootDisk);
         }
         let volume = format!("{}Volume", logical(request.address.as_str()));
         let size = self
@@ -479,19 +513,13 @@ impl Stack<'_> {
         let setup = match fields.get("setup") {
             Some(Field::Script(script)) => {
                 if let Some(secret) = script.secrets().first() {
-                    return Err(format!(
-                        "the setup script reads the secret {secret}, which a template cannot have; use `kitc apply`"
-                    ));
+                    return Err(TemplateError::ReadsSecret(secret.to_string()));
                 }
-                Some(
-                    script
-                        .resolve(&|_| None)
-                        .map_err(|why| format!("setup script: {why}"))?,
-                )
+                Some(script.resolve(&|_| None).map_err(TemplateError::Setup)?)
             }
             _ => None,
         };
-        let program = Program::of(&request.machine, self.release)?;
+        let program = Program::of(&request.machine, self.release).map_err(UserDataError::from)?;
         // The origins of values would take half of the user data.
         let revision = Graph {
             provenance: [].into(),
@@ -505,9 +533,7 @@ impl Stack<'_> {
             setup: setup.as_ref(),
             revision: Some(&revision),
         };
-        let script = data
-            .render(MAX_USER_DATA_BYTES)
-            .map_err(|error| error.to_string())?;
+        let script = data.render(MAX_USER_DATA_BYTES)?;
         let ownership = OwnershipTags {
             uid: self.uid.clone(),
             address: request.address.clone(),
@@ -548,7 +574,7 @@ impl Stack<'_> {
 }
 
 /// Returns the security groups of a machine or interface.
-fn groups_of(fields: &Properties) -> Result<Vec<Value>, String> {
+fn groups_of(fields: &Properties) -> Result<Vec<Value>, TemplateError> {
     security_groups(fields)
         .map(|group| match reference(Some(group))? {
             Value::Object(group) => Ok(json!({ "Fn::GetAtt": [group["Ref"], "GroupId"] })),
@@ -607,13 +633,13 @@ fn rule_of(rule: &Field) -> Value {
 }
 
 /// Converts the reference in a field for the template.
-fn reference(value: Option<&Field>) -> Result<Value, String> {
+fn reference(value: Option<&Field>) -> Result<Value, TemplateError> {
     match value {
         Some(Field::Ref(reference)) => {
             Ok(json!({ "Ref": logical(reference.strip_suffix(".id").unwrap_or(reference)) }))
         }
         Some(Field::String(id)) => Ok(id.as_str().into()),
-        _ => Err("a reference is missing".to_owned()),
+        _ => Err(TemplateError::NoReference),
     }
 }
 

@@ -15,7 +15,7 @@ use kit_system::{OperatorError, codes, machine_program};
 use crate::instance::rebalance_recommendation;
 use crate::metadata::AwsSource;
 use crate::provider::{AwsProvider, PROVIDER};
-use kit_provider::user_data::Program;
+use kit_provider::user_data::{Program, UserDataError};
 
 /// The provider of `std/aws`.
 pub const DEFINITION: ProviderDefinition = ProviderDefinition {
@@ -71,7 +71,7 @@ impl Bootstrap for AwsProvider {
         self.set_first_secrets(secrets);
     }
 
-    fn check_size(&self, seed: &MachineRequest, revision: &[u8]) -> Result<(), String> {
+    fn check_size(&self, seed: &MachineRequest, revision: &[u8]) -> Result<(), UserDataError> {
         self.check_user_data_size(seed, revision)
     }
 

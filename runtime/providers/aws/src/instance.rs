@@ -54,9 +54,7 @@ pub(crate) async fn look_up(
         "public_ip" => meta("public-ipv4"),
         "role" => meta("iam/security-credentials/"),
         "subnet" | "vpc" => {
-            let mac = get(&service, &meta("mac"))
-                .await?
-                .map_err(MetadataError::new)?;
+            let mac = get(&service, &meta("mac")).await??;
             meta(&format!("network/interfaces/macs/{mac}/{path}-id"))
         }
         "tag" => {
@@ -79,16 +77,19 @@ pub(crate) async fn look_up(
     };
     Ok(match get(&service, &path).await? {
         Ok(text) => MetadataAnswer::data(Value::String(text), BY),
-        Err(absent) => MetadataAnswer::absent(absent),
+        Err(absent) => MetadataAnswer::absent(absent.why),
     })
 }
 
 /// Returns the text at a path. The inner error means that there is none.
-async fn get(service: &imds::Client, path: &str) -> Result<Result<String, String>, MetadataError> {
+async fn get(
+    service: &imds::Client,
+    path: &str,
+) -> Result<Result<String, MetadataError>, MetadataError> {
     match service.get(path).await {
         Ok(text) => Ok(Ok(text.as_ref().trim().to_owned())),
         Err(imds::client::error::ImdsError::ErrorResponse(answer)) if answer.response().status().as_u16() == 404 => {
-            Ok(Err(format!("{BY} has no {path}")))
+            Ok(Err(MetadataError::new(format!("{BY} has no {path}"))))
         }
         Err(error) => Err(MetadataError::new(format!("cannot reach the EC2 metadata service: {error}"))
             .with_help("it exists only on an EC2 instance; elsewhere, use a snapshot with `--metadata SNAPSHOT.json`")),

@@ -33,11 +33,11 @@ mod trace;
 mod volumes;
 
 pub use adoption::Adoptions;
-pub use cloudformation::Stack;
+pub use cloudformation::{Stack, TemplateError};
 pub use definition::{DEFINITION, release};
 pub use errors::{CODES, ErrorMeaning, Source, meaning_of};
 pub use kit_provider::user_data::Program;
 pub use metadata::AwsSource;
-pub use policy::{of_administrator, of_importer, of_managers, of_operator};
-pub use provider::{AwsProvider, PROVIDER};
+pub use policy::{NotAdoptable, of_administrator, of_importer, of_managers, of_operator};
+pub use provider::{AwsProvider, InvalidProvider, PROVIDER};
 pub use stack_parameters::StackParameter;

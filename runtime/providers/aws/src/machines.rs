@@ -31,7 +31,7 @@ use crate::references::{Attempt, IdCache, int, of_network, text};
 use crate::subnets::{Subnet, rotate};
 use crate::tags::{self, ResourceTag};
 use crate::volumes::{self, MemberVolume};
-use kit_provider::user_data::{Program, UserData};
+use kit_provider::user_data::{Program, UserData, UserDataError};
 
 /// Maximum size of user data on EC2, before base64 encoding.
 pub(crate) const MAX_USER_DATA_BYTES: usize = 16 << 10;
@@ -72,7 +72,7 @@ pub(crate) fn check_user_data_size(
     request: &MachineRequest,
     revision: Option<&[u8]>,
     release: Option<&Program>,
-) -> Result<(), String> {
+) -> Result<(), UserDataError> {
     let volume = |name| MemberVolume {
         id: any_id("vol", name).as_str().into(),
         bytes: u64::MAX,
@@ -87,7 +87,7 @@ pub(crate) fn check_user_data_size(
     let setup = match request.machine.properties.get("setup") {
         Some(Value::Script(script)) => {
             let any = |address: &str| Some(any_id("subnet-", address));
-            Some(script.resolve(&any).map_err(|why| why.to_string())?)
+            Some(script.resolve(&any)?)
         }
         _ => None,
     };
@@ -111,7 +111,6 @@ pub(crate) fn check_user_data_size(
     }
     .render(MAX_USER_DATA_BYTES)
     .map(drop)
-    .map_err(|error| error.to_string())
 }
 
 /// Returns the boot document with the fields that the provider adds.
@@ -614,7 +613,8 @@ impl InstanceLaunch<'_> {
             }
         };
         let program = Program::of(&self.request.machine, self.release);
-        let program = program.map_err(|why| refused(ErrorClass::Fatal, "InvalidProgram", why))?;
+        let program =
+            program.map_err(|why| refused(ErrorClass::Fatal, "InvalidProgram", why.to_string()))?;
         let managers = self.managers_kitc();
         let (program, setup) = (program.as_ref(), setup.as_ref());
         UserData {

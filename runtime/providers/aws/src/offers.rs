@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use aws_sdk_ec2::types::{Image, LocationType};
 use kit_graph::parse_bytes;
-use kit_model::{Address, MachineRequest, Spec};
+use kit_model::{Address, MachineRequest, ProviderError, Spec};
 
 use crate::connection::Connection;
 use crate::errors::Failure;
@@ -55,7 +55,12 @@ impl Connection {
             let refused = |why: String| (one.address.clone(), why);
             let id = text(machine, "image").unwrap_or_default();
             if !images.contains_key(id) {
-                images.insert(id, self.image(id).await.map_err(refused)?);
+                images.insert(
+                    id,
+                    self.image(id)
+                        .await
+                        .map_err(|error| refused(error.message))?,
+                );
             }
             let image = images.get(id).and_then(Option::as_ref);
             for kind in types_of(machine) {
@@ -225,14 +230,14 @@ impl Connection {
     }
 
     /// Returns an image, or nothing if EC2 does not answer.
-    pub(crate) async fn image(&self, id: &str) -> Result<Option<Image>, String> {
+    pub(crate) async fn image(&self, id: &str) -> Result<Option<Image>, ProviderError> {
         match self.reader.describe_images().image_ids(id).send().await {
             Ok(answer) => Ok(answer.images.unwrap_or_default().pop()),
             Err(error) => {
                 let failure = Failure::of(&error);
                 let is_missing = failure.is_not_found() || failure.is("InvalidAMIID.Malformed");
                 if is_missing {
-                    Err(failure.into_provider().message)
+                    Err(failure.into_provider())
                 } else {
                     Ok(None)
                 }

@@ -999,6 +999,19 @@ fn within_boundary(sid: &str, actions: &[&str], role: &str, provider: &Propertie
     statement
 }
 
+/// Reason why there is no policy for an adoption.
+#[derive(Debug, thiserror::Error)]
+pub enum NotAdoptable {
+    /// Kit adopts no resource with the prefix of this ID.
+    #[error(
+        "cannot adopt {0}: expected the ID of a VPC, subnet, internet gateway, volume or instance"
+    )]
+    UnknownKind(String),
+    /// The machine of this member is named, but not its volume.
+    #[error("{0} has a volume: add its ID, too, as {0}=vol-…")]
+    WithoutVolume(Address),
+}
+
 /// Kinds of EC2 resources that can be adopted, by the prefix of their IDs.
 const ADOPTED: [(&str, &str); 5] = [
     ("i-", "instance"),
@@ -1012,14 +1025,12 @@ const ADOPTED: [(&str, &str); 5] = [
 ///
 /// # Errors
 /// If a resource cannot be adopted, or the volume of an adopted machine is missing.
-pub fn of_importer(spec: &Spec, adoptions: &[(Address, String)]) -> Result<Value, String> {
+pub fn of_importer(spec: &Spec, adoptions: &[(Address, String)]) -> Result<Value, NotAdoptable> {
     let region = region_of(&spec.provider.properties);
     let mut resources = Vec::with_capacity(adoptions.len());
     for (address, id) in adoptions {
         let Some((_, kind)) = ADOPTED.iter().find(|(start, _)| id.starts_with(start)) else {
-            return Err(format!(
-                "cannot adopt {id}: expected the ID of a VPC, subnet, internet gateway, volume or instance"
-            ));
+            return Err(NotAdoptable::UnknownKind(id.clone()));
         };
         let has_volume = spec
             .members
@@ -1031,9 +1042,7 @@ pub fn of_importer(spec: &Spec, adoptions: &[(Address, String)]) -> Result<Value
                 .any(|(other, id)| other == address && id.starts_with("vol-"))
         };
         if *kind == "instance" && has_volume && !named() {
-            return Err(format!(
-                "{address} has a volume: add its ID, too, as {address}=vol-…"
-            ));
+            return Err(NotAdoptable::WithoutVolume(address.clone()));
         }
         resources.push(format!("arn:aws:ec2:{region}:*:{kind}/{id}"));
     }

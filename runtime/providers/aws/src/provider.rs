@@ -32,7 +32,7 @@ use crate::policy::{boundary_of, types_in};
 use crate::references::IdCache;
 use crate::{account, machines, resources, snapshots, tags, volumes};
 use kit_provider::FirstManager;
-use kit_provider::user_data::Program;
+use kit_provider::user_data::{Program, UserDataError};
 
 /// The provider type of this crate.
 pub const PROVIDER: &str = "aws.Provider";
@@ -61,18 +61,26 @@ pub struct AwsProvider {
     release: Option<Program>,
 }
 
+/// Reason why a provider's block does not describe an AWS account.
+#[derive(Debug, thiserror::Error)]
+pub enum InvalidProvider {
+    /// It has this other type.
+    #[error("expected provider {PROVIDER}, found {0}")]
+    OtherKind(String),
+    /// Its `region` is absent or empty.
+    #[error("the provider has no region")]
+    NoRegion,
+}
+
 impl AwsProvider {
     /// Creates the provider of `cluster` from its description in the file. Credentials and endpoint
     /// come from the same sources as those of the AWS CLI. Sends nothing.
     ///
     /// # Errors
     /// If a field of the provider is wrong.
-    pub fn of(cluster: &str, provider: &Instance) -> Result<Self, String> {
+    pub fn of(cluster: &str, provider: &Instance) -> Result<Self, InvalidProvider> {
         if provider.kind != PROVIDER {
-            return Err(format!(
-                "expected provider {PROVIDER}, found {}",
-                provider.kind
-            ));
+            return Err(InvalidProvider::OtherKind(provider.kind.clone()));
         }
         let region = provider
             .properties
@@ -80,7 +88,7 @@ impl AwsProvider {
             .and_then(Value::as_str)
             .unwrap_or_default();
         if region.is_empty() {
-            return Err("the provider has no region".to_owned());
+            return Err(InvalidProvider::NoRegion);
         }
         Ok(Self {
             cluster: cluster.to_owned(),
@@ -129,7 +137,7 @@ impl AwsProvider {
         &self,
         request: &MachineRequest,
         revision: &[u8],
-    ) -> Result<(), String> {
+    ) -> Result<(), UserDataError> {
         machines::check_user_data_size(request, Some(revision), self.release.as_ref())
     }
 
@@ -439,7 +447,7 @@ impl Provider for AwsProvider {
     ) -> Result<(), (Address, String)> {
         for request in machines {
             machines::check_user_data_size(request, None, self.release.as_ref())
-                .map_err(|why| (request.address.clone(), why))?;
+                .map_err(|why| (request.address.clone(), why.to_string()))?;
         }
         let connection = self.connection().await;
         connection.check_offers(machines).await?;

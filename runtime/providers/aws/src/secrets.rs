@@ -78,7 +78,7 @@ impl Connection {
                 let bytes = got.secret_binary().map(AsRef::as_ref).unwrap_or_default();
                 Secrets::from_json(bytes)
                     .map(Some)
-                    .map_err(|why| failed("InvalidSecrets", why))
+                    .map_err(|why| failed("InvalidSecrets", why.to_string()))
             }
             Err(failure) if is_missing(&failure) => Ok(None),
             Err(failure) => Err(failure.into_provider()),

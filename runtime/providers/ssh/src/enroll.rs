@@ -249,9 +249,9 @@ impl SshProvider {
                 .check(&self.cluster, uid)
                 .and_then(|()| host.check_node(swarm.as_ref()));
             errors.extend(
-                checked.err().map(|finding| {
-                    HostError::Check(finding).on_member(&host.target.address, host.ip)
-                }),
+                checked
+                    .err()
+                    .map(|finding| finding.on_member(&host.target.address, host.ip)),
             );
         }
         errors.extend(
@@ -261,7 +261,7 @@ impl SshProvider {
         );
         let takeover = swarm.filter(|_| !is_formed(list.as_ref(), &reports));
         if let (Some(swarm), true) = (&takeover, errors.is_empty()) {
-            check_takeover(swarm, &targets, &new).map_err(HostError::Check)?;
+            check_takeover(swarm, &targets, &new)?;
         }
         all_errors(errors)?;
         Ok(HostComparison {

@@ -128,6 +128,6 @@ impl HostError {
 
 impl From<HostError> for AccessError {
     fn from(error: HostError) -> Self {
-        Self::Unavailable(error.to_string())
+        Self::other(error)
     }
 }

@@ -6,6 +6,7 @@ use std::net::IpAddr;
 use kit_model::{ClusterUid, MachineId, NewHost, NodeId};
 use kit_system::machine::{BOOT_DOCUMENT, ENGINE_STATE};
 
+use super::error::HostError;
 use super::inspect::{Facts, FoundNode, FoundSwarm};
 use super::provider::Target;
 
@@ -75,7 +76,7 @@ impl Candidate {
     }
 
     /// Checks the host alone. `uid` is that of the cluster, if it has one yet.
-    pub(super) fn check(&self, cluster: &str, uid: Option<&ClusterUid>) -> Result<(), String> {
+    pub(super) fn check(&self, cluster: &str, uid: Option<&ClusterUid>) -> Result<(), HostError> {
         let (facts, ip) = (&self.facts, self.ip);
         let record = facts.record();
         let other = record.as_ref().map(|record| &record.enrollment);
@@ -91,7 +92,7 @@ impl Candidate {
                 .any(|argument| argument.split('=').next() == Some(flag))
         });
         let (arch, own_arch) = (facts.one("arch"), std::env::consts::ARCH);
-        Err(if let Some(other) = other {
+        let finding = if let Some(other) = other {
             format!(
                 "it belongs to another cluster, {}; `kitc release` with the file of that cluster frees it",
                 other.cluster
@@ -147,19 +148,20 @@ impl Candidate {
                 .to_owned()
         } else {
             return Ok(());
-        })
+        };
+        Err(HostError::Check(finding))
     }
 
     /// Checks that the host's node belongs to `swarm`, with the role and the address of the file.
-    pub(super) fn check_node(&self, swarm: Option<&FoundSwarm>) -> Result<(), String> {
+    pub(super) fn check_node(&self, swarm: Option<&FoundSwarm>) -> Result<(), HostError> {
         let Some(id) = self.node() else { return Ok(()) };
         let Some(node) = swarm.and_then(|swarm| swarm.nodes.iter().find(|node| node.id == id))
         else {
-            return Err(format!(
-                "it is node {id} of a Swarm, but no manager in the file lists that node"
-            ));
+            return Err(HostError::Check(format!(
+                "it is node {id} of a Swarm, but no manager in the file liststhat node"
+            )));
         };
-        Err(match (node.is_manager, self.target.is_manager) {
+        let finding = match (node.is_manager, self.target.is_manager) {
             (true, false) => format!(
                 "it is a manager of the Swarm: list it as one, or run `docker node demote {id}`"
             ),
@@ -171,7 +173,8 @@ impl Candidate {
                 Some(ip) => format!("the Swarm knows it as {ip}: set `ip = {ip}`"),
                 None => return Ok(()),
             },
-        })
+        };
+        Err(HostError::Check(finding))
     }
 }
 
@@ -182,38 +185,38 @@ pub(super) fn check_takeover(
     swarm: &FoundSwarm,
     targets: &BTreeMap<IpAddr, Target>,
     new: &BTreeMap<IpAddr, Candidate>,
-) -> Result<(), String> {
+) -> Result<(), HostError> {
     if swarm.is_autolocked {
-        return Err(
+        return Err(HostError::Check(
             "the Swarm has autolock, so a manager that restarts needs a person; \
                     `docker swarm update --autolock=false` turns it off"
                 .to_owned(),
-        );
+        ));
     }
     let managers = || swarm.nodes.iter().filter(|node| node.is_manager);
     if let Some(node) = managers().find(|node| !node.ip.is_some_and(|ip| targets.contains_key(&ip)))
     {
         let ip = node.ip.map(|ip| format!(" at {ip}")).unwrap_or_default();
-        return Err(format!(
+        return Err(HostError::Check(format!(
             "the file lacks the manager {}{ip}: add it, or run `docker node demote {}`",
             node.hostname, node.id
-        ));
+        )));
     }
     let host_of = |node: &FoundNode| new.get(&node.ip?).filter(|host| host.node().is_none());
     if let Some((node, host)) = managers().find_map(|node| Some((node, host_of(node)?))) {
-        return Err(format!(
+        return Err(HostError::Check(format!(
             "{} ({}) no longer runs as the manager {}: run `docker node demote {}` on another manager, and add the host to the file after the takeover",
             host.target.address, host.ip, node.hostname, node.id
-        ));
+        )));
     }
     match targets
         .iter()
         .find(|(ip, target)| target.is_manager && !managers().any(|node| node.ip == Some(**ip)))
     {
-        Some((ip, target)) => Err(format!(
+        Some((ip, target)) => Err(HostError::Check(format!(
             "{} ({ip}) is not a manager of the Swarm: add it to the file after the takeover",
             target.address
-        )),
+        ))),
         None => Ok(()),
     }
 }
@@ -285,7 +288,7 @@ mod tests {
             &[FRESH, DOCKER],
             &[FRESH, DOCKER, NODE, "fact argument --label-like\n"],
         ] {
-            assert_eq!(manager(facts).check("shop", None), Ok(()));
+            manager(facts).check("shop", None).unwrap();
         }
     }
 
@@ -317,7 +320,8 @@ mod tests {
         ] {
             let found = manager(&[FRESH, DOCKER, fact])
                 .check("shop", None)
-                .unwrap_err();
+                .unwrap_err()
+                .to_string();
             assert!(found.starts_with(error), "{found}");
         }
     }
@@ -325,39 +329,45 @@ mod tests {
     #[test]
     fn node_needs_the_swarm_and_role_of_the_file() {
         let host = manager(&[NODE]);
-        assert_eq!(host.check_node(Some(&swarm(&["manager"]))), Ok(()));
+        host.check_node(Some(&swarm(&["manager"]))).unwrap();
         assert!(
             host.check_node(Some(&swarm(&["worker"])))
                 .unwrap_err()
+                .to_string()
                 .contains("docker node promote n1")
         );
         assert!(
             host.check_node(None)
                 .unwrap_err()
+                .to_string()
                 .contains("no manager in the file")
         );
     }
 
     #[test]
     fn takeover_needs_the_same_managers() {
-        assert_eq!(
-            check_takeover(
-                &swarm(&["manager", "worker", "worker", "worker"]),
-                &targets(),
-                &BTreeMap::new()
-            ),
-            Ok(())
-        );
+        check_takeover(
+            &swarm(&["manager", "worker", "worker", "worker"]),
+            &targets(),
+            &BTreeMap::new(),
+        )
+        .unwrap();
         let unlisted = check_takeover(
             &swarm(&["manager", "worker", "worker", "manager"]),
             &targets(),
             &BTreeMap::new(),
         );
-        assert!(unlisted.unwrap_err().contains("docker node demote n4"));
+        assert!(
+            unlisted
+                .unwrap_err()
+                .to_string()
+                .contains("docker node demote n4")
+        );
         let outside = check_takeover(&swarm(&["worker", "manager"]), &targets(), &BTreeMap::new());
         assert!(
             outside
                 .unwrap_err()
+                .to_string()
                 .starts_with("managers.m1 (10.0.0.1) is not a manager")
         );
     }
@@ -372,10 +382,11 @@ mod tests {
                 &BTreeMap::from([(ip(1), manager(&[facts]))]),
             )
         };
-        assert_eq!(check(NODE), Ok(()));
+        check(NODE).unwrap();
         assert!(
             check(FRESH)
                 .unwrap_err()
+                .to_string()
                 .starts_with("managers.m1 (10.0.0.1) no longer runs as the manager")
         );
     }

@@ -2,11 +2,11 @@
 
 use kit_model::{Action, Approval, Authority, ClusterState};
 
-use super::CheckInput;
 use super::ownership::reported;
+use super::{CheckInput, CheckResult};
 use crate::history::Event;
 
-pub(super) fn i23(input: &CheckInput<'_>) -> Result<(), String> {
+pub(super) fn i23(input: &CheckInput<'_>) -> CheckResult {
     super::services::i23(input)?;
     match input.event {
         Event::Sending(sent) => {
@@ -40,11 +40,7 @@ pub(super) fn i23(input: &CheckInput<'_>) -> Result<(), String> {
 
 /// Checks that each new order to erase Swarm state follows from an operator's approval, restore or
 /// removal of the member.
-fn check_new_orders(
-    input: &CheckInput<'_>,
-    old: &ClusterState,
-    new: &ClusterState,
-) -> Result<(), String> {
+fn check_new_orders(input: &CheckInput<'_>, old: &ClusterState, new: &ClusterState) -> CheckResult {
     for approval in new.approvals.difference(&old.approvals) {
         let Approval::Rejoin(member) = approval else {
             continue;

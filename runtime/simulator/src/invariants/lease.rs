@@ -5,8 +5,8 @@ use kit_model::{
     MachineRequest, NodeRole, Token,
 };
 
-use super::CheckInput;
 use super::ownership::reported;
+use super::{CheckInput, CheckResult};
 use crate::history::{Actor, Event, Purpose, SentCall, Span, Write};
 
 /// Tolerance for clocks with different speeds during one lease.
@@ -19,7 +19,7 @@ const MAX_UNNOTICED_FORMED_MS: u64 = 15_000;
 /// that were already sent.
 const MAX_UNNOTICED_QUORUM_MS: u64 = 30_000;
 
-pub(super) fn i8(input: &CheckInput<'_>) -> Result<(), String> {
+pub(super) fn i8(input: &CheckInput<'_>) -> CheckResult {
     let Event::Sending(sent) = input.event else {
         return Ok(());
     };
@@ -50,7 +50,7 @@ fn in_lease(
     sent: &SentCall,
     member: &Address,
     epoch: Epoch,
-) -> Result<(), String> {
+) -> CheckResult {
     // I11 checks that the epoch is committed.
     let Some(committed) = input.history.epochs.get(&epoch) else {
         return Ok(());
@@ -115,7 +115,7 @@ fn check_span(input: &CheckInput<'_>, span: Option<Span>) -> Result<u64, String>
     }
 }
 
-fn in_recovery(input: &CheckInput<'_>, sent: &SentCall) -> Result<(), String> {
+fn in_recovery(input: &CheckInput<'_>, sent: &SentCall) -> CheckResult {
     if !is_for_recovery(&sent.call.action) {
         return Err("which may not send it".to_owned());
     }
@@ -146,7 +146,7 @@ fn in_recovery(input: &CheckInput<'_>, sent: &SentCall) -> Result<(), String> {
 }
 
 /// Checks that no other controller that still runs may send requests under its lease.
-fn check_no_lease(input: &CheckInput<'_>, sent: &SentCall) -> Result<(), String> {
+fn check_no_lease(input: &CheckInput<'_>, sent: &SentCall) -> CheckResult {
     let history = input.history;
     let Some(state) = history
         .state
@@ -174,7 +174,7 @@ fn by_operator(
     sent: &SentCall,
     purpose: Purpose,
     authority: Authority,
-) -> Result<(), String> {
+) -> CheckResult {
     if authority != Authority::Operator {
         return Err("as a controller".to_owned());
     }
@@ -198,7 +198,7 @@ fn by_operator(
 }
 
 /// Checks that an operator may terminate the machine of the only manager.
-fn in_outage(input: &CheckInput<'_>, address: &Address, machine: &MachineId) -> Result<(), String> {
+fn in_outage(input: &CheckInput<'_>, address: &Address, machine: &MachineId) -> CheckResult {
     let group = input.history.spec().and_then(|spec| spec.manager_group());
     if group.is_none_or(|group| group.members.as_slice() != [address.clone()])
         || input.cloud.voters().len() > 1
@@ -222,7 +222,7 @@ fn in_outage(input: &CheckInput<'_>, address: &Address, machine: &MachineId) -> 
     Ok(())
 }
 
-pub(super) fn i11(input: &CheckInput<'_>) -> Result<(), String> {
+pub(super) fn i11(input: &CheckInput<'_>) -> CheckResult {
     let Event::Sending(sent) = input.event else {
         return Ok(());
     };
@@ -237,11 +237,7 @@ pub(super) fn i11(input: &CheckInput<'_>) -> Result<(), String> {
     result.map_err(|why| format!("\"{verb}\" for {address} was sent in epoch {epoch}, which {why}"))
 }
 
-fn is_recorded(
-    input: &CheckInput<'_>,
-    sent: &SentCall,
-    state: &ClusterState,
-) -> Result<(), String> {
+fn is_recorded(input: &CheckInput<'_>, sent: &SentCall, state: &ClusterState) -> CheckResult {
     let address = &sent.call.address;
     let operation = state.operations.get(address);
     let intent = state.intent(address);
@@ -296,7 +292,7 @@ fn is_recorded(
     }
 }
 
-pub(super) fn i12(input: &CheckInput<'_>) -> Result<(), String> {
+pub(super) fn i12(input: &CheckInput<'_>) -> CheckResult {
     let Event::Sending(sent) = input.event else {
         return reported(input, "I12");
     };
@@ -366,7 +362,7 @@ pub(crate) fn token_of(action: &Action) -> Option<(&Token, String)> {
     }
 }
 
-pub(super) fn i13(input: &CheckInput<'_>) -> Result<(), String> {
+pub(super) fn i13(input: &CheckInput<'_>) -> CheckResult {
     let Event::Sending(sent) = input.event else {
         return Ok(());
     };

@@ -8,8 +8,8 @@ use kit_model::{
 };
 use kit_sim::SimMachine;
 
-use super::CheckInput;
 use super::observations::view_of;
+use super::{CheckInput, CheckResult};
 use crate::history::{Event, SentCall};
 
 /// Time until the leader must know that a worker is down.
@@ -22,7 +22,7 @@ const DRAIN_TOLERANCE_MS: u64 = 20_000;
 /// Maximum number of identical requests without an effect.
 const MAX_REPEATS: u32 = 3;
 
-pub(super) fn i15(input: &CheckInput<'_>) -> Result<(), String> {
+pub(super) fn i15(input: &CheckInput<'_>) -> CheckResult {
     match input.event {
         Event::Sending(sent) => match &sent.call.action {
             // I4 checks members with an IP address.
@@ -39,7 +39,7 @@ pub(super) fn i15(input: &CheckInput<'_>) -> Result<(), String> {
     }
 }
 
-fn check_surplus(input: &CheckInput<'_>, request: &MachineRequest) -> Result<(), String> {
+fn check_surplus(input: &CheckInput<'_>, request: &MachineRequest) -> CheckResult {
     let (address, token) = (&request.address, &request.token);
     let Some(state) = input.planned_state() else {
         return Ok(());
@@ -99,7 +99,7 @@ fn check_surge(
     input: &CheckInput<'_>,
     old: Option<&ClusterState>,
     new: &ClusterState,
-) -> Result<(), String> {
+) -> CheckResult {
     for wave in new
         .waves()
         .filter(|wave| wave.stage == Some(WaveStage::Surge) && stage_in(old, wave).is_none())
@@ -140,11 +140,7 @@ fn stage_in(state: Option<&ClusterState>, wave: &Batch) -> Option<WaveStage> {
 }
 
 /// Checks that a node was drained before an update or its removal.
-fn check_drained(
-    input: &CheckInput<'_>,
-    sent: &SentCall,
-    machine: &MachineId,
-) -> Result<(), String> {
+fn check_drained(input: &CheckInput<'_>, sent: &SentCall, machine: &MachineId) -> CheckResult {
     let address = &sent.call.address;
     let operation = input
         .history
@@ -223,7 +219,7 @@ fn check_budget(
     input: &CheckInput<'_>,
     old: Option<&ClusterState>,
     new: &ClusterState,
-) -> Result<(), String> {
+) -> CheckResult {
     let Some(spec) = input.history.specs.get(&new.revision) else {
         return Ok(());
     };
@@ -329,7 +325,7 @@ fn check_successors(
     input: &CheckInput<'_>,
     old: Option<&ClusterState>,
     new: &ClusterState,
-) -> Result<(), String> {
+) -> CheckResult {
     let Some(spec) = input.history.specs.get(&new.revision) else {
         return Ok(());
     };
@@ -394,7 +390,7 @@ fn check_successors(
     }
 }
 
-pub(super) fn i16(input: &CheckInput<'_>) -> Result<(), String> {
+pub(super) fn i16(input: &CheckInput<'_>) -> CheckResult {
     let Event::Sending(sent) = input.event else {
         return Ok(());
     };
@@ -421,7 +417,7 @@ pub(super) fn i16(input: &CheckInput<'_>) -> Result<(), String> {
     Ok(())
 }
 
-pub(super) fn i21(input: &CheckInput<'_>) -> Result<(), String> {
+pub(super) fn i21(input: &CheckInput<'_>) -> CheckResult {
     let Event::Executed { sent, .. } = input.event else {
         return Ok(());
     };

@@ -20,6 +20,9 @@ use crate::history::{Event, History};
 pub(crate) use lease::token_of;
 pub(crate) use quorum::{disruption, may_depend_on_workers};
 
+/// Result of a check. The error describes the event, for [`InvariantViolation::what`].
+type CheckResult = Result<(), String>;
+
 /// Condition that must always hold.
 #[derive(Clone, Copy)]
 pub struct Invariant {
@@ -27,7 +30,7 @@ pub struct Invariant {
     pub name: &'static str,
     /// The forbidden condition.
     pub never: &'static str,
-    check: fn(&CheckInput<'_>) -> Result<(), String>,
+    check: fn(&CheckInput<'_>) -> CheckResult,
 }
 
 /// One event of a run, and the state at that time.
@@ -129,7 +132,7 @@ pub(crate) fn check(input: &CheckInput<'_>) -> Vec<InvariantViolation> {
 }
 
 /// `simulation/status.rs` compares the status with the simulated world.
-fn i24(input: &CheckInput<'_>) -> Result<(), String> {
+fn i24(input: &CheckInput<'_>) -> CheckResult {
     match input.event {
         Event::FalseStatus(what) => Err(what.to_owned()),
         _ => Ok(()),
@@ -137,7 +140,7 @@ fn i24(input: &CheckInput<'_>) -> Result<(), String> {
 }
 
 /// `simulation/scheduler.rs` counts the tasks that each drain takes.
-fn i26(input: &CheckInput<'_>) -> Result<(), String> {
+fn i26(input: &CheckInput<'_>) -> CheckResult {
     match input.event {
         Event::BudgetExceeded(what) => Err(what.to_owned()),
         _ => Ok(()),

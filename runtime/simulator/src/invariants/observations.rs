@@ -8,8 +8,8 @@ use kit_model::{
 };
 use kit_sim::SimMachine;
 
-use super::CheckInput;
 use super::ownership::reported;
+use super::{CheckInput, CheckResult};
 use crate::history::{Actor, Event, SentCall, View, Write};
 
 /// Delay from which a request is late: longer than a lease.
@@ -65,7 +65,7 @@ fn state_in(inventory: Option<&Inventory>, machine: &MachineId) -> Option<Machin
         .map(|found| found.state)
 }
 
-pub(super) fn i10(input: &CheckInput<'_>) -> Result<(), String> {
+pub(super) fn i10(input: &CheckInput<'_>) -> CheckResult {
     let Event::Sending(sent) = input.event else {
         return Ok(());
     };
@@ -131,7 +131,7 @@ pub(super) fn i10(input: &CheckInput<'_>) -> Result<(), String> {
 
 /// Checks that no second machine is created for a member although the listing showed the first one.
 /// Part of I4.
-pub(super) fn second_machine(input: &CheckInput<'_>) -> Result<(), String> {
+pub(super) fn second_machine(input: &CheckInput<'_>) -> CheckResult {
     let Event::Sending(sent) = input.event else {
         return Ok(());
     };
@@ -160,7 +160,7 @@ pub(super) fn second_machine(input: &CheckInput<'_>) -> Result<(), String> {
     }
 }
 
-pub(super) fn i17(input: &CheckInput<'_>) -> Result<(), String> {
+pub(super) fn i17(input: &CheckInput<'_>) -> CheckResult {
     let Event::Sending(sent) = input.event else {
         return reported(input, "I17");
     };
@@ -221,7 +221,7 @@ pub(super) fn i17(input: &CheckInput<'_>) -> Result<(), String> {
     }
 }
 
-pub(super) fn i19(input: &CheckInput<'_>) -> Result<(), String> {
+pub(super) fn i19(input: &CheckInput<'_>) -> CheckResult {
     reported(input, "I19")?;
     let Event::Executed {
         sent,
@@ -286,7 +286,7 @@ pub(super) fn i19(input: &CheckInput<'_>) -> Result<(), String> {
     })
 }
 
-pub(super) fn i22(input: &CheckInput<'_>) -> Result<(), String> {
+pub(super) fn i22(input: &CheckInput<'_>) -> CheckResult {
     match input.event {
         Event::Sending(sent) => {
             let Some(machine) = other_live_machine(input, sent) else {
@@ -355,7 +355,7 @@ impl Decision<'_> {
     }
 
     /// Checks that no machine with an unknown state is terminated.
-    fn check_machine_state(&self) -> Result<(), String> {
+    fn check_machine_state(&self) -> CheckResult {
         let inventory = self.write.view.inventory.as_deref();
         let is_unknown =
             |machine: &&MachineId| state_in(inventory, machine) == Some(MachineState::Unknown);
@@ -375,7 +375,7 @@ impl Decision<'_> {
         input: &CheckInput<'_>,
         old: Option<&ClusterState>,
         new: &ClusterState,
-    ) -> Result<(), String> {
+    ) -> CheckResult {
         let Self {
             address,
             operation,
@@ -458,7 +458,7 @@ impl Decision<'_> {
         old: Option<&ClusterState>,
         new: &ClusterState,
         what: &str,
-    ) -> Result<(), String> {
+    ) -> CheckResult {
         let Self { address, write, .. } = self;
         let history = input.history;
         let inventory = write.view.inventory.as_deref();

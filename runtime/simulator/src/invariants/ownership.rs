@@ -2,10 +2,10 @@
 
 use kit_model::{Action, Approval, Authority, MachineId};
 
-use super::{CheckInput, is_unmanaged, observations};
+use super::{CheckInput, CheckResult, is_unmanaged, observations};
 use crate::history::Event;
 
-pub(super) fn i3(input: &CheckInput<'_>) -> Result<(), String> {
+pub(super) fn i3(input: &CheckInput<'_>) -> CheckResult {
     let Event::Sending(sent) = input.event else {
         return reported(input, "I3");
     };
@@ -26,7 +26,7 @@ pub(super) fn i3(input: &CheckInput<'_>) -> Result<(), String> {
 }
 
 /// Returns what the simulated cloud itself reported about this invariant.
-pub(super) fn reported(input: &CheckInput<'_>, invariant: &str) -> Result<(), String> {
+pub(super) fn reported(input: &CheckInput<'_>, invariant: &str) -> CheckResult {
     if matches!(input.event, Event::Committed { .. } | Event::Sending(_)) {
         return Ok(());
     }
@@ -36,7 +36,7 @@ pub(super) fn reported(input: &CheckInput<'_>, invariant: &str) -> Result<(), St
         .map_or(Ok(()), |found| Err(found.what.clone()))
 }
 
-pub(super) fn i4(input: &CheckInput<'_>) -> Result<(), String> {
+pub(super) fn i4(input: &CheckInput<'_>) -> CheckResult {
     let sent = match input.event {
         Event::Sending(_) => return observations::second_machine(input),
         Event::Executed { sent, .. } => sent,
@@ -63,7 +63,7 @@ pub(super) fn i4(input: &CheckInput<'_>) -> Result<(), String> {
     }
 }
 
-pub(super) fn i5(input: &CheckInput<'_>) -> Result<(), String> {
+pub(super) fn i5(input: &CheckInput<'_>) -> CheckResult {
     match input.event {
         Event::Sending(sent) => match &sent.call.action {
             Action::TerminateMachine { machine } | Action::RebootMachine { machine }
@@ -117,7 +117,7 @@ pub(super) fn i5(input: &CheckInput<'_>) -> Result<(), String> {
     }
 }
 
-pub(super) fn i6(input: &CheckInput<'_>) -> Result<(), String> {
+pub(super) fn i6(input: &CheckInput<'_>) -> CheckResult {
     let Event::Sending(sent) = input.event else {
         return Ok(());
     };
@@ -149,11 +149,11 @@ pub(super) fn i6(input: &CheckInput<'_>) -> Result<(), String> {
     Ok(())
 }
 
-pub(super) fn i7(input: &CheckInput<'_>) -> Result<(), String> {
+pub(super) fn i7(input: &CheckInput<'_>) -> CheckResult {
     reported(input, "I7")
 }
 
-pub(super) fn i18(input: &CheckInput<'_>) -> Result<(), String> {
+pub(super) fn i18(input: &CheckInput<'_>) -> CheckResult {
     if let Event::Sending(sent) = input.event
         && let Action::AttachVolume { volume, machine } = &sent.call.action
         && let Some(owner) = input
@@ -169,7 +169,7 @@ pub(super) fn i18(input: &CheckInput<'_>) -> Result<(), String> {
     reported(input, "I18")
 }
 
-pub(super) fn i9(input: &CheckInput<'_>) -> Result<(), String> {
+pub(super) fn i9(input: &CheckInput<'_>) -> CheckResult {
     let Event::Sending(sent) = input.event else {
         return reported(input, "I9");
     };

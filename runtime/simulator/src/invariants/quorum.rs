@@ -8,8 +8,8 @@ use kit_model::{
 };
 use kit_sim::SimNode;
 
-use super::CheckInput;
 use super::observations::view_of;
+use super::{CheckInput, CheckResult};
 use crate::history::{Actor, Event, SentCall};
 
 /// Time until the leader must know that a voter is down: missed heartbeats, an observation, a
@@ -103,7 +103,7 @@ const fn majority(entries: usize) -> usize {
     entries / 2 + 1
 }
 
-pub(super) fn i1(input: &CheckInput<'_>) -> Result<(), String> {
+pub(super) fn i1(input: &CheckInput<'_>) -> CheckResult {
     let Some((address, what)) = disruption(input) else {
         return Ok(());
     };
@@ -176,7 +176,7 @@ pub(super) fn i1(input: &CheckInput<'_>) -> Result<(), String> {
     Ok(())
 }
 
-pub(super) fn i2(input: &CheckInput<'_>) -> Result<(), String> {
+pub(super) fn i2(input: &CheckInput<'_>) -> CheckResult {
     let Some((address, what)) = disruption(input) else {
         return Ok(());
     };
@@ -272,7 +272,7 @@ pub(super) fn i2(input: &CheckInput<'_>) -> Result<(), String> {
     Ok(())
 }
 
-pub(super) fn i20(input: &CheckInput<'_>) -> Result<(), String> {
+pub(super) fn i20(input: &CheckInput<'_>) -> CheckResult {
     let Event::Sending(sent) = input.event else {
         return Ok(());
     };
@@ -309,7 +309,7 @@ pub(crate) fn may_depend_on_workers(blocked: &BlockedCondition) -> bool {
     }
 }
 
-pub(super) fn i25(input: &CheckInput<'_>) -> Result<(), String> {
+pub(super) fn i25(input: &CheckInput<'_>) -> CheckResult {
     let Event::Waits(BlockedCondition { address, reason }) = input.event else {
         return Ok(());
     };
@@ -333,7 +333,7 @@ pub(super) fn i25(input: &CheckInput<'_>) -> Result<(), String> {
     }
 }
 
-pub(super) fn i27(input: &CheckInput<'_>) -> Result<(), String> {
+pub(super) fn i27(input: &CheckInput<'_>) -> CheckResult {
     let Some(leader) = input.history.spec().and_then(|spec| spec.leader.as_deref()) else {
         return Ok(());
     };

@@ -2,12 +2,12 @@
 
 use kit_model::{Action, Address, Authority};
 
-use super::CheckInput;
 use super::ownership::reported;
+use super::{CheckInput, CheckResult};
 use crate::history::{Actor, Event, SentCall};
 
 /// A volume with data is retired only if the operator gave up this very volume.
-pub(super) fn i23(input: &CheckInput<'_>) -> Result<(), String> {
+pub(super) fn i23(input: &CheckInput<'_>) -> CheckResult {
     let Event::Sending(sent) = input.event else {
         return Ok(());
     };
@@ -26,7 +26,7 @@ pub(super) fn i23(input: &CheckInput<'_>) -> Result<(), String> {
 }
 
 /// A member may only be stopped if the others have a majority, as far as the leader knew.
-pub(super) fn i28(input: &CheckInput<'_>) -> Result<(), String> {
+pub(super) fn i28(input: &CheckInput<'_>) -> CheckResult {
     reported(input, "I28")?;
     let Event::Sending(SentCall {
         by: Actor::Controller { member, .. },

@@ -4,8 +4,9 @@ use std::net::IpAddr;
 use std::sync::{Arc, OnceLock};
 
 use kit_model::{
-    Action, Address, Authority, Call, CallId, ClusterState, CommitResult, Effect, EffectId, Event,
-    Inventory, Leadership, Now, Observation, Outcome, RevisionId, Spec, StateVersion, StoreError,
+    Action, Address, Authority, Call, CallId, ClusterState, CommitResult, Effect, EffectError,
+    EffectId, Event, Inventory, Leadership, Now, Observation, Outcome, RevisionId, Spec,
+    StateVersion, StoreError,
 };
 use kit_planner::service_reports;
 use kit_sim::{CallStep, CloudFault, Sender};
@@ -174,8 +175,8 @@ impl Simulation {
                     .insert(revision.clone());
                 Ok(spec)
             }
-            Some(_) => Err("the store does not answer".to_owned()),
-            None => Err(format!("the store has no revision {revision}")),
+            Some(_) => Err(EffectError::new("the store does not answer")),
+            None => Err(format!("the store has no revision {revision}").into()),
         };
         self.reply(
             member,
@@ -233,7 +234,7 @@ impl Simulation {
                 swarm
                     .iter_mut()
                     .for_each(|swarm| self.scheduler.add_tasks(swarm, reads_tasks));
-                seen.swarm = Some(swarm.map(Arc::new));
+                seen.swarm = Some(swarm.map(Arc::new).map_err(EffectError::new));
                 seen.boot_reports = self.cloud.boot_reports(&member, at_ms);
                 self.order_services(&seen);
                 self.falsify_reports(&mut seen);
@@ -279,7 +280,11 @@ impl Simulation {
     }
 
     /// Lists the provider's resources.
-    pub(super) fn list(&mut self, from: &Sender, started: Now) -> Result<Arc<Inventory>, String> {
+    pub(super) fn list(
+        &mut self,
+        from: &Sender,
+        started: Now,
+    ) -> Result<Arc<Inventory>, EffectError> {
         let ips: Vec<IpAddr> = self
             .operator
             .wanted

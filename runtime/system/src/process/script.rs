@@ -66,9 +66,7 @@ pub async fn run_script(
 ) -> Result<String, ScriptError> {
     let invalid = |error| ScriptError::Invalid(name, error);
     let io_error = |error| ScriptError::Io(name, error);
-    let (shell, first_line) = kit_graph::shell_of(&script.text)
-        .map_err(kit_graph::ScriptError::Text)
-        .map_err(invalid)?;
+    let (shell, first_line) = kit_graph::shell_of(&script.text).map_err(invalid)?;
     let options = script.text[..first_line]
         .split_whitespace()
         .filter(|word| word.starts_with('-'));

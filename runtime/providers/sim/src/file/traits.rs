@@ -7,9 +7,9 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use kit_model::{
     Address, Admission, BootDocument, BootId, BootReport, Call, ClusterClaim, ClusterState,
-    ClusterUid, CommitResult, Inventory, LeaderDetector, Leadership, Membership, Outcome, Provider,
-    ProviderError, RevisionId, Snapshot, Snapshots, StateStore, StateVersion, StoreError,
-    SwarmControl, SwarmView, Versioned, VolumeId,
+    ClusterUid, CommitResult, EffectError, Inventory, LeaderDetector, Leadership, Membership,
+    Outcome, Provider, ProviderError, RevisionId, Snapshot, Snapshots, StateStore, StateVersion,
+    StoreError, SwarmControl, SwarmView, Versioned, VolumeId,
 };
 
 use super::{SimFile, SimFileError};
@@ -296,13 +296,14 @@ impl LeaderDetector for SimMember {
 
 #[async_trait]
 impl SwarmControl for SimMember {
-    async fn overlay_pools(&self) -> Result<Vec<kit_model::IpNet>, String> {
+    async fn overlay_pools(&self) -> Result<Vec<kit_model::IpNet>, EffectError> {
         Ok(Vec::new())
     }
 
-    async fn nodes(&self) -> Result<SwarmView, String> {
+    async fn nodes(&self) -> Result<SwarmView, EffectError> {
         self.query_cloud(SimCloud::nodes)
-            .map_err(|error| error.to_string())?
+            .map_err(EffectError::new)?
+            .map_err(EffectError::new)
     }
 
     async fn send(&self, call: &Call, admission: Admission<'_>) -> Outcome {
@@ -316,14 +317,16 @@ impl SwarmControl for SimMember {
         })
     }
 
-    async fn stop_local_engine(&self) -> Result<(), String> {
+    async fn stop_local_engine(&self) -> Result<(), EffectError> {
         self.query_cloud(SimCloud::stop_engine)
-            .map_err(|error| error.to_string())?
+            .map_err(EffectError::new)?
+            .map_err(EffectError::new)
     }
 
-    async fn start_local_engine(&self) -> Result<(), String> {
+    async fn start_local_engine(&self) -> Result<(), EffectError> {
         self.query_cloud(SimCloud::start_engine)
-            .map_err(|error| error.to_string())?
+            .map_err(EffectError::new)?
+            .map_err(EffectError::new)
     }
 }
 
