@@ -308,31 +308,7 @@ impl Stack<'_> {
                 );
             }
             "aws.RouteTable" => {
-                for (number, route) in list(fields.get("routes")).iter().enumerate() {
-                    let to = route.get("to").and_then(Field::as_str).unwrap_or_default();
-                    let mut route_properties =
-                        json!({ "RouteTableId": { "Ref": id }, "DestinationCidrBlock": to });
-                    let mut needs = None;
-                    if let nat @ Some(Field::Ref(_)) = route.get("nat") {
-                        route_properties["NatGatewayId"] = reference(nat)?;
-                    } else {
-                        let gateway = reference(route.get("through"))?;
-                        needs = gateway["Ref"]
-                            .as_str()
-                            .map(|gateway| format!("{gateway}Attached"));
-                        route_properties["GatewayId"] = gateway;
-                    }
-                    let mut route_properties = of_type("AWS::EC2::Route", route_properties);
-                    if let Some(needs) = needs {
-                        route_properties["DependsOn"] = needs.into();
-                    }
-                    resources.insert(format!("{id}Route{number}"), route_properties);
-                }
-                for (number, subnet) in list(fields.get("subnets")).iter().enumerate() {
-                    let to = json!({ "RouteTableId": { "Ref": id }, "SubnetId": reference(Some(subnet))? });
-                    let name = format!("{id}Subnet{number}");
-                    resources.insert(name, of_type("AWS::EC2::SubnetRouteTableAssociation", to));
-                }
+                add_routes(&id, fields, resources)?;
                 resources.insert(
                     id,
                     of_type(
@@ -571,6 +547,40 @@ impl Stack<'_> {
         );
         Ok(())
     }
+}
+
+/// Adds the routes of the route table `id`, and its associations with subnets.
+fn add_routes(
+    id: &str,
+    fields: &Properties,
+    resources: &mut Resources,
+) -> Result<(), TemplateError> {
+    for (number, route) in list(fields.get("routes")).iter().enumerate() {
+        let to = route.get("to").and_then(Field::as_str).unwrap_or_default();
+        let mut route_properties =
+            json!({ "RouteTableId": { "Ref": id }, "DestinationCidrBlock": to });
+        let mut needs = None;
+        if let nat @ Some(Field::Ref(_)) = route.get("nat") {
+            route_properties["NatGatewayId"] = reference(nat)?;
+        } else {
+            let gateway = reference(route.get("through"))?;
+            needs = gateway["Ref"]
+                .as_str()
+                .map(|gateway| format!("{gateway}Attached"));
+            route_properties["GatewayId"] = gateway;
+        }
+        let mut route_properties = of_type("AWS::EC2::Route", route_properties);
+        if let Some(needs) = needs {
+            route_properties["DependsOn"] = needs.into();
+        }
+        resources.insert(format!("{id}Route{number}"), route_properties);
+    }
+    for (number, subnet) in list(fields.get("subnets")).iter().enumerate() {
+        let to = json!({ "RouteTableId": { "Ref": id }, "SubnetId": reference(Some(subnet))? });
+        let name = format!("{id}Subnet{number}");
+        resources.insert(name, of_type("AWS::EC2::SubnetRouteTableAssociation", to));
+    }
+    Ok(())
 }
 
 /// Returns the security groups of a machine or interface.

@@ -430,16 +430,7 @@ impl InstanceLaunch<'_> {
                 Err(failure) if failure.is("IdempotentParameterMismatch") => {
                     self.check_same_request(failure).await
                 }
-                Err(failure) if failure.is("UnauthorizedOperation") => {
-                    Err(not_allowed(failure, kind))
-                }
-                Err(failure) if failure.is("InvalidKeyPair.NotFound") => {
-                    Err(self.no_key_pair(failure))
-                }
-                Err(failure) if failure.is("InvalidIPAddress.InUse") => {
-                    Err(self.explain_ip_conflict(failure).await)
-                }
-                Err(failure) => Err(failure.into_outcome()),
+                Err(failure) => Err(self.explain(failure, kind).await),
             };
         }
         Err(refused(
@@ -447,6 +438,20 @@ impl InstanceLaunch<'_> {
             "MissingType",
             "the machine has no instance type",
         ))
+    }
+
+    /// Returns the outcome of a refused launch with the instance type `kind`, with advice if there is
+    /// any.
+    async fn explain(&self, failure: Failure, kind: &str) -> Outcome {
+        if failure.is("UnauthorizedOperation") {
+            not_allowed(failure, kind)
+        } else if failure.is("InvalidKeyPair.NotFound") {
+            self.no_key_pair(failure)
+        } else if failure.is("InvalidIPAddress.InUse") {
+            self.explain_ip_conflict(failure).await
+        } else {
+            failure.into_outcome()
+        }
     }
 
     /// True if Kit chooses a free IP address of the subnet, because EC2 might assign a member's. A

@@ -36,6 +36,49 @@ fn arns(region: &str, kinds: &[&str]) -> Vec<String> {
         .collect()
 }
 
+/// Returns a policy with these statements.
+fn document(statements: Vec<Value>) -> Value {
+    json!({ "Version": "2012-10-17", "Statement": statements })
+}
+
+/// Returns a statement. `action` and `resource` are a string or a list of strings.
+fn allow(sid: &str, action: impl Into<Value>, resource: impl Into<Value>) -> Value {
+    json!({ "Sid": sid, "Effect": "Allow", "Action": action.into(), "Resource": resource.into() })
+}
+
+/// Returns a statement with a condition.
+fn allow_if(
+    sid: &str,
+    action: impl Into<Value>,
+    resource: impl Into<Value>,
+    condition: Value,
+) -> Value {
+    let mut statement = allow(sid, action, resource);
+    statement["Condition"] = condition;
+    statement
+}
+
+/// Returns the statement for launching machines with these roles.
+fn allow_passing(sid: &str, roles: impl Into<Value>) -> Value {
+    let to_ec2 = json!({ "StringEquals": { "iam:PassedToService": "ec2.amazonaws.com" } });
+    allow_if(sid, "iam:PassRole", roles, to_ec2)
+}
+
+/// Returns the condition that a resource has the cluster's tag.
+fn has_tag(cluster: &str) -> Value {
+    json!({ "StringEquals": { format!("aws:ResourceTag/{CLUSTER}"): cluster } })
+}
+
+/// Returns the condition that a request gives a new resource the cluster's tag.
+fn gets_tag(cluster: &str) -> Value {
+    json!({ "StringEquals": { format!("aws:RequestTag/{CLUSTER}"): cluster } })
+}
+
+/// Returns the ARN of the managers' role.
+fn role_arn(cluster: &str) -> String {
+    format!("arn:aws:iam::*:role/{}", cluster_claim::name(cluster))
+}
+
 /// Returns the region of a provider.
 pub(crate) fn region_of(provider: &Properties) -> &str {
     text(provider, "region").unwrap_or("*")
@@ -116,189 +159,161 @@ pub(crate) fn managers(spec: &Spec, region: &str, types: &BTreeSet<String>) -> V
     }
     if !spec.fingerprints.is_empty() {
         // For the first manager. Later machines get their secrets from the Swarm.
-        statements.push(json!({
-            "Sid": "ReadSecretsOnce",
-            "Effect": "Allow",
-            "Action": ["secretsmanager:DeleteSecret", "secretsmanager:GetSecretValue"],
-            "Resource": format!("arn:aws:secretsmanager:{region}:*:secret:{}-*", crate::secrets::name(&spec.cluster)),
-        }));
+        statements.push(allow(
+            "ReadSecretsOnce",
+            [
+                "secretsmanager:DeleteSecret",
+                "secretsmanager:GetSecretValue",
+            ],
+            format!(
+                "arn:aws:secretsmanager:{region}:*:secret:{}-*",
+                crate::secrets::name(&spec.cluster)
+            ),
+        ));
     }
     policy
 }
 
 fn managers_of(cluster: &str, region: &str, types: &BTreeSet<String>) -> Value {
-    let ours = json!({ "StringEquals": { format!("aws:ResourceTag/{CLUSTER}"): cluster } });
-    let becomes_ours = json!({ "StringEquals": { format!("aws:RequestTag/{CLUSTER}"): cluster } });
-    json!({
-        "Version": "2012-10-17",
-        "Statement": [
-            {
-                "Sid": "Look",
-                "Effect": "Allow",
-                "Action": [
-                    "ec2:DescribeInstanceStatus",
-                    "ec2:DescribeInstances",
-                    "ec2:DescribeNetworkInterfaces",
-                    "ec2:DescribeSubnets",
-                    "ec2:DescribeTags",
-                    "ec2:DescribeVolumes",
-                    "ec2:GetSubnetCidrReservations",
-                ],
-                "Resource": "*",
-                "Condition": { "StringEquals": { "aws:RequestedRegion": region } },
-            },
-            {
-                // Not in a subnet that existed before the cluster.
-                "Sid": "ReserveIpsOfMembers",
-                "Effect": "Allow",
-                "Action": "ec2:CreateSubnetCidrReservation",
-                "Resource": "arn:aws:ec2:*:*:subnet/*",
-                "Condition": {
-                    "StringEquals": { format!("aws:ResourceTag/{CLUSTER}"): cluster },
-                    "Null": { format!("aws:ResourceTag/{}", crate::tags::ADOPTED): "true" },
+    document(vec![
+        allow_if(
+            "Look",
+            [
+                "ec2:DescribeInstanceStatus",
+                "ec2:DescribeInstances",
+                "ec2:DescribeNetworkInterfaces",
+                "ec2:DescribeSubnets",
+                "ec2:DescribeTags",
+                "ec2:DescribeVolumes",
+                "ec2:GetSubnetCidrReservations",
+            ],
+            "*",
+            json!({ "StringEquals": { "aws:RequestedRegion": region } }),
+        ),
+        // Not in a subnet that existed before the cluster.
+        allow_if(
+            "ReserveIpsOfMembers",
+            "ec2:CreateSubnetCidrReservation",
+            "arn:aws:ec2:*:*:subnet/*",
+            json!({
+                "StringEquals": { format!("aws:ResourceTag/{CLUSTER}"): cluster },
+                "Null": { format!("aws:ResourceTag/{}", crate::tags::ADOPTED): "true" },
+            }),
+        ),
+        allow("WhoseItIs", "iam:GetRole", role_arn(cluster)),
+        allow_if(
+            "LaunchInstances",
+            "ec2:RunInstances",
+            arns(region, &["instance"]),
+            json!({
+                "StringEquals": {
+                    format!("aws:RequestTag/{CLUSTER}"): cluster,
+                    "ec2:InstanceType": types,
+                    "ec2:MetadataHttpTokens": "required",
                 },
-            },
-            {
-                "Sid": "WhoseItIs",
-                "Effect": "Allow",
-                "Action": "iam:GetRole",
-                "Resource": format!("arn:aws:iam::*:role/{}", cluster_claim::name(cluster)),
-            },
-            {
-                "Sid": "LaunchInstances",
-                "Effect": "Allow",
-                "Action": "ec2:RunInstances",
-                "Resource": arns(region, &["instance"]),
-                "Condition": {
-                    "StringEquals": {
-                        format!("aws:RequestTag/{CLUSTER}"): cluster,
-                        "ec2:InstanceType": types,
-                        "ec2:MetadataHttpTokens": "required",
-                    },
-                },
-            },
-            {
-                "Sid": "MakeWhatIsTagged",
-                "Effect": "Allow",
-                "Action": ["ec2:RunInstances", "ec2:CreateVolume"],
-                "Resource": arns(region, &["network-interface", "volume"]),
-                "Condition": becomes_ours,
-            },
-            {
-                "Sid": "MakeItInTheClustersNetwork",
-                "Effect": "Allow",
-                "Action": "ec2:RunInstances",
-                "Resource": arns(region, &NETWORK),
-                "Condition": ours,
-            },
-            {
-                "Sid": "MakeItOfAnyImage",
-                "Effect": "Allow",
-                "Action": "ec2:RunInstances",
-                "Resource": [
-                    format!("arn:aws:ec2:{region}::image/*"),
-                    format!("arn:aws:ec2:{region}:*:key-pair/*"),
-                    format!("arn:aws:ec2:{region}:*:spot-instances-request/*"),
-                ],
-            },
-            {
-                "Sid": "TagWhatIsMade",
-                "Effect": "Allow",
-                "Action": "ec2:CreateTags",
-                "Resource": arns(region, &["instance", "network-interface", "volume"]),
-                "Condition": { "StringEquals": { "ec2:CreateAction": ["RunInstances", "CreateVolume"] } },
-            },
-            {
-                "Sid": "MarkVolumes",
-                "Effect": "Allow",
-                "Action": "ec2:CreateTags",
-                "Resource": arns(region, &["volume"]),
-                "Condition": {
-                    "StringEquals": { format!("aws:ResourceTag/{CLUSTER}"): cluster },
-                    "ForAllValues:StringEquals": { "aws:TagKeys": [crate::tags::FORMED, crate::tags::RETIRED] },
-                },
-            },
-            {
-                "Sid": "ChangeWhatIsOurs",
-                "Effect": "Allow",
-                "Action": [
-                    "ec2:AttachVolume",
-                    "ec2:DetachVolume",
-                    "ec2:RebootInstances",
-                    "ec2:StartInstances",
-                    "ec2:StopInstances",
-                    "ec2:TerminateInstances",
-                ],
-                "Resource": arns(region, &["instance", "volume"]),
-                "Condition": ours,
-            },
-            {
-                "Sid": "GiveManagersTheirRole",
-                "Effect": "Allow",
-                "Action": "iam:PassRole",
-                "Resource": format!("arn:aws:iam::*:role/{}", cluster_claim::name(cluster)),
-                "Condition": { "StringEquals": { "iam:PassedToService": "ec2.amazonaws.com" } },
-            },
-        ],
-    })
+            }),
+        ),
+        allow_if(
+            "MakeWhatIsTagged",
+            ["ec2:RunInstances", "ec2:CreateVolume"],
+            arns(region, &["network-interface", "volume"]),
+            gets_tag(cluster),
+        ),
+        allow_if(
+            "MakeItInTheClustersNetwork",
+            "ec2:RunInstances",
+            arns(region, &NETWORK),
+            has_tag(cluster),
+        ),
+        allow(
+            "MakeItOfAnyImage",
+            "ec2:RunInstances",
+            [
+                format!("arn:aws:ec2:{region}::image/*"),
+                format!("arn:aws:ec2:{region}:*:key-pair/*"),
+                format!("arn:aws:ec2:{region}:*:spot-instances-request/*"),
+            ],
+        ),
+        allow_if(
+            "TagWhatIsMade",
+            "ec2:CreateTags",
+            arns(region, &["instance", "network-interface", "volume"]),
+            json!({ "StringEquals": { "ec2:CreateAction": ["RunInstances", "CreateVolume"] } }),
+        ),
+        allow_if(
+            "MarkVolumes",
+            "ec2:CreateTags",
+            arns(region, &["volume"]),
+            json!({
+                "StringEquals": { format!("aws:ResourceTag/{CLUSTER}"): cluster },
+                "ForAllValues:StringEquals": { "aws:TagKeys": [crate::tags::FORMED, crate::tags::RETIRED] },
+            }),
+        ),
+        allow_if(
+            "ChangeWhatIsOurs",
+            [
+                "ec2:AttachVolume",
+                "ec2:DetachVolume",
+                "ec2:RebootInstances",
+                "ec2:StartInstances",
+                "ec2:StopInstances",
+                "ec2:TerminateInstances",
+            ],
+            arns(region, &["instance", "volume"]),
+            has_tag(cluster),
+        ),
+        allow_passing("GiveManagersTheirRole", role_arn(cluster)),
+    ])
 }
 
 /// Returns the statements for taking snapshots, and for creating volumes from them. Since January
 /// 2025, `CreateVolume` needs permission for the snapshot too: "Enhancing resource-level permission
 /// for creating an Amazon EBS volume from a snapshot" in the AWS Storage Blog.
 fn of_snapshots(cluster: &str, region: &str) -> [Value; 6] {
-    let ours = json!({ "StringEquals": { format!("aws:ResourceTag/{CLUSTER}"): cluster } });
-    let becomes_ours = json!({ "StringEquals": { format!("aws:RequestTag/{CLUSTER}"): cluster } });
     [
-        json!({
-            "Sid": "SnapshotVolumes",
-            "Effect": "Allow",
-            "Action": "ec2:CreateSnapshot",
-            "Resource": arns(region, &["volume"]),
-            "Condition": ours,
-        }),
-        json!({
-            "Sid": "CreateSnapshots",
-            "Effect": "Allow",
-            "Action": "ec2:CreateSnapshot",
-            "Resource": arns(region, &["snapshot"]),
-            "Condition": becomes_ours,
-        }),
-        json!({
-            "Sid": "TagSnapshots",
-            "Effect": "Allow",
-            "Action": "ec2:CreateTags",
-            "Resource": arns(region, &["snapshot"]),
-            "Condition": { "StringEquals": { "ec2:CreateAction": "CreateSnapshot" } },
-        }),
-        json!({
-            "Sid": "RestoreSnapshots",
-            "Effect": "Allow",
-            "Action": "ec2:CreateVolume",
-            "Resource": arns(region, &["snapshot"]),
-            "Condition": ours,
-        }),
-        json!({
-            // Not those that other tools took.
-            "Sid": "DeleteSnapshots",
-            "Effect": "Allow",
-            "Action": "ec2:DeleteSnapshot",
-            "Resource": arns(region, &["snapshot"]),
-            "Condition": {
+        allow_if(
+            "SnapshotVolumes",
+            "ec2:CreateSnapshot",
+            arns(region, &["volume"]),
+            has_tag(cluster),
+        ),
+        allow_if(
+            "CreateSnapshots",
+            "ec2:CreateSnapshot",
+            arns(region, &["snapshot"]),
+            gets_tag(cluster),
+        ),
+        allow_if(
+            "TagSnapshots",
+            "ec2:CreateTags",
+            arns(region, &["snapshot"]),
+            json!({ "StringEquals": { "ec2:CreateAction": "CreateSnapshot" } }),
+        ),
+        allow_if(
+            "RestoreSnapshots",
+            "ec2:CreateVolume",
+            arns(region, &["snapshot"]),
+            has_tag(cluster),
+        ),
+        // Not those that other tools took.
+        allow_if(
+            "DeleteSnapshots",
+            "ec2:DeleteSnapshot",
+            arns(region, &["snapshot"]),
+            json!({
                 "StringEquals": { format!("aws:ResourceTag/{CLUSTER}"): cluster },
                 "Null": { format!("aws:ResourceTag/{}", crate::tags::TOKEN): "true" },
-            },
-        }),
-        json!({
-            "Sid": "NoteSnapshots",
-            "Effect": "Allow",
-            "Action": "ec2:CreateTags",
-            "Resource": arns(region, &["volume"]),
-            "Condition": {
+            }),
+        ),
+        allow_if(
+            "NoteSnapshots",
+            "ec2:CreateTags",
+            arns(region, &["volume"]),
+            json!({
                 "StringEquals": { format!("aws:ResourceTag/{CLUSTER}"): cluster },
                 "ForAllValues:StringEquals": { "aws:TagKeys": [crate::tags::SNAPSHOT] },
-            },
-        }),
+            }),
+        ),
     ]
 }
 
@@ -315,14 +330,13 @@ fn of_load_balancers(cluster: &str, region: &str, reads: &[&str], changes: &[&st
     ]
     .concat();
     [
-        json!({ "Sid": "ReadLoadBalancers", "Effect": "Allow", "Action": elb(&reads), "Resource": "*" }),
-        json!({
-            "Sid": "ChangeLoadBalancers",
-            "Effect": "Allow",
-            "Action": elb(changes),
-            "Resource": format!("arn:aws:elasticloadbalancing:{region}:*:*"),
-            "Condition": { "StringEquals": { format!("aws:ResourceTag/{CLUSTER}"): cluster } },
-        }),
+        allow("ReadLoadBalancers", elb(&reads), "*"),
+        allow_if(
+            "ChangeLoadBalancers",
+            elb(changes),
+            format!("arn:aws:elasticloadbalancing:{region}:*:*"),
+            has_tag(cluster),
+        ),
     ]
 }
 
@@ -346,20 +360,18 @@ fn of_load_balancer_operator(cluster: &str) -> Vec<Value> {
         &changes,
     ));
     statements.extend([
-        json!({
-            "Sid": "CreateLoadBalancers",
-            "Effect": "Allow",
-            "Action": elb(&["CreateLoadBalancer", "CreateTargetGroup"]),
-            "Resource": "*",
-            "Condition": { "StringEquals": { format!("aws:RequestTag/{CLUSTER}"): cluster } },
-        }),
-        json!({
-            "Sid": "TagLoadBalancers",
-            "Effect": "Allow",
-            "Action": elb(&["AddTags"]),
-            "Resource": "*",
-            "Condition": { "StringEquals": { "elasticloadbalancing:CreateAction": tagged } },
-        }),
+        allow_if(
+            "CreateLoadBalancers",
+            elb(&["CreateLoadBalancer", "CreateTargetGroup"]),
+            "*",
+            gets_tag(cluster),
+        ),
+        allow_if(
+            "TagLoadBalancers",
+            elb(&["AddTags"]),
+            "*",
+            json!({ "StringEquals": { "elasticloadbalancing:CreateAction": tagged } }),
+        ),
         of_service_linked_role(
             "CreateRoleOfLoadBalancers",
             "elasticloadbalancing.amazonaws.com",
@@ -372,13 +384,12 @@ fn of_load_balancer_operator(cluster: &str) -> Vec<Value> {
 /// that needs the role creates it, with the permissions of the caller. Source: "Using
 /// service-linked roles" in the User Guide of each service.
 fn of_service_linked_role(sid: &str, service: &str) -> Value {
-    json!({
-        "Sid": sid,
-        "Effect": "Allow",
-        "Action": "iam:CreateServiceLinkedRole",
-        "Resource": format!("arn:aws:iam::*:role/aws-service-role/{service}/*"),
-        "Condition": { "StringEquals": { "iam:AWSServiceName": service } },
-    })
+    allow_if(
+        sid,
+        "iam:CreateServiceLinkedRole",
+        format!("arn:aws:iam::*:role/aws-service-role/{service}/*"),
+        json!({ "StringEquals": { "iam:AWSServiceName": service } }),
+    )
 }
 
 fn elb(actions: &[&str]) -> Vec<String> {
@@ -463,25 +474,21 @@ impl ExternalResources {
                 .existing_resources
                 .iter()
                 .map(|place| format!("arn:aws:ec2:{region}:*:{place}"));
-            statements.push(json!({
-                "Sid": "UseWhatExists",
-                "Effect": "Allow",
-                "Action": actions,
-                "Resource": existing_resources.collect::<Vec<_>>(),
-            }));
+            statements.push(allow(
+                "UseWhatExists",
+                actions,
+                existing_resources.collect::<Vec<_>>(),
+            ));
         }
         if !self.roles.is_empty() {
             let roles = self
                 .roles
                 .iter()
                 .map(|role| format!("arn:aws:iam::*:role/{role}"));
-            statements.push(json!({
-                "Sid": "GiveMachinesTheirRoles",
-                "Effect": "Allow",
-                "Action": "iam:PassRole",
-                "Resource": roles.collect::<Vec<_>>(),
-                "Condition": { "StringEquals": { "iam:PassedToService": "ec2.amazonaws.com" } },
-            }));
+            statements.push(allow_passing(
+                "GiveMachinesTheirRoles",
+                roles.collect::<Vec<_>>(),
+            ));
         }
         if !self.keys.is_empty() {
             // IAM compares the ARN of a key. That of an alias or an ID is not known.
@@ -497,10 +504,9 @@ impl ExternalResources {
                 }
             };
             // The actions of "How Amazon EBS encryption works" in the EBS User Guide, December 2026.
-            statements.push(json!({
-                "Sid": "EncryptDisks",
-                "Effect": "Allow",
-                "Action": [
+            statements.push(allow_if(
+                "EncryptDisks",
+                [
                     "kms:CreateGrant",
                     "kms:Decrypt",
                     "kms:DescribeKey",
@@ -508,9 +514,9 @@ impl ExternalResources {
                     "kms:ReEncryptFrom",
                     "kms:ReEncryptTo",
                 ],
-                "Resource": keys,
-                "Condition": by_ec2,
-            }));
+                keys,
+                by_ec2,
+            ));
         }
         statements
     }
@@ -653,16 +659,103 @@ pub fn of_operator(graph: &Graph) -> Value {
     if kinds.contains(LOAD_BALANCER) {
         kinds.insert("aws.SecurityGroup");
     }
-    let here = || KINDS.iter().filter(|(kind, ..)| kinds.contains(kind));
-    let ours = json!({ "StringEquals": { format!("aws:ResourceTag/{CLUSTER}"): cluster } });
-    let becomes_ours = json!({ "StringEquals": { format!("aws:RequestTag/{CLUSTER}"): cluster } });
+
     let ec2 = |names: BTreeSet<&str>| {
         names
             .into_iter()
             .map(|name| format!("ec2:{name}"))
             .collect::<Vec<_>>()
     };
-    let mut read_actions = BTreeSet::from([
+
+    let machines = graph.groups.iter().map(|group| &group.machine.properties);
+    let members = || graph.groups.iter().flat_map(|group| group.members());
+    let volumes = members().filter_map(|member| member.volume.as_deref());
+    let used = ExternalResources::by(
+        machines.chain(members().map(|member| &member.machine)),
+        volumes,
+    );
+    let (creates, changes) = operator_writes(&kinds);
+    let name = cluster_claim::name(cluster);
+
+    let mut untagged = vec!["internet-gateway", "subnet", "vpc"];
+    // A deleted one is shown for an hour, so it loses its tags.
+    untagged.extend(kinds.contains("aws.NatGateway").then_some("natgateway"));
+    let mut policy = document(vec![
+        allow("Look", ec2(operator_reads(graph, &kinds, &used)), "*"),
+        allow_if(
+            "MakeWhatIsTagged",
+            ec2(creates.clone()),
+            "*",
+            gets_tag(cluster),
+        ),
+        allow(
+            "MakeItOfAnyImage",
+            "ec2:RunInstances",
+            ["arn:aws:ec2:*::image/*", "arn:aws:ec2:*:*:key-pair/*"],
+        ),
+        allow_if(
+            "MakeItInTheClustersNetwork",
+            "ec2:RunInstances",
+            arns("*", &NETWORK),
+            has_tag(cluster),
+        ),
+        allow_if(
+            "TagWhatIsMade",
+            "ec2:CreateTags",
+            "*",
+            json!({ "StringEquals": { "ec2:CreateAction": creates } }),
+        ),
+        allow_if(
+            "ChangeWhatIsOurs",
+            ec2(changes.into_iter().chain(["CreateTags"]).collect()),
+            "*",
+            has_tag(cluster),
+        ),
+        // Machines and volumes keep their tags.
+        allow_if(
+            "LetGoOfWhatWasAdopted",
+            "ec2:DeleteTags",
+            arns("*", &untagged),
+            has_tag(cluster),
+        ),
+        allow_if(
+            "DeleteVolumesByName",
+            "ec2:DeleteVolume",
+            "arn:aws:ec2:*:*:volume/*",
+            has_tag(cluster),
+        ),
+        // It finds the role and deletes it at the end. The administrator creates it.
+        allow(
+            "TheAnchor",
+            [
+                "iam:DeleteInstanceProfile",
+                "iam:DeleteRole",
+                "iam:DeleteRolePolicy",
+                "iam:GetInstanceProfile",
+                "iam:GetRole",
+                "iam:GetRolePolicy",
+                "iam:RemoveRoleFromInstanceProfile",
+            ],
+            [
+                role_arn(cluster),
+                format!("arn:aws:iam::*:instance-profile/{name}"),
+            ],
+        ),
+        allow_passing("GiveManagersTheirRole", role_arn(cluster)),
+    ]);
+    if let Some(statements) = policy["Statement"].as_array_mut() {
+        statements.extend(optional_statements(graph, &kinds, &used));
+    }
+    policy
+}
+
+/// Returns the EC2 actions with which the operator reads, for resources of these `kinds`.
+fn operator_reads(
+    graph: &Graph,
+    kinds: &BTreeSet<&str>,
+    used: &ExternalResources,
+) -> BTreeSet<&'static str> {
+    let mut actions = BTreeSet::from([
         "DescribeImages",
         "DescribeInstanceTypeOfferings",
         "DescribeInstanceTypes",
@@ -675,33 +768,33 @@ pub fn of_operator(graph: &Graph) -> Value {
         "DescribeVolumes",
         "DescribeVolumesModifications",
     ]);
-    read_actions.extend(actions_of_lookups(&graph.lookups));
-    if kinds.contains("aws.RouteTable") {
-        read_actions.insert("DescribeRouteTables");
-    }
-    if kinds.contains("aws.InternetGateway") {
-        read_actions.insert("DescribeInternetGateways");
-    }
-    if kinds.contains("aws.NatGateway") {
-        read_actions.insert("DescribeNatGateways");
-    }
-    if kinds.contains("aws.SecurityGroup") {
-        read_actions.insert("DescribeSecurityGroups");
-    }
-    let machines = graph.groups.iter().map(|group| &group.machine.properties);
-    let members = || graph.groups.iter().flat_map(|group| group.members());
-    let volumes = members().filter_map(|member| member.volume.as_deref());
-    let used = ExternalResources::by(
-        machines.chain(members().map(|member| &member.machine)),
-        volumes,
+    let by_kind = [
+        ("aws.RouteTable", "DescribeRouteTables"),
+        ("aws.InternetGateway", "DescribeInternetGateways"),
+        ("aws.NatGateway", "DescribeNatGateways"),
+        ("aws.SecurityGroup", "DescribeSecurityGroups"),
+        ("aws.Interface", "DescribeAddresses"),
+        ("aws.Subnet", "GetSubnetCidrReservations"),
+        // Elastic Load Balancing makes these calls with the permissions of its caller.
+        (LOAD_BALANCER, "DescribeAccountAttributes"),
+        (LOAD_BALANCER, "DescribeInternetGateways"),
+        (LOAD_BALANCER, "DescribeVpcs"),
+    ];
+    actions.extend(
+        by_kind
+            .iter()
+            .filter(|(kind, _)| kinds.contains(kind))
+            .map(|(_, action)| *action),
     );
-    read_actions.extend(&used.read_actions);
-    if kinds.contains("aws.Interface") {
-        read_actions.insert("DescribeAddresses");
-    }
-    if kinds.contains("aws.Subnet") {
-        read_actions.insert("GetSubnetCidrReservations");
-    }
+    actions.extend(actions_of_lookups(&graph.lookups));
+    actions.extend(&used.read_actions);
+    actions
+}
+
+/// Returns the EC2 actions with which the operator creates resources of these `kinds`, and those
+/// with which it changes them.
+fn operator_writes(kinds: &BTreeSet<&str>) -> (BTreeSet<&'static str>, BTreeSet<&'static str>) {
+    let here = || KINDS.iter().filter(|(kind, ..)| kinds.contains(kind));
     let creates: BTreeSet<&str> = here()
         .map(|(_, creates, _)| *creates)
         .chain(["CreateVolume", "RunInstances"])
@@ -723,7 +816,16 @@ pub fn of_operator(graph: &Graph) -> Value {
             "TerminateInstances",
         ])
         .collect();
-    // Only if the file needs them.
+    (creates, changes)
+}
+
+/// Returns the operator's last statements, most of which only some files need.
+fn optional_statements(
+    graph: &Graph,
+    kinds: &BTreeSet<&str>,
+    used: &ExternalResources,
+) -> Vec<Value> {
+    let cluster = graph.cluster.name.as_str();
     let in_existing = [
         "ec2:CreateNetworkInterface",
         "ec2:CreateSecurityGroup",
@@ -732,12 +834,6 @@ pub fn of_operator(graph: &Graph) -> Value {
     let mut optional = used.statements("*", &in_existing);
     optional.extend(reads_stacks(&graph.lookups));
     if kinds.contains(LOAD_BALANCER) {
-        // Elastic Load Balancing makes these calls with the permissions of its caller.
-        read_actions.extend([
-            "DescribeAccountAttributes",
-            "DescribeInternetGateways",
-            "DescribeVpcs",
-        ]);
         optional.extend(of_load_balancer_operator(cluster));
     }
     if kinds.contains("aws.NatGateway") {
@@ -749,37 +845,37 @@ pub fn of_operator(graph: &Graph) -> Value {
     if kinds.contains("aws.Subnet") {
         // The Service Authorization Reference gives this action no resource type, so no tag can
         // limit it.
-        optional.push(json!({
-            "Sid": "ReleaseIpsOfMembers",
-            "Effect": "Allow",
-            "Action": "ec2:DeleteSubnetCidrReservation",
-            "Resource": "*",
-        }));
+        optional.push(allow(
+            "ReleaseIpsOfMembers",
+            "ec2:DeleteSubnetCidrReservation",
+            "*",
+        ));
     }
     if used.tags {
-        optional.push(json!({
-            "Sid": "RemoveTagsOfMachines",
-            "Effect": "Allow",
-            "Action": "ec2:DeleteTags",
-            "Resource": arns("*", &["instance"]),
-            "Condition": {
+        optional.push(allow_if(
+            "RemoveTagsOfMachines",
+            "ec2:DeleteTags",
+            arns("*", &["instance"]),
+            json!({
                 "StringEquals": { format!("aws:ResourceTag/{CLUSTER}"): cluster },
                 "ForAllValues:StringNotLike": { "aws:TagKeys": "kit:*" },
                 "Null": { "aws:TagKeys": "false" },
-            },
-        }));
+            }),
+        ));
     }
     if !graph.secrets().is_empty() {
-        optional.push(json!({
-            "Sid": "HandOverSecrets",
-            "Effect": "Allow",
-            "Action": [
+        optional.push(allow(
+            "HandOverSecrets",
+            [
                 "secretsmanager:CreateSecret",
                 "secretsmanager:DeleteSecret",
                 "secretsmanager:PutSecretValue",
             ],
-            "Resource": format!("arn:aws:secretsmanager:*:*:secret:{}-*", crate::secrets::name(cluster)),
-        }));
+            format!(
+                "arn:aws:secretsmanager:*:*:secret:{}-*",
+                crate::secrets::name(cluster)
+            ),
+        ));
     }
     let interfaces = graph
         .resources
@@ -791,116 +887,27 @@ pub fn of_operator(graph: &Graph) -> Value {
         .collect();
     if !elastic_ips.is_empty() {
         // They belong to the account, and have no tag of the cluster.
-        optional.push(json!({
-            "Sid": "GiveElasticIps",
-            "Effect": "Allow",
-            "Action": ["ec2:AssociateAddress", "ec2:DisassociateAddress"],
-            "Resource": elastic_ips,
-        }));
+        optional.push(allow(
+            "GiveElasticIps",
+            ["ec2:AssociateAddress", "ec2:DisassociateAddress"],
+            elastic_ips,
+        ));
     }
     optional.extend([
-        json!({
-            // For host keys and failed boots.
-            "Sid": "ReadConsoles",
-            "Effect": "Allow",
-            "Action": "ec2:GetConsoleOutput",
-            "Resource": arns("*", &["instance"]),
-            "Condition": ours,
-        }),
-        json!({
-            "Sid": "ReadVcpuQuota",
-            "Effect": "Allow",
-            "Action": "servicequotas:GetServiceQuota",
-            "Resource": format!("arn:aws:servicequotas:*:*:ec2/{VCPU_QUOTA}"),
-        }),
+        // For host keys and failed boots.
+        allow_if(
+            "ReadConsoles",
+            "ec2:GetConsoleOutput",
+            arns("*", &["instance"]),
+            has_tag(cluster),
+        ),
+        allow(
+            "ReadVcpuQuota",
+            "servicequotas:GetServiceQuota",
+            format!("arn:aws:servicequotas:*:*:ec2/{VCPU_QUOTA}"),
+        ),
     ]);
-    let name = cluster_claim::name(cluster);
-    let mut made_by: Vec<&str> = creates.iter().copied().collect();
-    made_by.sort_unstable();
-    let mut untagged = vec!["internet-gateway", "subnet", "vpc"];
-    // A deleted one is shown for an hour, so it loses its tags.
-    untagged.extend(kinds.contains("aws.NatGateway").then_some("natgateway"));
-    let mut policy = json!({
-        "Version": "2012-10-17",
-        "Statement": [
-            { "Sid": "Look", "Effect": "Allow", "Action": ec2(read_actions), "Resource": "*" },
-            {
-                "Sid": "MakeWhatIsTagged",
-                "Effect": "Allow",
-                "Action": ec2(creates.clone()),
-                "Resource": "*",
-                "Condition": becomes_ours,
-            },
-            {
-                "Sid": "MakeItOfAnyImage",
-                "Effect": "Allow",
-                "Action": "ec2:RunInstances",
-                "Resource": ["arn:aws:ec2:*::image/*", "arn:aws:ec2:*:*:key-pair/*"],
-            },
-            {
-                "Sid": "MakeItInTheClustersNetwork",
-                "Effect": "Allow",
-                "Action": "ec2:RunInstances",
-                "Resource": arns("*", &NETWORK),
-                "Condition": ours,
-            },
-            {
-                "Sid": "TagWhatIsMade",
-                "Effect": "Allow",
-                "Action": "ec2:CreateTags",
-                "Resource": "*",
-                "Condition": { "StringEquals": { "ec2:CreateAction": made_by } },
-            },
-            {
-                "Sid": "ChangeWhatIsOurs",
-                "Effect": "Allow",
-                "Action": ec2(changes.into_iter().chain(["CreateTags"]).collect()),
-                "Resource": "*",
-                "Condition": ours,
-            },
-            {
-                // Machines and volumes keep their tags.
-                "Sid": "LetGoOfWhatWasAdopted",
-                "Effect": "Allow",
-                "Action": "ec2:DeleteTags",
-                "Resource": arns("*", &untagged),
-                "Condition": ours,
-            },
-            {
-                "Sid": "DeleteVolumesByName",
-                "Effect": "Allow",
-                "Action": "ec2:DeleteVolume",
-                "Resource": "arn:aws:ec2:*:*:volume/*",
-                "Condition": ours,
-            },
-            {
-                // It finds the role and deletes it at the end. The administrator creates it.
-                "Sid": "TheAnchor",
-                "Effect": "Allow",
-                "Action": [
-                    "iam:DeleteInstanceProfile",
-                    "iam:DeleteRole",
-                    "iam:DeleteRolePolicy",
-                    "iam:GetInstanceProfile",
-                    "iam:GetRole",
-                    "iam:GetRolePolicy",
-                    "iam:RemoveRoleFromInstanceProfile",
-                ],
-                "Resource": [format!("arn:aws:iam::*:role/{name}"), format!("arn:aws:iam::*:instance-profile/{name}")],
-            },
-            {
-                "Sid": "GiveManagersTheirRole",
-                "Effect": "Allow",
-                "Action": "iam:PassRole",
-                "Resource": format!("arn:aws:iam::*:role/{name}"),
-                "Condition": { "StringEquals": { "iam:PassedToService": "ec2.amazonaws.com" } },
-            },
-        ],
-    });
-    if let Some(statements) = policy["Statement"].as_array_mut() {
-        statements.extend(optional);
-    }
-    policy
+    optional
 }
 
 /// Returns the permissions boundary of a provider.
@@ -914,36 +921,34 @@ pub(crate) fn boundary_of(provider: &Properties) -> Option<&str> {
 #[must_use]
 pub fn of_administrator(spec: &Spec, lookups: &BTreeMap<String, kit_graph::Value>) -> Value {
     let name = cluster_claim::name(&spec.cluster);
-    let role = format!("arn:aws:iam::*:role/{name}");
+    let role = role_arn(&spec.cluster);
     let reads = std::iter::once("DescribeInstances").chain(actions_of_lookups(lookups));
     let reads: Vec<String> = reads.map(|action| format!("ec2:{action}")).collect();
-    let mut policy = json!({
-        "Version": "2012-10-17",
-        "Statement": [
-            { "Sid": "Look", "Effect": "Allow", "Action": reads, "Resource": "*" },
-            within_boundary("WriteTheRole", &["iam:CreateRole", "iam:PutRolePolicy"], &role, &spec.provider.properties),
-            {
-                "Sid": "TheProfile",
-                "Effect": "Allow",
-                "Action": [
-                    "iam:AddRoleToInstanceProfile",
-                    "iam:CreateInstanceProfile",
-                    "iam:GetInstanceProfile",
-                    "iam:GetRole",
-                    "iam:GetRolePolicy",
-                    "iam:TagRole",
-                ],
-                "Resource": [role, format!("arn:aws:iam::*:instance-profile/{name}")],
-            },
-            {
-                "Sid": "GiveManagersTheirRole",
-                "Effect": "Allow",
-                "Action": "iam:PassRole",
-                "Resource": role,
-                "Condition": { "StringEquals": { "iam:PassedToService": "ec2.amazonaws.com" } },
-            },
-        ],
-    });
+    let mut policy = document(vec![
+        allow("Look", reads, "*"),
+        within_boundary(
+            "WriteTheRole",
+            &["iam:CreateRole", "iam:PutRolePolicy"],
+            &role,
+            &spec.provider.properties,
+        ),
+        allow(
+            "TheProfile",
+            [
+                "iam:AddRoleToInstanceProfile",
+                "iam:CreateInstanceProfile",
+                "iam:GetInstanceProfile",
+                "iam:GetRole",
+                "iam:GetRolePolicy",
+                "iam:TagRole",
+            ],
+            [
+                role.clone(),
+                format!("arn:aws:iam::*:instance-profile/{name}"),
+            ],
+        ),
+        allow_passing("GiveManagersTheirRole", role),
+    ]);
     if let Some(statements) = policy["Statement"].as_array_mut() {
         statements.extend(reads_stacks(lookups));
     }
@@ -977,20 +982,18 @@ fn reads_stacks(lookups: &BTreeMap<String, kit_graph::Value>) -> Option<Value> {
         .keys()
         .any(|key| key.starts_with("aws.stack."))
         .then(|| {
-            json!({
-                "Sid": "ReadStacks",
-                "Effect": "Allow",
-                "Action": "cloudformation:DescribeStacks",
-                "Resource": "arn:aws:cloudformation:*:*:stack/*",
-            })
+            allow(
+                "ReadStacks",
+                "cloudformation:DescribeStacks",
+                "arn:aws:cloudformation:*:*:stack/*",
+            )
         })
 }
 
 /// Returns a statement that allows actions on a role, if the role has or gets the permissions
 /// boundary of the file.
 fn within_boundary(sid: &str, actions: &[&str], role: &str, provider: &Properties) -> Value {
-    let mut statement =
-        json!({ "Sid": sid, "Effect": "Allow", "Action": actions, "Resource": role });
+    let mut statement = allow(sid, actions, role);
     if let Some(boundary) = boundary_of(provider) {
         let set = ["iam:PutRolePermissionsBoundary"];
         statement["Action"] = json!([actions, set.as_slice()].concat());
@@ -1046,41 +1049,31 @@ pub fn of_importer(spec: &Spec, adoptions: &[(Address, String)]) -> Result<Value
         }
         resources.push(format!("arn:aws:ec2:{region}:*:{kind}/{id}"));
     }
-    Ok(json!({
-        "Version": "2012-10-17",
-        "Statement": [
-            {
-                "Sid": "Look",
-                "Effect": "Allow",
-                "Action": [
-                    "ec2:DescribeInstances",
-                    "ec2:DescribeInternetGateways",
-                    "ec2:DescribeRouteTables",
-                    "ec2:DescribeSubnets",
-                    "ec2:DescribeTags",
-                    "ec2:DescribeVolumes",
-                    "ec2:DescribeVpcs",
-                ],
-                "Resource": "*",
-            },
-            {
-                "Sid": "MarkWhatIsNobodys",
-                "Effect": "Allow",
-                "Action": "ec2:CreateTags",
-                "Resource": resources,
-                "Condition": {
-                    "StringEqualsIfExists": { format!("aws:ResourceTag/{CLUSTER}"): spec.cluster },
-                    "StringEquals": { format!("aws:RequestTag/{CLUSTER}"): spec.cluster },
-                },
-            },
-            {
-                "Sid": "TheAnchor",
-                "Effect": "Allow",
-                "Action": "iam:GetRole",
-                "Resource": format!("arn:aws:iam::*:role/{}", cluster_claim::name(&spec.cluster)),
-            },
-        ],
-    }))
+    Ok(document(vec![
+        allow(
+            "Look",
+            [
+                "ec2:DescribeInstances",
+                "ec2:DescribeInternetGateways",
+                "ec2:DescribeRouteTables",
+                "ec2:DescribeSubnets",
+                "ec2:DescribeTags",
+                "ec2:DescribeVolumes",
+                "ec2:DescribeVpcs",
+            ],
+            "*",
+        ),
+        allow_if(
+            "MarkWhatIsNobodys",
+            "ec2:CreateTags",
+            resources,
+            json!({
+                "StringEqualsIfExists": { format!("aws:ResourceTag/{CLUSTER}"): spec.cluster },
+                "StringEquals": { format!("aws:RequestTag/{CLUSTER}"): spec.cluster },
+            }),
+        ),
+        allow("TheAnchor", "iam:GetRole", role_arn(&spec.cluster)),
+    ]))
 }
 
 #[cfg(test)]

@@ -263,56 +263,11 @@ impl AwsProvider {
         call: &mut GuardedCall<'_>,
     ) -> Result<(), Outcome> {
         let connection = self.connection().await;
-        let (known, cluster) = (&self.known, self.cluster.as_str());
+        let cluster = self.cluster.as_str();
         match &provider_call.action {
-            Action::CreateResource {
-                address,
-                instance,
-                content,
-                changes,
-                token,
-            } => {
-                let changes = *changes;
-                let instance_types = &self.instance_types.lock().clone();
-                let creation = resources::ResourceCreation {
-                    connection,
-                    known,
-                    cluster,
-                    uid,
-                    address,
-                    instance,
-                    content,
-                    changes,
-                    token,
-                    instance_types,
-                };
-                creation.run(call).await
-            }
-            Action::CreateVolume {
-                address,
-                generation,
-                properties,
-                machine,
-                ip,
-                snapshot,
-                token,
-            } => {
-                let (generation, ip) = (*generation, *ip);
-                let creation = volumes::VolumeCreation {
-                    connection,
-                    known,
-                    cluster,
-                    uid,
-                    address,
-                    generation,
-                    properties,
-                    machine,
-                    ip,
-                    snapshot: snapshot.as_ref(),
-                    token,
-                };
-                creation.run(call).await
-            }
+            Action::CreateResource { .. }
+            | Action::CreateVolume { .. }
+            | Action::CreateMachine(_) => self.create(uid, provider_call, call).await,
             Action::TakeSnapshot {
                 volume,
                 since_wall_ms,
@@ -326,24 +281,6 @@ impl AwsProvider {
                     volume,
                 };
                 taking.take(*since_wall_ms, *keep as usize, call).await
-            }
-            Action::CreateMachine(request) => {
-                let revision = self.first_manager.revision_for(&request.boot);
-                let revision = revision.as_deref();
-                let authority = provider_call.authority;
-                let (kitc, release) = (self.kitc.as_ref(), self.release.as_ref());
-                let creation = machines::InstanceLaunch {
-                    connection,
-                    known,
-                    cluster,
-                    uid,
-                    request,
-                    authority,
-                    revision,
-                    kitc,
-                    release,
-                };
-                creation.run(call).await
             }
             Action::StartMachine { machine } => connection.start(machine, call).await,
             Action::RebootMachine { machine } => connection.reboot(machine, call).await,
@@ -401,6 +338,86 @@ impl AwsProvider {
                 );
                 Err(refused(ErrorClass::Fatal, "NotTheProviders", why))
             }
+        }
+    }
+
+    /// Creates a resource, a volume or a machine.
+    async fn create(
+        &self,
+        uid: &ClusterUid,
+        provider_call: &Call,
+        call: &mut GuardedCall<'_>,
+    ) -> Result<(), Outcome> {
+        let connection = self.connection().await;
+        let (known, cluster) = (&self.known, self.cluster.as_str());
+        match &provider_call.action {
+            Action::CreateResource {
+                address,
+                instance,
+                content,
+                changes,
+                token,
+            } => {
+                let changes = *changes;
+                let instance_types = &self.instance_types.lock().clone();
+                let creation = resources::ResourceCreation {
+                    connection,
+                    known,
+                    cluster,
+                    uid,
+                    address,
+                    instance,
+                    content,
+                    changes,
+                    token,
+                    instance_types,
+                };
+                creation.run(call).await
+            }
+            Action::CreateVolume {
+                address,
+                generation,
+                properties,
+                machine,
+                ip,
+                snapshot,
+                token,
+            } => {
+                let (generation, ip) = (*generation, *ip);
+                let creation = volumes::VolumeCreation {
+                    connection,
+                    known,
+                    cluster,
+                    uid,
+                    address,
+                    generation,
+                    properties,
+                    machine,
+                    ip,
+                    snapshot: snapshot.as_ref(),
+                    token,
+                };
+                creation.run(call).await
+            }
+            Action::CreateMachine(request) => {
+                let revision = self.first_manager.revision_for(&request.boot);
+                let revision = revision.as_deref();
+                let authority = provider_call.authority;
+                let (kitc, release) = (self.kitc.as_ref(), self.release.as_ref());
+                let creation = machines::InstanceLaunch {
+                    connection,
+                    known,
+                    cluster,
+                    uid,
+                    request,
+                    authority,
+                    revision,
+                    kitc,
+                    release,
+                };
+                creation.run(call).await
+            }
+            other => unreachable!("\"{}\" creates nothing", other.verb()),
         }
     }
 }

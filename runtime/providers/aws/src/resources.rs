@@ -181,67 +181,74 @@ impl ResourceCreation<'_> {
                         .and_then(|gateway| gateway.nat_gateway_id),
                 )
             }
-            "aws.SecurityGroup" | LOAD_BALANCER => {
-                let fields = &self.instance.properties;
-                let vpc = fields
-                    .get("vpc_id")
-                    .or_else(|| fields.get("vpc"))
-                    .or_else(|| of_network(fields, "id"));
-                let vpc = self.known.id(self.connection, self.uid, vpc, "vpc").await?;
-                let request = ec2
-                    .create_security_group()
-                    .group_name(format!("kit-{}-{}", self.cluster, self.address))
-                    .description(format!(
-                        "{} of the cluster {}, by Kit",
-                        self.address, self.cluster
-                    ))
-                    .vpc_id(vpc)
-                    .tag_specifications(tags::specification(
-                        ResourceType::SecurityGroup,
-                        self.tags()?,
-                    ));
-                id_of(sent(call, request.send()).await?.group_id)
-            }
-            "aws.Interface" => {
-                let (of, ip) = ((self.cluster, self.uid), field("ip").parse().ok());
-                let subnets = self
-                    .known
-                    .subnets_for(self.connection, of, &self.instance.properties, ip)
-                    .await?;
-                let subnet = subnets
-                    .first()
-                    .map(|subnet| subnet.id.clone())
-                    .unwrap_or_default();
-                let groups = self
-                    .known
-                    .groups_of(self.connection, self.uid, &self.instance.properties)
-                    .await?;
-                let request = ec2
-                    .create_network_interface()
-                    .description(format!(
-                        "{} of the cluster {}, by Kit",
-                        self.address, self.cluster
-                    ))
-                    .client_token(self.token_in(&subnet))
-                    .subnet_id(subnet)
-                    .set_groups(Some(groups))
-                    .private_ip_address(field("ip"))
-                    .tag_specifications(tags::specification(
-                        ResourceType::NetworkInterface,
-                        self.tags()?,
-                    ));
-                let created = sent(call, request.send()).await?;
-                id_of(
-                    created
-                        .network_interface
-                        .and_then(|interface| interface.network_interface_id),
-                )
-            }
+            "aws.SecurityGroup" | LOAD_BALANCER => self.create_security_group(call).await,
+            "aws.Interface" => self.create_interface(call).await,
             other => {
                 let why = format!("this version of kitc cannot create a resource of type {other}");
                 Err(refused(ErrorClass::Fatal, "UnknownKind", why))
             }
         }
+    }
+
+    async fn create_security_group(&self, call: &mut GuardedCall<'_>) -> Result<String, Outcome> {
+        let ec2 = &self.connection.writer;
+        let fields = &self.instance.properties;
+        let vpc = fields
+            .get("vpc_id")
+            .or_else(|| fields.get("vpc"))
+            .or_else(|| of_network(fields, "id"));
+        let vpc = self.known.id(self.connection, self.uid, vpc, "vpc").await?;
+        let request = ec2
+            .create_security_group()
+            .group_name(format!("kit-{}-{}", self.cluster, self.address))
+            .description(format!(
+                "{} of the cluster {}, by Kit",
+                self.address, self.cluster
+            ))
+            .vpc_id(vpc)
+            .tag_specifications(tags::specification(
+                ResourceType::SecurityGroup,
+                self.tags()?,
+            ));
+        id_of(sent(call, request.send()).await?.group_id)
+    }
+
+    async fn create_interface(&self, call: &mut GuardedCall<'_>) -> Result<String, Outcome> {
+        let ec2 = &self.connection.writer;
+        let field = |name: &str| text(&self.instance.properties, name).unwrap_or_default();
+        let (of, ip) = ((self.cluster, self.uid), field("ip").parse().ok());
+        let subnets = self
+            .known
+            .subnets_for(self.connection, of, &self.instance.properties, ip)
+            .await?;
+        let subnet = subnets
+            .first()
+            .map(|subnet| subnet.id.clone())
+            .unwrap_or_default();
+        let groups = self
+            .known
+            .groups_of(self.connection, self.uid, &self.instance.properties)
+            .await?;
+        let request = ec2
+            .create_network_interface()
+            .description(format!(
+                "{} of the cluster {}, by Kit",
+                self.address, self.cluster
+            ))
+            .client_token(self.token_in(&subnet))
+            .subnet_id(subnet)
+            .set_groups(Some(groups))
+            .private_ip_address(field("ip"))
+            .tag_specifications(tags::specification(
+                ResourceType::NetworkInterface,
+                self.tags()?,
+            ));
+        let created = sent(call, request.send()).await?;
+        id_of(
+            created
+                .network_interface
+                .and_then(|interface| interface.network_interface_id),
+        )
     }
 
     /// Returns the client token for a creation in a VPC or subnet. After `kitc destroy`, the same
