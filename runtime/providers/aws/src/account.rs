@@ -181,10 +181,7 @@ impl Connection {
 
     /// Returns all instances of the region that count towards [`VCPU_QUOTA`].
     async fn counted_instances(&self) -> Option<Vec<ec2::Instance>> {
-        let running = filter(
-            "instance-state-name",
-            ["pending", "running"].map(str::to_owned),
-        );
+        let running = filter("instance-state-name", ["pending", "running"]);
         let pages = self
             .reader
             .describe_instances()
@@ -193,7 +190,7 @@ impl Connection {
             .page_size(PAGE)
             .items()
             .send();
-        let reservations = pages.collect::<Result<Vec<_>, _>>().await.ok()?;
+        let reservations = pages.try_collect().await.ok()?;
         let instances = reservations
             .into_iter()
             .flat_map(|reservation| reservation.instances.unwrap_or_default());
@@ -207,7 +204,7 @@ impl Connection {
     }
 
     async fn vcpus_of(&self, types: BTreeSet<&str>) -> Option<BTreeMap<String, i64>> {
-        let by_name = filter("instance-type", types.into_iter().map(str::to_owned));
+        let by_name = filter("instance-type", types);
         let pages = self
             .reader
             .describe_instance_types()
@@ -215,7 +212,7 @@ impl Connection {
             .into_paginator()
             .items()
             .send();
-        let offers = pages.collect::<Result<Vec<_>, _>>().await.ok()?;
+        let offers = pages.try_collect().await.ok()?;
         let vcpus = |offer: ec2::InstanceTypeInfo| {
             Some((
                 offer.instance_type?.as_str().to_owned(),

@@ -10,7 +10,7 @@ use ipnet::{IpNet, Ipv4Net};
 use kit_model::{Authority, ErrorClass, GuardedCall, Outcome, Token};
 
 use crate::connection::Connection;
-use crate::errors::{Failure, refused};
+use crate::errors::{Failure, not_sent, refused};
 use crate::listing::{PAGE, filter};
 use crate::machines::InstanceLaunch;
 use crate::provider::send_request;
@@ -48,7 +48,7 @@ impl InstanceLaunch<'_> {
             .connection
             .reservations(&subnet.id)
             .await
-            .map_err(Failure::before_sending)?;
+            .map_err(not_sent)?;
         // A reservation alone leaves nothing unfinished.
         let mut call = call.aside();
         for range in missing(&reserved.iter().map(|(_, range)| *range).collect::<Vec<_>>()) {
@@ -100,7 +100,7 @@ impl InstanceLaunch<'_> {
             .connection
             .held_in(&subnet.id)
             .await
-            .map_err(Failure::before_sending)?;
+            .map_err(not_sent)?;
         taken.extend(self.request.reserved_ips.iter().chain(tried).copied());
         free_ip(subnet.cidr, &taken, &self.request.token).ok_or_else(|| {
             let why = format!("subnet {} has no free IP address", subnet.id);
@@ -142,7 +142,7 @@ impl Connection {
                 .get_subnet_cidr_reservations()
                 .subnet_id(subnet)
                 .set_next_token(next);
-            let page = request.send().await.map_err(|error| Failure::of(&error))?;
+            let page = request.send().await?;
             found.extend(
                 page.subnet_ipv4_cidr_reservations()
                     .iter()
@@ -162,7 +162,7 @@ impl Connection {
 
     /// Returns the addresses of a subnet that are in use.
     async fn held_in(&self, subnet: &str) -> Result<BTreeSet<IpAddr>, Failure> {
-        let in_subnet = filter("subnet-id", [subnet.to_owned()]);
+        let in_subnet = filter("subnet-id", [subnet]);
         let mut pages = self
             .reader
             .describe_network_interfaces()
@@ -172,10 +172,7 @@ impl Connection {
             .send();
         let mut in_use = BTreeSet::new();
         while let Some(page) = pages.next().await {
-            let interfaces = page
-                .map_err(|error| Failure::of(&error))?
-                .network_interfaces
-                .unwrap_or_default();
+            let interfaces = page?.network_interfaces.unwrap_or_default();
             let addresses = interfaces
                 .iter()
                 .flat_map(|interface| interface.private_ip_addresses());

@@ -7,15 +7,13 @@ use std::collections::BTreeMap;
 
 use aws_sdk_ec2::types::{Filter, Tag};
 use kit_graph::{Properties, Value, parse_bytes};
-use kit_model::{
-    Address, ClusterUid, Generation, GuardedCall, ProviderError, ResourceSpec, Spec, Token,
-};
+use kit_model::{Address, ClusterUid, Generation, ProviderError, ResourceSpec, Spec, Token};
 use machine::AdoptionTarget;
 
 use crate::connection::Connection;
-use crate::errors::{Failure, failed};
+use crate::errors::{Failure, failed, if_found};
 use crate::listing::filter;
-use crate::provider::send_request;
+use crate::provider::send_as_operator;
 use crate::references::text;
 use crate::subnets::{Declared, declared};
 use crate::tags::{self, ResourceTag, Tags};
@@ -54,16 +52,9 @@ fn none(id: &str, what: &str) -> ProviderError {
 /// Sends a request and returns the one resource of its answer.
 macro_rules! only {
     ($request:expr, $field:ident, $id:expr, $what:literal) => {
-        match $request.send().await.map_err(|error| Failure::of(&error)) {
-            Ok(answer) => answer
-                .$field
-                .unwrap_or_default()
-                .into_iter()
-                .next()
-                .ok_or_else(|| none($id, $what))?,
-            Err(failure) if failure.is_not_found() => return Err(none($id, $what)),
-            Err(failure) => return Err(failure.into_provider()),
-        }
+        if_found($request.send().await)?
+            .and_then(|answer| answer.$field?.into_iter().next())
+            .ok_or_else(|| none($id, $what))?
     };
 }
 use only;
@@ -277,15 +268,15 @@ impl<'s> AdoptionInput<'s> {
 
     /// Checks that the internet gateway of an adopted VPC is adopted, too. A VPC has at most one.
     async fn gateway_comes_along(&self, address: &Address, vpc: &str) -> Result<(), ProviderError> {
-        let attached = filter("attachment.vpc-id", [vpc.to_owned()]);
-        let response = self
+        let attached = filter("attachment.vpc-id", [vpc]);
+        let answer = self
             .connection
             .reader
             .describe_internet_gateways()
             .filters(attached)
             .send()
-            .await;
-        let answer = response.map_err(|error| Failure::of(&error).into_provider())?;
+            .await
+            .map_err(Failure::from)?;
         let Some(gateway) = answer
             .internet_gateways()
             .iter()
@@ -311,15 +302,15 @@ impl<'s> AdoptionInput<'s> {
 
     /// Checks that a subnet has no other route table. Kit associates the one of the file.
     async fn follows_no_table(&self, subnet: &str) -> Result<(), ProviderError> {
-        let by_subnet: Filter = filter("association.subnet-id", [subnet.to_owned()]);
-        let response = self
+        let by_subnet: Filter = filter("association.subnet-id", [subnet]);
+        let tables = self
             .connection
             .reader
             .describe_route_tables()
             .filters(by_subnet)
             .send()
-            .await;
-        let tables = response.map_err(|error| Failure::of(&error).into_provider())?;
+            .await
+            .map_err(Failure::from)?;
         match tables
             .route_tables()
             .iter()
@@ -434,15 +425,15 @@ impl<'s> AdoptionInput<'s> {
 
     /// Adds tags in one call. Tags that exist with the same value are not written again.
     async fn mark(&self, id: &str, mut ownership: Vec<Tag>) -> Result<(), ProviderError> {
-        let of_it = filter("resource-id", [id.to_owned()]);
-        let response = self
+        let of_it = filter("resource-id", [id]);
+        let answer = self
             .connection
             .reader
             .describe_tags()
             .filters(of_it)
             .send()
-            .await;
-        let answer = response.map_err(|error| Failure::of(&error).into_provider())?;
+            .await
+            .map_err(Failure::from)?;
         let is_set = |mark: &Tag| {
             answer
                 .tags()
@@ -461,9 +452,8 @@ impl<'s> AdoptionInput<'s> {
             .resources(id)
             .set_tags(Some(ownership))
             .send();
-        let sent = send_request(&mut GuardedCall::by(&|| Ok(())), create).await;
-        let sent = sent.map_err(|outcome| failed("NotSent", format!("{outcome:?}")))?;
-        sent.map(|_| ()).map_err(Failure::into_provider)
+        send_as_operator(create).await??;
+        Ok(())
     }
 }
 
@@ -488,11 +478,7 @@ impl Connection {
             .resources(id)
             .set_tags(Some(ownership))
             .send();
-        let sent = send_request(&mut GuardedCall::by(&|| Ok(())), delete).await;
-        match sent.map_err(|outcome| failed("NotSent", format!("{outcome:?}")))? {
-            Ok(_) => Ok(()),
-            Err(failure) if failure.is_not_found() => Ok(()),
-            Err(failure) => Err(failure.into_provider()),
-        }
+        if_found(send_as_operator(delete).await?)?;
+        Ok(())
     }
 }

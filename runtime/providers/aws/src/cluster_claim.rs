@@ -11,7 +11,7 @@ use kit_model::{ClusterClaim, ClusterUid, ContentHash, GuardedCall, Outcome, Pro
 use tokio::time::{Instant, sleep};
 
 use crate::connection::Connection;
-use crate::errors::{Failure, failed};
+use crate::errors::{Failure, failed, if_found};
 use crate::provider::send_request;
 use crate::{policy, tags};
 
@@ -39,11 +39,6 @@ pub(crate) fn name(cluster: &str) -> String {
         .take(31)
         .collect();
     format!("{readable}-{hash}")
-}
-
-/// Admits the operator's own requests, which need no lease.
-fn always() -> Result<(), String> {
-    Ok(())
 }
 
 fn unsent(outcome: Outcome) -> ProviderError {
@@ -133,7 +128,7 @@ macro_rules! sent {
         let request = $request;
         let mut attempt = 1;
         loop {
-            match send_request(&mut GuardedCall::by(&always), request.clone().send())
+            match send_request(&mut GuardedCall::by(&|| Ok(())), request.clone().send())
                 .await
                 .map_err(unsent)?
             {
@@ -180,17 +175,9 @@ impl Connection {
         cluster: &str,
     ) -> Result<Option<ClusterClaim>, ProviderError> {
         let name = name(cluster);
-        let answer = match self
-            .iam
-            .get_role()
-            .role_name(&name)
-            .send()
-            .await
-            .map_err(|error| Failure::of(&error))
-        {
-            Ok(answer) => answer,
-            Err(failure) if failure.is_not_found() => return Ok(None),
-            Err(failure) => return Err(failure.into_provider()),
+        let response = self.iam.get_role().role_name(&name).send().await;
+        let Some(answer) = if_found(response)? else {
+            return Ok(None);
         };
         let tags = answer.role.and_then(|role| role.tags).unwrap_or_default();
         let text = |key: &str| {
@@ -272,19 +259,13 @@ impl Connection {
         let name = name(&spec.cluster);
         self.write_policy(spec, &self.existing_claim(&spec.cluster).await?.uid)
             .await?;
-        let profile = match self
+        let response = self
             .iam
             .get_instance_profile()
             .instance_profile_name(&name)
             .send()
-            .await
-        {
-            Ok(answer) => answer.instance_profile,
-            Err(error) => match Failure::of(&error) {
-                failure if failure.is_not_found() => None,
-                failure => return Err(failure.into_provider()),
-            },
-        };
+            .await;
+        let profile = if_found(response)?.and_then(|answer| answer.instance_profile);
         if profile.is_none() {
             call!(
                 self.iam
@@ -320,9 +301,7 @@ impl Connection {
             return Ok(false);
         };
         let response = self.iam.get_role().role_name(name).send().await;
-        let role = response
-            .map_err(|error| Failure::of(&error).into_provider())?
-            .role;
+        let role = response.map_err(Failure::from)?.role;
         let has = role
             .and_then(|role| role.permissions_boundary)
             .and_then(|boundary| boundary.permissions_boundary_arn);
@@ -359,27 +338,17 @@ impl Connection {
     ) -> Result<Option<String>, ProviderError> {
         let name = name(&spec.cluster);
         let is_limited = self.set_boundary(&name, spec).await?;
-        let has = match self
+        let response = self
             .iam
             .get_role_policy()
             .role_name(&name)
             .policy_name(POLICY)
             .send()
-            .await
-        {
-            Ok(answer) => policy::read(&answer.policy_document),
-            Err(error) => match Failure::of(&error) {
-                failure if failure.is_not_found() => None,
-                failure => return Err(failure.into_provider()),
-            },
-        };
+            .await;
+        let has = if_found(response)?.and_then(|answer| policy::read(&answer.policy_document));
         let mut types = policy::types_in(spec);
         types.extend(has.as_ref().map(policy::types_allowed).unwrap_or_default());
-        types.extend(
-            self.types_in_use(uid)
-                .await
-                .map_err(Failure::into_provider)?,
-        );
+        types.extend(self.types_in_use(uid).await?);
         let wanted = policy::managers(spec, &self.region, &types);
         if has
             .as_ref()
@@ -399,13 +368,13 @@ impl Connection {
     }
 
     async fn has_its_role(&self, name: &str) -> Result<(), ProviderError> {
-        let response = self
+        let answer = self
             .iam
             .get_instance_profile()
             .instance_profile_name(name)
             .send()
-            .await;
-        let answer = response.map_err(|error| Failure::of(&error).into_provider())?;
+            .await
+            .map_err(Failure::from)?;
         only_its_own(
             name,
             &answer

@@ -21,7 +21,7 @@ use ErrorMeaning::{AlreadySo, Refused, Unknown};
 
 /// Page of the AWS documentation that describes a code.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Source {
+enum Source {
     /// "Error codes for the Amazon EC2 API":
     /// docs.aws.amazon.com/AWSEC2/latest/APIReference/errors-overview.html
     ErrorCodes,
@@ -44,324 +44,131 @@ pub enum Source {
     LoadBalancing,
 }
 
-/// Error codes, in order of meaning. Each code occurs once.
-pub const CODES: &[(&str, ErrorMeaning, Source)] = &[
+/// Error codes by meaning. Each code occurs once.
+const CODES: &[(ErrorMeaning, &[(&str, Source)])] = &[
     // Retried later: EC2 did not process the call.
     (
-        "RequestLimitExceeded",
         Refused(ErrorClass::Throttled),
-        Source::Throttling,
-    ),
-    ("Throttling", Refused(ErrorClass::Throttled), Source::Iam),
-    (
-        "ThrottlingException",
-        Refused(ErrorClass::Throttled),
-        Source::Iam,
-    ),
-    (
-        "EC2ThrottledException",
-        Refused(ErrorClass::Throttled),
-        Source::Throttling,
+        &[
+            ("RequestLimitExceeded", Source::Throttling),
+            ("Throttling", Source::Iam),
+            ("ThrottlingException", Source::Iam),
+            ("EC2ThrottledException", Source::Throttling),
+        ],
     ),
     // Retried later, and not counted as a failure: EC2 has no capacity now.
     (
-        "InsufficientInstanceCapacity",
         Refused(ErrorClass::Capacity),
-        Source::Launching,
-    ),
-    (
-        "InsufficientHostCapacity",
-        Refused(ErrorClass::Capacity),
-        Source::Launching,
-    ),
-    (
-        "InsufficientReservedInstanceCapacity",
-        Refused(ErrorClass::Capacity),
-        Source::Launching,
-    ),
-    (
-        "InsufficientAddressCapacity",
-        Refused(ErrorClass::Capacity),
-        Source::ErrorCodes,
-    ),
-    (
-        "InsufficientFreeAddressesInSubnet",
-        Refused(ErrorClass::Capacity),
-        Source::ErrorCodes,
-    ),
-    (
-        "InsufficientVolumeCapacity",
-        Refused(ErrorClass::Capacity),
-        Source::ErrorCodes,
-    ),
-    (
-        "InstanceLimitExceeded",
-        Refused(ErrorClass::Capacity),
-        Source::Launching,
-    ),
-    (
-        "VcpuLimitExceeded",
-        Refused(ErrorClass::Capacity),
-        Source::Launching,
-    ),
-    (
-        "VolumeLimitExceeded",
-        Refused(ErrorClass::Capacity),
-        Source::ErrorCodes,
-    ),
-    (
-        "MaxSpotInstanceCountExceeded",
-        Refused(ErrorClass::Capacity),
-        Source::ErrorCodes,
-    ),
-    (
-        "SpotMaxPriceTooLow",
-        Refused(ErrorClass::Capacity),
-        Source::ErrorCodes,
+        &[
+            ("InsufficientInstanceCapacity", Source::Launching),
+            ("InsufficientHostCapacity", Source::Launching),
+            ("InsufficientReservedInstanceCapacity", Source::Launching),
+            ("InsufficientAddressCapacity", Source::ErrorCodes),
+            ("InsufficientFreeAddressesInSubnet", Source::ErrorCodes),
+            ("InsufficientVolumeCapacity", Source::ErrorCodes),
+            ("InstanceLimitExceeded", Source::Launching),
+            ("VcpuLimitExceeded", Source::Launching),
+            ("VolumeLimitExceeded", Source::ErrorCodes),
+            ("MaxSpotInstanceCountExceeded", Source::ErrorCodes),
+            ("SpotMaxPriceTooLow", Source::ErrorCodes),
+        ],
     ),
     // Retried after the next listing: a resource is not ready yet, or EC2 does not show it yet.
     (
-        "IncorrectState",
         Refused(ErrorClass::NotYet),
-        Source::ErrorCodes,
-    ),
-    (
-        "IncorrectInstanceState",
-        Refused(ErrorClass::NotYet),
-        Source::ErrorCodes,
-    ),
-    (
-        "InvalidAttachment.NotFound",
-        Refused(ErrorClass::NotYet),
-        Source::ErrorCodes,
-    ),
-    (
-        "InvalidInstanceID.NotFound",
-        Refused(ErrorClass::NotYet),
-        Source::Consistency,
-    ),
-    (
-        "InvalidVolume.NotFound",
-        Refused(ErrorClass::NotYet),
-        Source::Consistency,
-    ),
-    (
-        "InvalidVpcID.NotFound",
-        Refused(ErrorClass::NotYet),
-        Source::Consistency,
-    ),
-    (
-        "InvalidSubnetID.NotFound",
-        Refused(ErrorClass::NotYet),
-        Source::Consistency,
-    ),
-    (
-        "InvalidGroup.NotFound",
-        Refused(ErrorClass::NotYet),
-        Source::Consistency,
-    ),
-    (
-        "InvalidGroupId.NotFound",
-        Refused(ErrorClass::NotYet),
-        Source::Consistency,
-    ),
-    (
-        "InvalidInternetGatewayID.NotFound",
-        Refused(ErrorClass::NotYet),
-        Source::Consistency,
-    ),
-    (
-        "InvalidRouteTableID.NotFound",
-        Refused(ErrorClass::NotYet),
-        Source::Consistency,
-    ),
-    (
-        "InvalidNetworkInterfaceID.NotFound",
-        Refused(ErrorClass::NotYet),
-        Source::Consistency,
-    ),
-    (
-        "LoadBalancerNotFound",
-        Refused(ErrorClass::NotYet),
-        Source::LoadBalancing,
-    ),
-    (
-        "TargetGroupNotFound",
-        Refused(ErrorClass::NotYet),
-        Source::LoadBalancing,
-    ),
-    (
-        "InvalidTarget",
-        Refused(ErrorClass::NotYet),
-        Source::LoadBalancing,
-    ),
-    (
-        "ResourceInUse",
-        Refused(ErrorClass::NotYet),
-        Source::LoadBalancing,
-    ),
-    // An Elastic IP needs an internet gateway.
-    (
-        "Gateway.NotAttached",
-        Refused(ErrorClass::NotYet),
-        Source::ErrorCodes,
-    ),
-    (
-        "DependencyViolation",
-        Refused(ErrorClass::NotYet),
-        Source::ErrorCodes,
-    ),
-    (
-        "ConcurrentTagAccess",
-        Refused(ErrorClass::NotYet),
-        Source::ErrorCodes,
-    ),
-    (
-        "ConcurrentModification",
-        Refused(ErrorClass::NotYet),
-        Source::Iam,
-    ),
-    (
-        "ConcurrentIdempotentRequest",
-        Refused(ErrorClass::NotYet),
-        Source::Idempotency,
-    ),
-    (
-        "EntityTemporarilyUnmodifiable",
-        Refused(ErrorClass::NotYet),
-        Source::Iam,
-    ),
-    // The clock of this machine is wrong by more than five minutes. It may be corrected.
-    (
-        "RequestExpired",
-        Refused(ErrorClass::NotYet),
-        Source::ErrorCodes,
+        &[
+            ("IncorrectState", Source::ErrorCodes),
+            ("IncorrectInstanceState", Source::ErrorCodes),
+            ("InvalidAttachment.NotFound", Source::ErrorCodes),
+            ("InvalidInstanceID.NotFound", Source::Consistency),
+            ("InvalidVolume.NotFound", Source::Consistency),
+            ("InvalidVpcID.NotFound", Source::Consistency),
+            ("InvalidSubnetID.NotFound", Source::Consistency),
+            ("InvalidGroup.NotFound", Source::Consistency),
+            ("InvalidGroupId.NotFound", Source::Consistency),
+            ("InvalidInternetGatewayID.NotFound", Source::Consistency),
+            ("InvalidRouteTableID.NotFound", Source::Consistency),
+            ("InvalidNetworkInterfaceID.NotFound", Source::Consistency),
+            ("LoadBalancerNotFound", Source::LoadBalancing),
+            ("TargetGroupNotFound", Source::LoadBalancing),
+            ("InvalidTarget", Source::LoadBalancing),
+            ("ResourceInUse", Source::LoadBalancing),
+            // An Elastic IP needs an internet gateway.
+            ("Gateway.NotAttached", Source::ErrorCodes),
+            ("DependencyViolation", Source::ErrorCodes),
+            ("ConcurrentTagAccess", Source::ErrorCodes),
+            ("ConcurrentModification", Source::Iam),
+            ("ConcurrentIdempotentRequest", Source::Idempotency),
+            ("EntityTemporarilyUnmodifiable", Source::Iam),
+            // The clock of this machine is wrong by more than five minutes. It may be corrected.
+            ("RequestExpired", Source::ErrorCodes),
+        ],
     ),
     // In use by something else.
     (
-        "InvalidIPAddress.InUse",
         Refused(ErrorClass::Conflict),
-        Source::ErrorCodes,
-    ),
-    (
-        "InvalidNetworkInterface.InUse",
-        Refused(ErrorClass::Conflict),
-        Source::ErrorCodes,
-    ),
-    (
-        "VolumeInUse",
-        Refused(ErrorClass::Conflict),
-        Source::ErrorCodes,
-    ),
-    (
-        "InvalidSubnet.Conflict",
-        Refused(ErrorClass::Conflict),
-        Source::ErrorCodes,
-    ),
-    (
-        "InvalidGroup.Duplicate",
-        Refused(ErrorClass::Conflict),
-        Source::ErrorCodes,
+        &[
+            ("InvalidIPAddress.InUse", Source::ErrorCodes),
+            ("InvalidNetworkInterface.InUse", Source::ErrorCodes),
+            ("VolumeInUse", Source::ErrorCodes),
+            ("InvalidSubnet.Conflict", Source::ErrorCodes),
+            ("InvalidGroup.Duplicate", Source::ErrorCodes),
+        ],
     ),
     // Done already. For an Elastic IP, it only says that something uses it: the caller checks what.
-    ("Resource.AlreadyAssociated", AlreadySo, Source::ErrorCodes),
-    ("RouteAlreadyExists", AlreadySo, Source::ErrorCodes),
-    ("InvalidPermission.Duplicate", AlreadySo, Source::ErrorCodes),
-    // The machine that was created with this token is terminated. The next listing shows it.
     (
-        "IdempotentInstanceTerminated",
         AlreadySo,
-        Source::Idempotency,
+        &[
+            ("Resource.AlreadyAssociated", Source::ErrorCodes),
+            ("RouteAlreadyExists", Source::ErrorCodes),
+            ("InvalidPermission.Duplicate", Source::ErrorCodes),
+            // The machine that was created with this token is terminated. The next listing shows
+            // it.
+            ("IdempotentInstanceTerminated", Source::Idempotency),
+        ],
     ),
     // EC2 itself failed: the call may have had an effect.
-    ("InternalError", Unknown, Source::ErrorCodes),
-    ("InternalFailure", Unknown, Source::Iam),
-    ("ServiceFailure", Unknown, Source::Iam),
-    ("ServiceUnavailable", Unknown, Source::ErrorCodes),
-    ("Unavailable", Unknown, Source::ErrorCodes),
+    (
+        Unknown,
+        &[
+            ("InternalError", Source::ErrorCodes),
+            ("InternalFailure", Source::Iam),
+            ("ServiceFailure", Source::Iam),
+            ("ServiceUnavailable", Source::ErrorCodes),
+            ("Unavailable", Source::ErrorCodes),
+        ],
+    ),
     // The same request always fails.
     (
-        "IdempotentParameterMismatch",
         Refused(ErrorClass::Fatal),
-        Source::Idempotency,
-    ),
-    (
-        "InvalidVolume.ZoneMismatch",
-        Refused(ErrorClass::Fatal),
-        Source::ErrorCodes,
-    ),
-    (
-        "InvalidAllocationID.NotFound",
-        Refused(ErrorClass::Fatal),
-        Source::ErrorCodes,
-    ),
-    (
-        "InvalidKeyPair.NotFound",
-        Refused(ErrorClass::Fatal),
-        Source::ErrorCodes,
-    ),
-    (
-        "InvalidAMIID.NotFound",
-        Refused(ErrorClass::Fatal),
-        Source::ErrorCodes,
-    ),
-    (
-        "InvalidAMIID.Malformed",
-        Refused(ErrorClass::Fatal),
-        Source::ErrorCodes,
-    ),
-    (
-        "InvalidParameterValue",
-        Refused(ErrorClass::Fatal),
-        Source::ErrorCodes,
-    ),
-    (
-        "InvalidParameterCombination",
-        Refused(ErrorClass::Fatal),
-        Source::ErrorCodes,
-    ),
-    (
-        "InvalidZone.NotFound",
-        Refused(ErrorClass::Fatal),
-        Source::ErrorCodes,
-    ),
-    (
-        "OperationNotPermitted",
-        Refused(ErrorClass::Fatal),
-        Source::ErrorCodes,
-    ),
-    (
-        "UnauthorizedOperation",
-        Refused(ErrorClass::Fatal),
-        Source::ErrorCodes,
-    ),
-    (
-        "AuthFailure",
-        Refused(ErrorClass::Fatal),
-        Source::ErrorCodes,
-    ),
-    ("Blocked", Refused(ErrorClass::Fatal), Source::ErrorCodes),
-    (
-        "Unsupported",
-        Refused(ErrorClass::Fatal),
-        Source::ErrorCodes,
-    ),
-    (
-        "UnsupportedOperation",
-        Refused(ErrorClass::Fatal),
-        Source::ErrorCodes,
-    ),
-    (
-        "OptInRequired",
-        Refused(ErrorClass::Fatal),
-        Source::ErrorCodes,
-    ),
-    (
-        "PendingVerification",
-        Refused(ErrorClass::Fatal),
-        Source::ErrorCodes,
+        &[
+            ("IdempotentParameterMismatch", Source::Idempotency),
+            ("InvalidVolume.ZoneMismatch", Source::ErrorCodes),
+            ("InvalidAllocationID.NotFound", Source::ErrorCodes),
+            ("InvalidKeyPair.NotFound", Source::ErrorCodes),
+            ("InvalidAMIID.NotFound", Source::ErrorCodes),
+            ("InvalidAMIID.Malformed", Source::ErrorCodes),
+            ("InvalidParameterValue", Source::ErrorCodes),
+            ("InvalidParameterCombination", Source::ErrorCodes),
+            ("InvalidZone.NotFound", Source::ErrorCodes),
+            ("OperationNotPermitted", Source::ErrorCodes),
+            ("UnauthorizedOperation", Source::ErrorCodes),
+            ("AuthFailure", Source::ErrorCodes),
+            ("Blocked", Source::ErrorCodes),
+            ("Unsupported", Source::ErrorCodes),
+            ("UnsupportedOperation", Source::ErrorCodes),
+            ("OptInRequired", Source::ErrorCodes),
+            ("PendingVerification", Source::ErrorCodes),
+        ],
     ),
 ];
+
+/// Returns all known error codes, with their meanings.
+pub fn known_codes() -> impl Iterator<Item = (&'static str, ErrorMeaning)> {
+    CODES
+        .iter()
+        .flat_map(|(meaning, codes)| codes.iter().map(|(code, _)| (*code, *meaning)))
+}
 
 /// Returns the meaning of a code with this HTTP status and message.
 #[must_use]
@@ -370,10 +177,9 @@ pub fn meaning_of(code: &str, status: u16, message: &str) -> ErrorMeaning {
     if code == "InvalidParameterValue" && message.contains("IAM Instance Profile") {
         return Refused(ErrorClass::NotYet);
     }
-    let known = CODES
-        .iter()
-        .find(|(known, ..)| *known == code)
-        .map(|(_, meaning, _)| *meaning);
+    let known = known_codes()
+        .find(|(known, _)| *known == code)
+        .map(|(_, meaning)| meaning);
     known.unwrap_or(if status >= 500 {
         Unknown
     } else {
@@ -531,13 +337,36 @@ impl Failure {
             Self::Silent(message) => ProviderError::new("", message),
         }
     }
+}
 
-    /// Outcome of a call that was not sent, because a request before it failed.
-    pub(crate) fn before_sending(self) -> Outcome {
-        match self {
-            Self::Answered { code, message, .. } => Outcome::NotSent(format!("{code}: {message}")),
-            Self::Silent(why) => Outcome::NotSent(why),
-        }
+impl<E: ProvideErrorMetadata + std::error::Error + 'static> From<SdkError<E, HttpResponse>>
+    for Failure
+{
+    fn from(error: SdkError<E, HttpResponse>) -> Self {
+        Self::of(&error)
+    }
+}
+
+impl From<Failure> for ProviderError {
+    fn from(failure: Failure) -> Self {
+        failure.into_provider()
+    }
+}
+
+/// Returns the outcome of a call that was not sent, because a request before it failed.
+pub(crate) fn not_sent(failure: impl Into<Failure>) -> Outcome {
+    match failure.into() {
+        Failure::Answered { code, message, .. } => Outcome::NotSent(format!("{code}: {message}")),
+        Failure::Silent(why) => Outcome::NotSent(why),
+    }
+}
+
+/// Returns `None` if the resource does not exist.
+pub(crate) fn if_found<T>(response: Result<T, impl Into<Failure>>) -> Result<Option<T>, Failure> {
+    match response.map_err(Into::into) {
+        Ok(answer) => Ok(Some(answer)),
+        Err(failure) if failure.is_not_found() => Ok(None),
+        Err(failure) => Err(failure),
     }
 }
 
@@ -595,7 +424,7 @@ mod tests {
 
     #[test]
     fn each_code_is_in_the_table_once() {
-        let mut codes: Vec<&str> = CODES.iter().map(|(code, ..)| *code).collect();
+        let mut codes: Vec<&str> = known_codes().map(|(code, _)| code).collect();
         codes.sort_unstable();
         let all = codes.len();
         codes.dedup();

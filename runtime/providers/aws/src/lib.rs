@@ -35,7 +35,7 @@ mod volumes;
 pub use adoption::Adoptions;
 pub use cloudformation::{Stack, TemplateError};
 pub use definition::{DEFINITION, release};
-pub use errors::{CODES, ErrorMeaning, Source, meaning_of};
+pub use errors::{ErrorMeaning, known_codes, meaning_of};
 pub use kit_provider::user_data::Program;
 pub use metadata::AwsSource;
 pub use policy::{NotAdoptable, of_administrator, of_importer, of_managers, of_operator};

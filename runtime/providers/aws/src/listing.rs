@@ -39,15 +39,16 @@ pub(crate) struct Resource {
     pub(crate) is_load_balancer: bool,
 }
 
-pub(crate) fn filter(name: &str, values: impl IntoIterator<Item = String>) -> Filter {
+pub(crate) fn filter(name: &str, values: impl IntoIterator<Item = impl Into<String>>) -> Filter {
+    let values = values.into_iter().map(Into::into).collect();
     Filter::builder()
         .name(name)
-        .set_values(Some(values.into_iter().collect()))
+        .set_values(Some(values))
         .build()
 }
 
-fn of_tag(name: &str, value: &str) -> Filter {
-    filter(&format!("tag:{name}"), [value.to_owned()])
+pub(crate) fn of_tag(name: &str, value: &str) -> Filter {
+    filter(&format!("tag:{name}"), [value])
 }
 
 impl Connection {
@@ -151,7 +152,7 @@ impl Connection {
         let mut pages = request.into_paginator().page_size(PAGE).send();
         let mut found = BTreeMap::new();
         while let Some(page) = pages.next().await {
-            let page = page.map_err(|error| Failure::of(&error))?;
+            let page = page?;
             for reservation in page.reservations.unwrap_or_default() {
                 for instance in reservation.instances.unwrap_or_default() {
                     found.insert(instance.instance_id.clone().unwrap_or_default(), instance);
@@ -173,10 +174,7 @@ impl Connection {
         {
             return BTreeSet::new();
         }
-        let marked = filter(
-            "status-code",
-            ["marked-for-stop", "marked-for-termination"].map(str::to_owned),
-        );
+        let marked = filter("status-code", ["marked-for-stop", "marked-for-termination"]);
         let found = self
             .reader
             .describe_spot_instance_requests()
@@ -184,10 +182,7 @@ impl Connection {
             .into_paginator()
             .items()
             .send();
-        let found = found
-            .collect::<Result<Vec<_>, _>>()
-            .await
-            .unwrap_or_default();
+        let found = found.try_collect().await.unwrap_or_default();
         found
             .iter()
             .filter_map(|request| request.instance_id())
@@ -204,22 +199,15 @@ impl Connection {
         &self,
         filters: Vec<Filter>,
     ) -> Result<Vec<ec2::Volume>, Failure> {
-        let mut pages = self
+        let volumes = self
             .reader
             .describe_volumes()
             .set_filters(Some(filters))
             .into_paginator()
             .page_size(PAGE)
+            .items()
             .send();
-        let mut found = Vec::new();
-        while let Some(page) = pages.next().await {
-            found.extend(
-                page.map_err(|error| Failure::of(&error))?
-                    .volumes
-                    .unwrap_or_default(),
-            );
-        }
-        Ok(found)
+        Ok(volumes.try_collect().await?)
     }
 
     /// Returns the declared resources of all kinds, by their tags, in one call.
@@ -232,8 +220,7 @@ impl Connection {
                     tags::READY,
                     tags::ADOPTED,
                     tags::LOAD_BALANCER,
-                ]
-                .map(str::to_owned),
+                ],
             ),
             filter("value", [format!("{uid}*")]),
         ];
@@ -248,11 +235,7 @@ impl Connection {
         let (mut ready, mut adopted, mut balancers) =
             (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
         while let Some(page) = pages.next().await {
-            for tag in page
-                .map_err(|error| Failure::of(&error))?
-                .tags
-                .unwrap_or_default()
-            {
+            for tag in page?.tags.unwrap_or_default() {
                 let (Some(key), Some(value), Some(id)) = (tag.key, tag.value, tag.resource_id)
                 else {
                     continue;
@@ -311,7 +294,7 @@ impl Connection {
                 .set_filters(Some(filters));
             let mut pages = request.into_paginator().page_size(PAGE).send();
             while let Some(page) = pages.next().await {
-                let page = page.map_err(|error| Failure::of(&error))?;
+                let page = page?;
                 for interface in page.network_interfaces.unwrap_or_default() {
                     let of = interface
                         .attachment()

@@ -20,7 +20,7 @@ use kit_model::{
 use tokio::time::timeout;
 
 use crate::connection::Connection;
-use crate::errors::{Failure, refused};
+use crate::errors::{Failure, if_found, not_sent, refused};
 use crate::listing::filter;
 use crate::provider::{done, sent};
 use crate::references::{int, list, of_network, text};
@@ -68,15 +68,12 @@ impl ResourceCreation<'_> {
             .load_balancer_arn(&arn)
             .send()
             .await;
-        let mut former = response
-            .map_err(|error| Failure::of(&error).before_sending())?
-            .listeners
-            .unwrap_or_default();
+        let mut former = response.map_err(not_sent)?.listeners.unwrap_or_default();
         let existing = self
             .connection
             .target_groups_named(group)
             .await
-            .map_err(Failure::before_sending)?;
+            .map_err(not_sent)?;
         let mut used = BTreeSet::new();
         for listener in listeners(&self.instance.properties) {
             let targets = self
@@ -158,7 +155,7 @@ impl ResourceCreation<'_> {
             .connection
             .load_balancer(group)
             .await
-            .map_err(Failure::before_sending)?
+            .map_err(not_sent)?
         {
             if let Some(other) = existing.scheme().filter(|other| **other != scheme) {
                 let why = format!(
@@ -213,11 +210,7 @@ impl ResourceCreation<'_> {
         let fields = &self.instance.properties;
         let mut ids = Vec::new();
         for subnet in list(fields.get("subnets")) {
-            ids.push(
-                self.known
-                    .id(self.connection, self.uid, Some(subnet), "subnets")
-                    .await?,
-            );
+            ids.push(self.resolve(Some(subnet), "subnets").await?);
         }
         let own = self
             .connection
@@ -226,7 +219,7 @@ impl ResourceCreation<'_> {
             .filters(filter("subnet-id", ids.clone()))
             .send()
             .await;
-        let own = own.map_err(|error| Failure::of(&error).before_sending())?;
+        let own = own.map_err(not_sent)?;
         for subnet in self
             .known
             .subnets_for(self.connection, (self.cluster, self.uid), fields, None)
@@ -289,11 +282,7 @@ impl ResourceCreation<'_> {
                 let request = elb
                     .create_target_group()
                     .name(format!("{}-{port}", name_of(group)))
-                    .vpc_id(
-                        self.known
-                            .id(self.connection, self.uid, vpc, "network")
-                            .await?,
-                    )
+                    .vpc_id(self.resolve(vpc, "network").await?)
                     .target_type(TargetTypeEnum::Instance)
                     .protocol(ProtocolEnum::Tcp)
                     .port(port)
@@ -352,18 +341,13 @@ impl Connection {
         &self,
         group: &str,
     ) -> Result<Option<elb::LoadBalancer>, Failure> {
-        match self
+        let response = self
             .elb
             .describe_load_balancers()
             .names(name_of(group))
             .send()
-            .await
-            .map_err(|it| Failure::of(&it))
-        {
-            Ok(answer) => Ok(answer.load_balancers.unwrap_or_default().pop()),
-            Err(failure) if failure.is_not_found() => Ok(None),
-            Err(failure) => Err(failure),
-        }
+            .await;
+        Ok(if_found(response)?.and_then(|answer| answer.load_balancers?.pop()))
     }
 
     /// Returns all target groups of a security group's load balancer, also those without a
@@ -378,10 +362,7 @@ impl Connection {
             .into_paginator()
             .items()
             .send();
-        let mut all = all
-            .collect::<Result<Vec<_>, _>>()
-            .await
-            .map_err(|error| Failure::of(&error))?;
+        let mut all = all.try_collect().await?;
         let prefix = format!("{}-", name_of(group));
         all.retain(|targets| {
             targets
@@ -406,10 +387,7 @@ impl Connection {
             .set_load_balancer_arn(balancer.load_balancer_arn)
             .send()
             .await;
-        let response = response
-            .map_err(|error| Failure::of(&error))?
-            .target_groups
-            .unwrap_or_default();
+        let response = response?.target_groups.unwrap_or_default();
         let own = response.into_iter().filter(|it| {
             it.target_group_name()
                 .is_some_and(|it| it.starts_with(&name))
@@ -432,10 +410,7 @@ impl Connection {
                     .target_group_arn(arn)
                     .send()
                     .await;
-                for target in response
-                    .map_err(|error| Failure::of(&error))?
-                    .target_health_descriptions()
-                {
+                for target in response?.target_health_descriptions() {
                     let Some(id) = target.target().and_then(|target| target.id()) else {
                         continue;
                     };
@@ -493,10 +468,7 @@ impl Connection {
                     .collect(),
             )
         };
-        let (_, arns) = self
-            .target_groups(group.as_str())
-            .await
-            .map_err(Failure::before_sending)?;
+        let (_, arns) = self.target_groups(group.as_str()).await.map_err(not_sent)?;
         for arn in arns {
             if is_registered {
                 done(

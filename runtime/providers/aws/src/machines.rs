@@ -23,8 +23,8 @@ use kit_model::{
 
 use crate::cluster_claim;
 use crate::connection::Connection;
-use crate::errors::{Failure, refused};
-use crate::listing::filter;
+use crate::errors::{Failure, not_sent, refused};
+use crate::listing::{filter, of_tag};
 use crate::policy::types_of;
 use crate::provider::{done, send_request};
 use crate::references::{Attempt, IdCache, int, of_network, text};
@@ -440,8 +440,7 @@ impl InstanceLaunch<'_> {
         ))
     }
 
-    /// Returns the outcome of a refused launch with the instance type `kind`, with advice if there is
-    /// any.
+    /// Returns the outcome of a refused launch with the instance type `kind`, with any advice.
     async fn explain(&self, failure: Failure, kind: &str) -> Outcome {
         if failure.is("UnauthorizedOperation") {
             not_allowed(failure, kind)
@@ -498,7 +497,7 @@ impl InstanceLaunch<'_> {
     /// would show it. If another manager had to use another zone in the last minute, the cluster
     /// gets a machine too many, which its leader terminates.
     async fn created_by_another_manager(&self, waits: bool) -> Result<bool, Outcome> {
-        if let Some(by_this) = self.was_created().await.map_err(Failure::before_sending)? {
+        if let Some(by_this) = self.was_created().await.map_err(not_sent)? {
             return Ok(by_this);
         }
         // Only one machine can have a member's IP address. And an operation that began under this
@@ -523,18 +522,14 @@ impl InstanceLaunch<'_> {
     /// True if the machine with this token was created by the same request. None if EC2 shows no
     /// such machine.
     async fn was_created(&self) -> Result<Option<bool>, Failure> {
-        let by_token = filter(
-            &format!("tag:{}", tags::TOKEN),
-            [self.request.token.as_str().to_owned()],
-        );
-        let response = self
+        let by_token = of_tag(tags::TOKEN, self.request.token.as_str());
+        let answer = self
             .connection
             .reader
             .describe_instances()
             .filters(by_token)
             .send()
-            .await;
-        let answer = response.map_err(|error| Failure::of(&error))?;
+            .await?;
         let mut machines = answer
             .reservations()
             .iter()
@@ -658,7 +653,7 @@ impl InstanceLaunch<'_> {
                 .connection
                 .resources(self.uid)
                 .await
-                .map_err(Failure::before_sending)?;
+                .map_err(not_sent)?;
             live.into_iter()
                 .map(|live| (format!("{}.id", live.mark.address), live.id))
                 .collect()
@@ -733,11 +728,9 @@ impl Connection {
             .latest(true)
             .send()
             .await
-            .map_err(|error| Failure::of(&error))
+            .map_err(Failure::from)
         {
-            Err(failure) if failure.is("UnsupportedOperation") => {
-                request.send().await.map_err(|error| Failure::of(&error))?
-            }
+            Err(failure) if failure.is("UnsupportedOperation") => request.send().await?,
             answer => answer?,
         };
         let output = STANDARD
@@ -800,13 +793,12 @@ impl Connection {
 
     /// True if the host of a machine fails EC2's status checks, or EC2 retires it.
     async fn is_on_failing_host(&self, machine: &MachineId) -> Result<bool, Failure> {
-        let response = self
+        let answer = self
             .reader
             .describe_instance_status()
             .instance_ids(machine.as_str())
             .send()
-            .await;
-        let answer = response.map_err(|error| Failure::of(&error))?;
+            .await?;
         Ok(answer.instance_statuses().iter().any(|instance_status| {
             let checks = instance_status
                 .system_status()

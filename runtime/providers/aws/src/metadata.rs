@@ -185,7 +185,7 @@ async fn image(question: &MetadataQuery) -> Result<MetadataAnswer, MetadataError
     let request = connection.reader.describe_images().owners(&owner);
     let request = request
         .filters(filter("name", [name.clone()]))
-        .filters(filter("state", ["available".to_owned()]));
+        .filters(filter("state", ["available"]));
     let mut pages = request.into_paginator().send();
     let mut newest: Option<(String, String, String)> = None;
     while let Some(page) = pages.next().await {

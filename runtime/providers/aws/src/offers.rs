@@ -26,7 +26,7 @@ impl Connection {
             .iter()
             .flat_map(|one| types_of(&one.machine.properties))
             .collect();
-        let by_name = filter("instance-type", kinds.into_iter().map(str::to_owned));
+        let by_name = filter("instance-type", kinds);
         let offered = self
             .reader
             .describe_instance_types()
@@ -34,7 +34,7 @@ impl Connection {
             .into_paginator()
             .items()
             .send();
-        let Ok(offered) = offered.collect::<Result<Vec<_>, _>>().await else {
+        let Ok(offered) = offered.try_collect().await else {
             return Ok(());
         };
         let mut architectures = BTreeMap::new();
@@ -187,10 +187,7 @@ impl Connection {
             .into_paginator()
             .items()
             .send();
-        let offers = pages
-            .collect::<Result<Vec<_>, _>>()
-            .await
-            .map_err(|error| Failure::of(&error))?;
+        let offers = pages.try_collect().await?;
         let mut zones: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
         for (zone, kind) in offers
             .into_iter()

@@ -659,14 +659,12 @@ pub fn of_operator(graph: &Graph) -> Value {
     if kinds.contains(LOAD_BALANCER) {
         kinds.insert("aws.SecurityGroup");
     }
-
     let ec2 = |names: BTreeSet<&str>| {
         names
             .into_iter()
             .map(|name| format!("ec2:{name}"))
             .collect::<Vec<_>>()
     };
-
     let machines = graph.groups.iter().map(|group| &group.machine.properties);
     let members = || graph.groups.iter().flat_map(|group| group.members());
     let volumes = members().filter_map(|member| member.volume.as_deref());
@@ -676,7 +674,6 @@ pub fn of_operator(graph: &Graph) -> Value {
     );
     let (creates, changes) = operator_writes(&kinds);
     let name = cluster_claim::name(cluster);
-
     let mut untagged = vec!["internet-gateway", "subnet", "vpc"];
     // A deleted one is shown for an hour, so it loses its tags.
     untagged.extend(kinds.contains("aws.NatGateway").then_some("natgateway"));

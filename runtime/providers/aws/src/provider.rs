@@ -27,7 +27,7 @@ use tokio::sync::{OnceCell, mpsc, oneshot};
 
 use crate::adoption::{AdoptionInput, Adoptions};
 use crate::connection::Connection;
-use crate::errors::{self, Failure, failed, refused};
+use crate::errors::{self, Failure, failed, not_sent, refused};
 use crate::policy::{boundary_of, types_in};
 use crate::references::IdCache;
 use crate::{account, machines, resources, snapshots, tags, volumes};
@@ -186,10 +186,7 @@ impl AwsProvider {
     ) -> Result<AdoptionInput<'a>, ProviderError> {
         let connection = self.connection().await;
         let resources = match uid {
-            Some(uid) => connection
-                .resources(uid)
-                .await
-                .map_err(Failure::into_provider)?,
+            Some(uid) => connection.resources(uid).await?,
             None => Vec::new(),
         };
         let known: BTreeMap<Address, String> = resources
@@ -521,12 +518,7 @@ impl Provider for AwsProvider {
 
     async fn list(&self, uid: &ClusterUid, ips: &[IpAddr]) -> Result<Inventory, ProviderError> {
         let at = SystemClock.now();
-        let inventory = self
-            .connection()
-            .await
-            .list(uid, ips, at)
-            .await
-            .map_err(Failure::into_provider)?;
+        let inventory = self.connection().await.list(uid, ips, at).await?;
         self.known.learn(uid, &inventory);
         Ok(inventory)
     }
@@ -552,11 +544,7 @@ impl Provider for AwsProvider {
         uid: &ClusterUid,
         volume: &VolumeId,
     ) -> Result<(), ProviderError> {
-        let mut operators = GuardedCall::by(&|| Ok(()));
-        self.connection()
-            .await
-            .delete_volume(uid, volume, &mut operators)
-            .await
+        self.connection().await.delete_volume(uid, volume).await
     }
 }
 
@@ -644,15 +632,30 @@ where
     let sending = Box::pin(sending);
     async move {
         match send_guarded(call, sending).await? {
-            Attempt::Sent(answer) => Ok(answer.map_err(|error| Failure::of(&error))),
+            Attempt::Sent(answer) => Ok(answer.map_err(Failure::from)),
             // For example without credentials: nothing was sent.
             Attempt::NotSent(answer) => match answer {
                 Ok(_) => Err(Outcome::Unknown(
                     "got an answer to a request that was not sent".to_owned(),
                 )),
-                Err(error) => Err(call.unsent(Failure::of(&error).before_sending())),
+                Err(error) => Err(call.unsent(not_sent(error))),
             },
         }
+    }
+}
+
+/// Sends a request of an operator, which needs no lease. The outer error means that it was not
+/// sent.
+pub(crate) fn send_as_operator<T, E>(
+    sending: impl Future<Output = Result<T, SdkError<E, HttpResponse>>>,
+) -> impl Future<Output = Result<Result<T, Failure>, ProviderError>>
+where
+    E: ProvideErrorMetadata + std::error::Error + 'static,
+{
+    let sending = Box::pin(sending);
+    async move {
+        let answer = send_request(&mut GuardedCall::by(&|| Ok(())), sending).await;
+        answer.map_err(|outcome| failed("NotSent", format!("{outcome:?}")))
     }
 }
 

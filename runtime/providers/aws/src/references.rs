@@ -11,7 +11,7 @@ use kit_graph::{Properties, Value};
 use kit_model::{Address, ClusterUid, ErrorClass, Inventory, Outcome, Token};
 
 use crate::connection::Connection;
-use crate::errors::{Failure, refused};
+use crate::errors::{not_sent, refused};
 use crate::subnets::Subnet;
 
 /// The field of a resource that has its EC2 ID.
@@ -153,10 +153,7 @@ impl IdCache {
         if let Some(id) = known {
             return Ok(id);
         }
-        let resources = connection
-            .resources(uid)
-            .await
-            .map_err(Failure::before_sending)?;
+        let resources = connection.resources(uid).await.map_err(not_sent)?;
         let found = resources
             .into_iter()
             .find(|resource| resource.mark.address == key.1)
@@ -207,13 +204,13 @@ impl IdCache {
         if let Some(device) = known {
             return Ok(device);
         }
-        let response = connection
+        let answer = connection
             .reader
             .describe_images()
             .image_ids(image)
             .send()
-            .await;
-        let answer = response.map_err(|error| Failure::of(&error).before_sending())?;
+            .await
+            .map_err(not_sent)?;
         let device = answer
             .images()
             .first()

@@ -1,29 +1,22 @@
 //! Deletion of the declared resources when a cluster is destroyed: in reverse order of their
 //! creation, and only those with the tags of the cluster.
 
-use kit_model::{Address, ClusterUid, GuardedCall, Outcome, ProviderError};
+use kit_model::{Address, ClusterUid, ProviderError};
 
 use crate::connection::Connection;
-use crate::errors::{Failure, failed};
+use crate::errors::{Failure, failed, if_found};
 use crate::listing::filter;
-use crate::provider::send_request;
+use crate::provider::send_as_operator;
 
 /// Sends a request of the operator. A resource that is already gone is no error.
 macro_rules! call {
     ($request:expr) => {
-        match send_request(&mut GuardedCall::by(&|| Ok(())), $request.send())
-            .await
-            .map_err(unsent)?
-        {
+        match send_as_operator($request.send()).await? {
             Ok(_) => Ok(()),
             Err(failure) if failure.is_not_found() || failure.is("Gateway.NotAttached") => Ok(()),
             Err(failure) => Err(failure.into_provider()),
         }
     };
-}
-
-fn unsent(outcome: Outcome) -> ProviderError {
-    failed("NotSent", format!("{outcome:?}"))
 }
 
 impl Connection {
@@ -32,7 +25,7 @@ impl Connection {
         uid: &ClusterUid,
         address: &Address,
     ) -> Result<(), ProviderError> {
-        let resources = self.resources(uid).await.map_err(Failure::into_provider)?;
+        let resources = self.resources(uid).await?;
         for resource in resources
             .iter()
             .filter(|resource| resource.mark.address == *address)
@@ -50,22 +43,14 @@ impl Connection {
 
     /// Deletes the load balancer of a security group, with its listeners and target groups.
     async fn remove_load_balancer(&self, group: &str) -> Result<(), ProviderError> {
-        if let Some(balancer) = self
-            .load_balancer(group)
-            .await
-            .map_err(Failure::into_provider)?
-        {
+        if let Some(balancer) = self.load_balancer(group).await? {
             call!(
                 self.elb
                     .delete_load_balancer()
                     .set_load_balancer_arn(balancer.load_balancer_arn)
             )?;
         }
-        for targets in self
-            .target_groups_named(group)
-            .await
-            .map_err(Failure::into_provider)?
-        {
+        for targets in self.target_groups_named(group).await? {
             call!(
                 self.elb
                     .delete_target_group()
@@ -82,10 +67,8 @@ impl Connection {
             "subnet" => {
                 // EC2's documentation does not say whether a subnet with reservations can be
                 // deleted.
-                let reserved = match self.reservations(id).await {
-                    Ok(reserved) => reserved,
-                    Err(failure) if failure.is_not_found() => return Ok(()),
-                    Err(failure) => return Err(failure.into_provider()),
+                let Some(reserved) = if_found(self.reservations(id).await)? else {
+                    return Ok(());
                 };
                 for (reservation, _) in reserved {
                     call!(
@@ -108,11 +91,10 @@ impl Connection {
                     .internet_gateway_ids(id)
                     .send()
                     .await;
-                let attached = match response.map_err(|error| Failure::of(&error)) {
-                    Ok(answer) => answer.internet_gateways.unwrap_or_default(),
-                    Err(failure) if failure.is_not_found() => return Ok(()),
-                    Err(failure) => return Err(failure.into_provider()),
+                let Some(answer) = if_found(response)? else {
+                    return Ok(());
                 };
+                let attached = answer.internet_gateways();
                 for vpc in attached
                     .iter()
                     .flat_map(|gateway| gateway.attachments())
@@ -133,11 +115,10 @@ impl Connection {
                     .route_table_ids(id)
                     .send()
                     .await;
-                let tables = match response.map_err(|error| Failure::of(&error)) {
-                    Ok(answer) => answer.route_tables.unwrap_or_default(),
-                    Err(failure) if failure.is_not_found() => return Ok(()),
-                    Err(failure) => return Err(failure.into_provider()),
+                let Some(answer) = if_found(response)? else {
+                    return Ok(());
                 };
+                let tables = answer.route_tables();
                 let associations = tables.iter().flat_map(|table| table.associations());
                 for association in
                     associations.filter_map(|association| association.route_table_association_id())
@@ -148,14 +129,14 @@ impl Connection {
             }
             "eni" => {
                 // The Elastic IP existed before the cluster, and stays in the account.
-                let by_interface = filter("network-interface-id", [id.to_owned()]);
-                let response = self
+                let by_interface = filter("network-interface-id", [id]);
+                let answer = self
                     .reader
                     .describe_addresses()
                     .filters(by_interface)
                     .send()
-                    .await;
-                let answer = response.map_err(|error| Failure::of(&error).into_provider())?;
+                    .await
+                    .map_err(Failure::from)?;
                 for association in answer
                     .addresses()
                     .iter()

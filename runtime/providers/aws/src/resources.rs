@@ -7,13 +7,13 @@ use std::collections::BTreeSet;
 
 use aws_sdk_ec2::types::{
     AvailabilityMode, IpPermission, IpRange, Ipv6Range, NatGatewayState, ResourceType, Tag,
-    UserIdGroupPair,
+    TagSpecification, UserIdGroupPair,
 };
 use kit_graph::{Instance, Value};
 use kit_model::{Address, ClusterUid, ContentHash, ErrorClass, GuardedCall, Outcome, Token};
 
 use crate::connection::Connection;
-use crate::errors::{Failure, refused};
+use crate::errors::{not_sent, refused};
 use crate::load_balancers::LOAD_BALANCER;
 use crate::provider::{done, send_request, sent};
 use crate::references::{IdCache, list, of_network, text};
@@ -42,7 +42,7 @@ impl ResourceCreation<'_> {
             .connection
             .resources(self.uid)
             .await
-            .map_err(Failure::before_sending)?;
+            .map_err(not_sent)?;
         let id = match resources
             .into_iter()
             .find(|existing| existing.mark.address == *self.address)
@@ -87,16 +87,7 @@ impl ResourceCreation<'_> {
                     ..*self
                 }
                 .mark()?;
-                done(
-                    call,
-                    self.connection
-                        .writer
-                        .create_tags()
-                        .resources(id)
-                        .tags(mark)
-                        .send(),
-                )
-                .await?;
+                self.connection.add_tag(id, mark, call).await?;
                 // In this order, a port with another range of addresses is never closed.
                 self.finish(id, call).await?;
                 self.close_ports(id, call).await?;
@@ -104,16 +95,7 @@ impl ResourceCreation<'_> {
             "aws.RouteTable" => self.finish_routes(id, call).await?,
             _ => return Err(self.is_fixed(id)),
         }
-        done(
-            call,
-            self.connection
-                .writer
-                .create_tags()
-                .resources(id)
-                .tags(self.mark()?)
-                .send(),
-        )
-        .await
+        self.connection.add_tag(id, self.mark()?, call).await
     }
 
     async fn create(&self, call: &mut GuardedCall<'_>) -> Result<String, Outcome> {
@@ -122,8 +104,7 @@ impl ResourceCreation<'_> {
         match self.instance.kind.as_str() {
             "aws.Vpc" => {
                 let request = ec2.create_vpc().cidr_block(field("cidr"));
-                let request = request
-                    .tag_specifications(tags::specification(ResourceType::Vpc, self.tags()?));
+                let request = request.tag_specifications(self.tags(ResourceType::Vpc)?);
                 let created = sent(call, request.send()).await?;
                 let id = id_of(created.vpc.and_then(|vpc| vpc.vpc_id))?;
                 self.only_one(id, call).await
@@ -133,13 +114,12 @@ impl ResourceCreation<'_> {
                 let request = ec2.create_subnet().vpc_id(vpc).cidr_block(field("cidr"));
                 let request = request
                     .set_availability_zone(self.zone().await?)
-                    .tag_specifications(tags::specification(ResourceType::Subnet, self.tags()?));
+                    .tag_specifications(self.tags(ResourceType::Subnet)?);
                 let created = sent(call, request.send()).await?;
                 id_of(created.subnet.and_then(|subnet| subnet.subnet_id))
             }
             "aws.InternetGateway" => {
-                let specification =
-                    tags::specification(ResourceType::InternetGateway, self.tags()?);
+                let specification = self.tags(ResourceType::InternetGateway)?;
                 let request = ec2
                     .create_internet_gateway()
                     .tag_specifications(specification);
@@ -157,7 +137,7 @@ impl ResourceCreation<'_> {
                     .create_route_table()
                     .client_token(self.token_in(&vpc))
                     .vpc_id(vpc);
-                let specification = tags::specification(ResourceType::RouteTable, self.tags()?);
+                let specification = self.tags(ResourceType::RouteTable)?;
                 let created = sent(call, request.tag_specifications(specification).send()).await?;
                 let id = id_of(created.route_table.and_then(|table| table.route_table_id))?;
                 self.only_one(id, call).await
@@ -170,10 +150,7 @@ impl ResourceCreation<'_> {
                     .availability_mode(AvailabilityMode::Regional)
                     .client_token(self.token_in(&vpc))
                     .vpc_id(vpc)
-                    .tag_specifications(tags::specification(
-                        ResourceType::Natgateway,
-                        self.tags()?,
-                    ));
+                    .tag_specifications(self.tags(ResourceType::Natgateway)?);
                 let created = sent(call, request.send()).await?;
                 id_of(
                     created
@@ -197,7 +174,7 @@ impl ResourceCreation<'_> {
             .get("vpc_id")
             .or_else(|| fields.get("vpc"))
             .or_else(|| of_network(fields, "id"));
-        let vpc = self.known.id(self.connection, self.uid, vpc, "vpc").await?;
+        let vpc = self.resolve(vpc, "vpc").await?;
         let request = ec2
             .create_security_group()
             .group_name(format!("kit-{}-{}", self.cluster, self.address))
@@ -206,10 +183,7 @@ impl ResourceCreation<'_> {
                 self.address, self.cluster
             ))
             .vpc_id(vpc)
-            .tag_specifications(tags::specification(
-                ResourceType::SecurityGroup,
-                self.tags()?,
-            ));
+            .tag_specifications(self.tags(ResourceType::SecurityGroup)?);
         id_of(sent(call, request.send()).await?.group_id)
     }
 
@@ -239,10 +213,7 @@ impl ResourceCreation<'_> {
             .subnet_id(subnet)
             .set_groups(Some(groups))
             .private_ip_address(field("ip"))
-            .tag_specifications(tags::specification(
-                ResourceType::NetworkInterface,
-                self.tags()?,
-            ));
+            .tag_specifications(self.tags(ResourceType::NetworkInterface)?);
         let created = sent(call, request.send()).await?;
         id_of(
             created
@@ -264,11 +235,7 @@ impl ResourceCreation<'_> {
         if let Some(zone) = text(&self.instance.properties, "zone") {
             return Ok(Some(zone.to_owned()));
         }
-        let volumes = self
-            .connection
-            .volumes(self.uid)
-            .await
-            .map_err(Failure::before_sending)?;
+        let volumes = self.connection.volumes(self.uid).await.map_err(not_sent)?;
         let zones: BTreeSet<&str> = volumes
             .iter()
             .filter_map(|volume| volume.availability_zone())
@@ -279,7 +246,7 @@ impl ResourceCreation<'_> {
                 .connection
                 .best_zone(self.instance_types)
                 .await
-                .map_err(Failure::before_sending),
+                .map_err(not_sent),
             (Some(zone), None) => Ok(Some(zone.to_owned())),
             (Some(one), Some(other)) => {
                 let why = format!(
@@ -298,7 +265,7 @@ impl ResourceCreation<'_> {
             .connection
             .resources(self.uid)
             .await
-            .map_err(Failure::before_sending)?;
+            .map_err(not_sent)?;
         let first = existing
             .into_iter()
             .find(|existing| existing.mark.address == *self.address)
@@ -359,27 +326,24 @@ impl ResourceCreation<'_> {
                 .route_table_id(id)
                 .destination_cidr_block(to);
             let request = match route.get("nat") {
-                nat @ Some(Value::Ref(_)) => request
-                    .nat_gateway_id(self.known.id(self.connection, self.uid, nat, "nat").await?),
+                nat @ Some(Value::Ref(_)) => {
+                    request.nat_gateway_id(self.resolve(nat, "nat").await?)
+                }
                 _ => {
                     let through = route.get("through");
-                    request.gateway_id(
-                        self.known
-                            .id(self.connection, self.uid, through, "through")
-                            .await?,
-                    )
+                    request.gateway_id(self.resolve(through, "through").await?)
                 }
             };
             done(call, request.send()).await?;
         }
-        let response = self
+        let tables = self
             .connection
             .reader
             .describe_route_tables()
             .route_table_ids(id)
             .send()
-            .await;
-        let tables = response.map_err(|error| Failure::of(&error).before_sending())?;
+            .await
+            .map_err(not_sent)?;
         let associated: Vec<&str> = tables
             .route_tables()
             .iter()
@@ -387,10 +351,7 @@ impl ResourceCreation<'_> {
             .filter_map(|association| association.subnet_id())
             .collect();
         for subnet in list(self.instance.properties.get("subnets")) {
-            let subnet = self
-                .known
-                .id(self.connection, self.uid, Some(subnet), "subnet")
-                .await?;
+            let subnet = self.resolve(Some(subnet), "subnet").await?;
             if !associated.contains(&subnet.as_str()) {
                 done(
                     call,
@@ -458,14 +419,14 @@ impl ResourceCreation<'_> {
 
     /// Closes all ports that the file does not open.
     async fn close_ports(&self, id: &str, call: &mut GuardedCall<'_>) -> Result<(), Outcome> {
-        let response = self
+        let answer = self
             .connection
             .reader
             .describe_security_groups()
             .group_ids(id)
             .send()
-            .await;
-        let answer = response.map_err(|error| Failure::of(&error).before_sending())?;
+            .await
+            .map_err(not_sent)?;
         let open = answer
             .security_groups()
             .iter()
@@ -502,14 +463,14 @@ impl ResourceCreation<'_> {
         match send_request(call, associate.allow_reassociation(false).send()).await? {
             Ok(_) => Ok(()),
             Err(failure) if failure.is("Resource.AlreadyAssociated") => {
-                let response = self
+                let answer = self
                     .connection
                     .reader
                     .describe_addresses()
                     .allocation_ids(elastic_ip)
                     .send()
-                    .await;
-                let answer = response.map_err(|error| Failure::of(&error).before_sending())?;
+                    .await
+                    .map_err(not_sent)?;
                 let holder = answer
                     .addresses()
                     .iter()
@@ -533,16 +494,7 @@ impl ResourceCreation<'_> {
             return Ok(());
         }
         let ready = tags::tag(tags::READY, self.uid.as_str());
-        done(
-            call,
-            self.connection
-                .writer
-                .create_tags()
-                .resources(id)
-                .tags(ready)
-                .send(),
-        )
-        .await
+        self.connection.add_tag(id, ready, call).await
     }
 
     fn is_created_atomically(&self) -> bool {
@@ -566,7 +518,7 @@ impl ResourceCreation<'_> {
         Ok(tags::tag(tags::RESOURCE, value))
     }
 
-    fn tags(&self) -> Result<Vec<Tag>, Outcome> {
+    fn tags(&self, kind: ResourceType) -> Result<TagSpecification, Outcome> {
         let mut tags = tags::of_resource(self.cluster, self.address, &self.instance.properties);
         if self.instance.kind == LOAD_BALANCER {
             tags.push(tags::tag(tags::LOAD_BALANCER, self.uid.as_str()));
@@ -575,30 +527,33 @@ impl ResourceCreation<'_> {
         if self.is_created_atomically() {
             tags.push(tags::tag(tags::READY, self.uid.as_str()));
         }
-        Ok(tags)
+        Ok(tags::specification(kind, tags))
     }
 
     async fn reference(&self, field: &str) -> Result<String, Outcome> {
-        self.known
-            .id(
-                self.connection,
-                self.uid,
-                self.instance.properties.get(field),
-                field,
-            )
+        self.resolve(self.instance.properties.get(field), field)
             .await
+    }
+
+    /// Returns the ID of the resource that `value` refers to. `what` names the field in errors.
+    pub(crate) async fn resolve(
+        &self,
+        value: Option<&Value>,
+        what: &str,
+    ) -> Result<String, Outcome> {
+        self.known.id(self.connection, self.uid, value, what).await
     }
 
     /// Waits until a NAT gateway can be used, which takes two minutes.
     async fn is_available(&self, id: &str) -> Result<(), Outcome> {
-        let response = self
+        let answer = self
             .connection
             .reader
             .describe_nat_gateways()
             .nat_gateway_ids(id)
             .send()
-            .await;
-        let answer = response.map_err(|error| Failure::of(&error).before_sending())?;
+            .await
+            .map_err(not_sent)?;
         let nat_gateway = answer.nat_gateways().first();
         match nat_gateway.and_then(|gateway| gateway.state()) {
             Some(NatGatewayState::Available) => Ok(()),

@@ -48,7 +48,7 @@ impl Connection {
                 "Secrets for the first manager of the Kit cluster {cluster}; deleted once its Swarm has them"
             ))
             .secret_binary(Blob::new(json.to_vec()));
-        match created.send().await.map_err(|error| Failure::of(&error)) {
+        match created.send().await.map_err(Failure::from) {
             Ok(_) => Ok(()),
             Err(failure) if failure.is("ResourceExistsException") => {
                 let put = self
@@ -73,7 +73,7 @@ impl Connection {
             .secret_id(name(cluster))
             .send()
             .await;
-        match got.map_err(|error| Failure::of(&error)) {
+        match got.map_err(Failure::from) {
             Ok(got) => {
                 let bytes = got.secret_binary().map(AsRef::as_ref).unwrap_or_default();
                 Secrets::from_json(bytes)
@@ -92,7 +92,7 @@ impl Connection {
             .delete_secret()
             .secret_id(name(cluster))
             .force_delete_without_recovery(true);
-        match delete.send().await.map_err(|error| Failure::of(&error)) {
+        match delete.send().await.map_err(Failure::from) {
             Err(failure) if !is_missing(&failure) => Err(failure.into_provider()),
             _ => Ok(()),
         }

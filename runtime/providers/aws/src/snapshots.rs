@@ -8,8 +8,8 @@ use aws_sdk_ec2::types::{self as ec2, ResourceType, SnapshotState};
 use kit_model::{Address, ClusterUid, GuardedCall, Outcome, Snapshot, SnapshotId, VolumeId};
 
 use crate::connection::Connection;
-use crate::errors::Failure;
-use crate::listing::{filter, wall_ms};
+use crate::errors::{Failure, not_sent};
+use crate::listing::{filter, of_tag, wall_ms};
 use crate::provider::{done, sent};
 use crate::tags;
 
@@ -37,7 +37,7 @@ impl SnapshotRequest<'_> {
             .connection
             .tagged_snapshots(self.uid, self.address)
             .await
-            .map_err(Failure::before_sending)?;
+            .map_err(not_sent)?;
         let is_own = |existing: &&ec2::Snapshot| {
             existing.volume_id() == Some(self.volume.as_str())
                 && !existing
@@ -121,25 +121,17 @@ impl Connection {
         address: &Address,
     ) -> Result<Vec<ec2::Snapshot>, Failure> {
         let filters = [
-            filter(&format!("tag:{}", tags::UID), [uid.as_str().to_owned()]),
-            filter(
-                &format!("tag:{}", tags::ADDRESS),
-                [address.as_str().to_owned()],
-            ),
-            filter("status", ["pending", "completed"].map(str::to_owned)),
+            of_tag(tags::UID, uid.as_str()),
+            of_tag(tags::ADDRESS, address.as_str()),
+            filter("status", ["pending", "completed"]),
         ];
         let request = self
             .reader
             .describe_snapshots()
             .owner_ids("self")
             .set_filters(Some(filters.into()));
-        let found = request
-            .into_paginator()
-            .items()
-            .send()
-            .collect::<Result<Vec<_>, _>>()
-            .await;
-        let mut found = found.map_err(|error| Failure::of(&error))?;
+        let found = request.into_paginator().items().send().try_collect().await;
+        let mut found = found?;
         found.sort_by_key(|snapshot| {
             (
                 Reverse(snapshot.start_time().and_then(wall_ms)),

@@ -11,8 +11,8 @@ use kit_graph::{Properties, Value};
 use kit_model::{ClusterUid, ErrorClass, Outcome, ResourceSpec, Spec};
 
 use crate::connection::Connection;
-use crate::errors::{Failure, refused};
-use crate::listing::filter;
+use crate::errors::{Failure, not_sent, refused};
+use crate::listing::{filter, of_tag};
 use crate::references::{IdCache, of_network, text};
 use crate::tags;
 
@@ -60,7 +60,7 @@ impl IdCache {
                 let vpc = self
                     .id(connection, uid, of_network(described, "id"), "network")
                     .await?;
-                let ours = filter(&format!("tag:{}", tags::CLUSTER), [cluster.to_owned()]);
+                let ours = of_tag(tags::CLUSTER, cluster);
                 vec![filter("vpc-id", [vpc]), ours]
             }
         };
@@ -85,10 +85,7 @@ impl IdCache {
         {
             return Ok(found);
         }
-        let described = connection
-            .subnets(filters)
-            .await
-            .map_err(Failure::before_sending)?;
+        let described = connection.subnets(filters).await.map_err(not_sent)?;
         let found = wanted(&described);
         self.subnets
             .lock()
@@ -119,13 +116,7 @@ impl Connection {
             .send();
         let mut found = Vec::new();
         while let Some(page) = pages.next().await {
-            found.extend(
-                page.map_err(|error| Failure::of(&error))?
-                    .subnets
-                    .unwrap_or_default()
-                    .iter()
-                    .filter_map(of),
-            );
+            found.extend(page?.subnets.unwrap_or_default().iter().filter_map(of));
         }
         found.sort_by(|a, b| (&a.zone, &a.id).cmp(&(&b.zone, &b.id)));
         Ok(found)

@@ -14,9 +14,9 @@ use kit_model::{
 };
 
 use crate::connection::Connection;
-use crate::errors::{Failure, failed, refused};
-use crate::listing::{filter, is_going, state};
-use crate::provider::{done, send_request};
+use crate::errors::{Failure, failed, if_found, not_sent, refused};
+use crate::listing::{filter, is_going, of_tag, state};
+use crate::provider::{done, send_as_operator, send_request, sent};
 use crate::references::{IdCache, int, text};
 use crate::tags::{self, Tags};
 
@@ -100,10 +100,7 @@ impl VolumeCreation<'_> {
                 ResourceType::Volume,
                 tags::of_ownership(self.cluster, &ownership, &request),
             ));
-        match send_request(call, create.send()).await? {
-            Ok(_) => Ok(()),
-            Err(failure) => Err(failure.into_outcome()),
-        }
+        sent(call, create.send()).await.map(drop)
     }
 }
 
@@ -174,16 +171,10 @@ pub(crate) async fn of_member(
     address: &Address,
 ) -> Result<Option<MemberVolume>, Outcome> {
     let filters = vec![
-        filter(&format!("tag:{}", tags::UID), [uid.as_str().to_owned()]),
-        filter(
-            &format!("tag:{}", tags::ADDRESS),
-            [address.as_str().to_owned()],
-        ),
+        of_tag(tags::UID, uid.as_str()),
+        of_tag(tags::ADDRESS, address.as_str()),
     ];
-    let volumes = connection
-        .volumes_by(filters)
-        .await
-        .map_err(Failure::before_sending)?;
+    let volumes = connection.volumes_by(filters).await.map_err(not_sent)?;
     Ok(current_volume(&volumes, uid))
 }
 
@@ -261,14 +252,14 @@ impl Connection {
             int(properties, "iops").or(iops),
             int(properties, "throughput").or(throughput),
         );
-        let by_id = filter("volume-id", [volume.as_str().to_owned()]);
-        let response = self
+        let by_id = filter("volume-id", [volume.as_str()]);
+        let answer = self
             .reader
             .describe_volumes_modifications()
             .filters(by_id)
             .send()
-            .await;
-        let answer = response.map_err(|error| Failure::of(&error).before_sending())?;
+            .await
+            .map_err(not_sent)?;
         let has_succeeded = |last: &&ec2::VolumeModification| {
             last.modification_state() != Some(&VolumeModificationState::Failed)
         };
@@ -284,13 +275,13 @@ impl Connection {
                     )
                 }
                 None => {
-                    let response = self
+                    let answer = self
                         .reader
                         .describe_volumes()
                         .volume_ids(volume.as_str())
                         .send()
-                        .await;
-                    let answer = response.map_err(|error| Failure::of(&error).before_sending())?;
+                        .await
+                        .map_err(not_sent)?;
                     let described = answer.volumes().first();
                     let kind = described
                         .and_then(|described| described.volume_type())
@@ -337,7 +328,7 @@ impl Connection {
             .instance_ids(machine.as_str())
             .send()
             .await;
-        let ended = match response.map_err(|error| Failure::of(&error)) {
+        let ended = match response.map_err(Failure::from) {
             Ok(answer) => {
                 let machines = answer
                     .reservations()
@@ -348,16 +339,13 @@ impl Connection {
             // EC2 no longer shows the machine, or not yet. While the volume is attached to it, the
             // machine may write.
             Err(failure) if failure.is_not_found() => {
-                let holders = self
-                    .holders(volume)
-                    .await
-                    .map_err(Failure::before_sending)?;
+                let holders = self.holders(volume).await.map_err(not_sent)?;
                 if holders.is_some_and(|holders| !holders.contains(machine)) {
                     return Ok(());
                 }
                 false
             }
-            Err(failure) => return Err(failure.before_sending()),
+            Err(failure) => return Err(not_sent(failure)),
         };
         if !ended {
             return Err(refused(
@@ -372,10 +360,7 @@ impl Connection {
             .volume_id(volume.as_str())
             .instance_id(machine.as_str())
             .force(true);
-        match send_request(call, detach.send()).await? {
-            Ok(_) => Ok(()),
-            Err(failure) => Err(failure.into_outcome()),
-        }
+        sent(call, detach.send()).await.map(drop)
     }
 
     /// Adds a tag to a volume.
@@ -386,26 +371,32 @@ impl Connection {
         value: &str,
         call: &mut GuardedCall<'_>,
     ) -> Result<(), Outcome> {
+        self.add_tag(volume.as_str(), tags::tag(name, value), call)
+            .await
+    }
+
+    /// Adds a tag to a resource of any kind.
+    pub(crate) async fn add_tag(
+        &self,
+        id: &str,
+        tag: ec2::Tag,
+        call: &mut GuardedCall<'_>,
+    ) -> Result<(), Outcome> {
         done(
             call,
-            self.writer
-                .create_tags()
-                .resources(volume.as_str())
-                .tags(tags::tag(name, value))
-                .send(),
+            self.writer.create_tags().resources(id).tags(tag).send(),
         )
         .await
     }
 
     /// Returns the machines to which a volume is attached. None if EC2 does not show the volume.
     async fn holders(&self, volume: &VolumeId) -> Result<Option<Vec<MachineId>>, Failure> {
-        let response = self
+        let answer = self
             .reader
             .describe_volumes()
             .volume_ids(volume.as_str())
             .send()
-            .await;
-        let answer = response.map_err(|error| Failure::of(&error))?;
+            .await?;
         let described = answer
             .volumes()
             .iter()
@@ -427,7 +418,6 @@ impl Connection {
         &self,
         uid: &ClusterUid,
         volume: &VolumeId,
-        call: &mut GuardedCall<'_>,
     ) -> Result<(), ProviderError> {
         let response = self
             .reader
@@ -441,11 +431,7 @@ impl Connection {
                 format!("the cluster has no volume {volume}"),
             )
         };
-        let answer = match response.map_err(|error| Failure::of(&error)) {
-            Ok(answer) => answer,
-            Err(failure) if failure.is_not_found() => return Err(none()),
-            Err(failure) => return Err(failure.into_provider()),
-        };
+        let answer = if_found(response)?.ok_or_else(none)?;
         let ours = answer
             .volumes()
             .iter()
@@ -458,14 +444,8 @@ impl Connection {
             .delete_volume()
             .volume_id(volume.as_str())
             .send();
-        match send_request(call, delete)
-            .await
-            .map_err(|outcome| failed("NotSent", format!("{outcome:?}")))?
-        {
-            Ok(_) => Ok(()),
-            Err(failure) if failure.is_not_found() => Ok(()),
-            Err(failure) => Err(failure.into_provider()),
-        }
+        if_found(send_as_operator(delete).await?)?;
+        Ok(())
     }
 }
 

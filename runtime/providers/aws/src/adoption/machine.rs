@@ -9,7 +9,7 @@ use kit_model::{
 };
 
 use super::{AdoptionInput, none, only, otherwise};
-use crate::errors::{Failure, failed};
+use crate::errors::{Failure, failed, if_found};
 use crate::listing::{filter, state};
 use crate::references::{of_network, text};
 use crate::subnets::{Declared, declared};
@@ -155,15 +155,15 @@ impl<'s> AdoptionInput<'s> {
             (tags::UID, uid.as_str()),
             (tags::ADDRESS, place.address.as_str()),
         ];
-        let ours = ours.map(|(name, value)| filter(&format!("tag:{name}"), [value.to_owned()]));
-        let response = self
+        let ours = ours.map(|(name, value)| filter(&format!("tag:{name}"), [value]));
+        let answer = self
             .connection
             .reader
             .describe_instances()
             .set_filters(Some(ours.to_vec()))
             .send()
-            .await;
-        let answer = response.map_err(|error| Failure::of(&error).into_provider())?;
+            .await
+            .map_err(Failure::from)?;
         let mut answer = answer
             .reservations()
             .iter()

@@ -12,7 +12,7 @@ mod world;
 
 use std::sync::Arc;
 
-use kit_aws::{CODES, ErrorMeaning};
+use kit_aws::{ErrorMeaning, known_codes};
 use kit_model::{
     Action, ErrorClass, Inventory, Machine, MachineId, MachineState, Outcome, Provider as _,
     Volume, VolumeState,
@@ -108,7 +108,7 @@ async fn error_codes_have_documented_outcomes() {
     let Some((world, _turn)) = turn().await else {
         return;
     };
-    for (code, meaning, _) in CODES {
+    for (code, meaning) in known_codes() {
         let status = match meaning {
             ErrorMeaning::Unknown => 500,
             ErrorMeaning::Refused(ErrorClass::Throttled) => 503,
@@ -130,7 +130,7 @@ async fn error_codes_have_documented_outcomes() {
         }
     }
     let sent = changes().len();
-    assert_eq!(sent, CODES.len(), "each request is sent once");
+    assert_eq!(sent, known_codes().count(), "each request is sent once");
 }
 
 /// Loses the answer of each creating call. Repeating the call must not create a second resource.
