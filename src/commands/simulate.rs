@@ -8,7 +8,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write as _;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, PoisonError};
 use std::thread::ScopedJoinHandle;
 use std::time::{Duration, Instant};
 
@@ -19,6 +18,7 @@ use kit_simulator::{
     FAULTS, Fault, FaultKind, Run, Shape, SimulatedCluster, Simulator, StackService, Target,
     parse_time, shape_of,
 };
+use parking_lot::Mutex;
 
 use super::sim::Sim;
 use crate::codes;
@@ -495,7 +495,7 @@ impl Simulate {
         let kinds = self.kinds();
         let started = AtomicU64::new(0);
         let results = Mutex::new(Results::default());
-        let lock_results = || results.lock().unwrap_or_else(PoisonError::into_inner);
+        let lock_results = || results.lock();
         let work = |clusters: Vec<SimulatedCluster>| {
             let simulator =
                 |cluster| LazyCell::new(move || Simulator::new(cluster, Policy::default()));

@@ -1,11 +1,11 @@
 //! Progress of long work: one changing line on a terminal, separate lines in a log.
 
 use std::io::{IsTerminal as _, Write as _};
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use indicatif::{ProgressBar, ProgressStyle};
 use kit_operator::Progress;
+use parking_lot::Mutex;
 
 use crate::output::printable::printable_line;
 
@@ -14,7 +14,7 @@ static SHOWN: Mutex<Option<ProgressBar>> = Mutex::new(None);
 
 /// Writes to standard error while the progress line is hidden.
 pub(crate) fn suspended<T>(write: impl FnOnce() -> T) -> T {
-    let current_line = SHOWN.lock().unwrap_or_else(PoisonError::into_inner).clone();
+    let current_line = SHOWN.lock().clone();
     match current_line {
         Some(bar) => bar.suspend(write),
         None => write(),
@@ -40,10 +40,7 @@ impl ProgressLine {
             bar.enable_steady_tick(Duration::from_millis(200));
             bar
         });
-        SHOWN
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone_from(&bar);
+        SHOWN.lock().clone_from(&bar);
         Self {
             bar,
             last: Mutex::new(String::new()),
@@ -71,12 +68,12 @@ impl Progress for ProgressLine {
     }
 
     fn waiting(&self, done: usize, total: usize, message: &str) {
-        *self.counted.lock().unwrap_or_else(PoisonError::into_inner) = Some((done, total));
+        *self.counted.lock() = Some((done, total));
         self.waits_for(message);
     }
 
     fn waits_for(&self, message: &str) {
-        let counted = *self.counted.lock().unwrap_or_else(PoisonError::into_inner);
+        let counted = *self.counted.lock();
         let text = match counted {
             Some((done, total)) if message == "done" => format!("{done} of {total} up to date"),
             Some((done, total)) => format!(
@@ -88,7 +85,7 @@ impl Progress for ProgressLine {
         match &self.bar {
             Some(bar) => bar.set_message(text),
             None => {
-                let mut last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
+                let mut last = self.last.lock();
                 if *last != text {
                     write_line(&text);
                     *last = text;

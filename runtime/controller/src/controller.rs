@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use kit_model::{
@@ -20,6 +20,7 @@ use kit_planner::{LeaseGuard, Reconciler};
 use kit_swarm::failpoints::{Point, fail_point};
 use kit_system::clock::Clock;
 use kit_system::event_log::{EventLog, EventRecord, EventSink, report};
+use parking_lot::Mutex;
 use tokio::sync::{Semaphore, watch};
 use tokio::task::{Id, JoinError, JoinSet};
 use tokio::time::{sleep, timeout};
@@ -521,10 +522,7 @@ impl Executor {
 
     /// Replaces the lease guard that admits requests.
     pub(crate) fn publish(&self, lease_guard: LeaseGuard) {
-        *self
-            .lease_guard
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner) = lease_guard;
+        *self.lease_guard.lock() = lease_guard;
     }
 
     pub(crate) fn now(&self) -> Now {
@@ -610,7 +608,7 @@ impl Executor {
                     .map(|cluster_claim| cluster_claim.uid.clone()),
             };
             if uid.is_some() {
-                uid.clone_into(&mut self.uid.lock().unwrap_or_else(PoisonError::into_inner));
+                uid.clone_into(&mut self.uid.lock());
             }
             let (inventory, swarm) = tokio::join!(
                 async {
@@ -646,13 +644,7 @@ impl Executor {
     }
 
     async fn list(&self, uid: &ClusterUid) -> Result<Arc<Inventory>, EffectError> {
-        let ips: Vec<IpAddr> = self
-            .ips
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .iter()
-            .copied()
-            .collect();
+        let ips: Vec<IpAddr> = self.ips.lock().iter().copied().collect();
         let request = self.context.provider.list(uid, &ips);
         self.answer_of("the provider", request).await.map(Arc::new)
     }
@@ -669,7 +661,7 @@ impl Executor {
 
     /// Caches each version of the cluster state once, for quorum recovery.
     fn remember(&self, cluster_state: &Versioned<ClusterState>) {
-        let mut cached = self.cached.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut cached = self.cached.lock();
         // After an error, the next observation tries again.
         if *cached != Some(cluster_state.version) && self.state.cache_state(cluster_state).is_ok() {
             *cached = Some(cluster_state.version);
@@ -710,10 +702,7 @@ impl Executor {
 
     fn track_member_ips(&self, spec: Spec) -> Arc<Spec> {
         let ips = spec.members.values().filter_map(|member| member.ip);
-        self.ips
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .extend(ips);
+        self.ips.lock().extend(ips);
         Arc::new(spec)
     }
 
@@ -769,11 +758,7 @@ impl Executor {
 
     /// Sends a request once. The provider asks the lease guard right before that.
     pub(crate) async fn send(&self, call: Call) -> Event {
-        let uid = self
-            .uid
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone();
+        let uid = self.uid.lock().clone();
         let Some(uid) = uid else {
             return Event::Called(
                 call.id,
@@ -787,10 +772,7 @@ impl Executor {
             );
         };
         let admission = || {
-            let lease_guard = *self
-                .lease_guard
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner);
+            let lease_guard = *self.lease_guard.lock();
             let admitted = lease_guard.admit(&call, &self.policy, self.context.clock.now());
             if admitted.is_ok() {
                 fail_point(Point::CallAdmitted, call.action.verb());

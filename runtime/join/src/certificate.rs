@@ -4,8 +4,8 @@ use std::collections::VecDeque;
 use std::fs;
 use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, PoisonError};
 
+use parking_lot::Mutex;
 use rustls::pki_types::pem::{self, PemObject as _};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use thiserror::Error;
@@ -50,7 +50,7 @@ impl KnownCas {
         directory: &Path,
     ) -> Result<Vec<CertificateDer<'static>>, CertificateError> {
         let now = certificates(&directory.join(CA))?;
-        let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.0.lock();
         known.retain(|known| !now.contains(known));
         known.extend(now);
         while known.len() > MAX_CAS {

@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use parking_lot::Mutex;
 use rustls::ServerConfig;
 use rustls::crypto::ring;
 use rustls::server::NoServerSessionStorage;
@@ -243,7 +244,7 @@ struct Connection {
 impl Connection {
     /// Returns none if the address has too many connections.
     fn open(limits: &Arc<ConnectionLimits>, from: IpAddr) -> Option<Self> {
-        let mut open = limits.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut open = limits.0.lock();
         let count = open.entry(from).or_insert(0);
         if *count >= MAX_PER_IP {
             return None;
@@ -258,7 +259,7 @@ impl Connection {
 
 impl Drop for Connection {
     fn drop(&mut self) {
-        let mut open = self.limits.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut open = self.limits.0.lock();
         if let Some(count) = open.get_mut(&self.from) {
             *count = count.saturating_sub(1);
             if *count == 0 {

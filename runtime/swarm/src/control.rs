@@ -285,7 +285,7 @@ mod tests {
         let fake = FakeEngine::with_replies(vec![node(7)]);
         let asked = fake.asked.clone();
         let admission = move || {
-            assert_eq!(asked.lock().unwrap().len(), 1, "the node is read first");
+            assert_eq!(asked.lock().len(), 1, "the node is read first");
             Err("the lease has ended".to_owned())
         };
         let outcome = send(&fake.engine, &drain(), &admission).await;

@@ -3,7 +3,7 @@
 use std::ffi::OsString;
 use std::future::Future;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bollard::errors::Error;
@@ -14,6 +14,7 @@ use hyper::body::Bytes;
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
 use kit_model::DockerApiVersion;
+use parking_lot::{Mutex, MutexGuard};
 use serde_json::Value;
 use thiserror::Error;
 use tokio::net::UnixStream;
@@ -270,9 +271,7 @@ impl Engine {
     }
 
     fn known_version(&self) -> MutexGuard<'_, Option<DockerApiVersion>> {
-        self.api_version
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
+        self.api_version.lock()
     }
 
     async fn negotiate_version(

@@ -6,7 +6,7 @@ use std::collections::{BTreeSet, HashMap};
 use std::fs::File;
 use std::io::{self, Read as _};
 use std::net::{IpAddr, SocketAddr};
-use std::sync::{self, Arc, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -405,7 +405,7 @@ fn random_key() -> io::Result<[u8; KEY_BYTES]> {
 const SECOND_ATTEMPT: Duration = Duration::from_millis(500);
 
 /// ID of the local node, once Docker has reported it.
-type OwnNode = sync::Mutex<Option<String>>;
+type OwnNode = parking_lot::Mutex<Option<String>>;
 
 /// Returns the leadership, from the list of managers.
 ///
@@ -414,7 +414,7 @@ type OwnNode = sync::Mutex<Option<String>>;
 /// a second (20.10 on user-mode Linux: the Swarm lost its leader again and again). It is sent until
 /// the ID is known, and when the list no longer has it.
 async fn observe_leader(engine: &Engine, uid: &ClusterUid, known: &OwnNode) -> Leadership {
-    let remembered = known.lock().unwrap_or_else(PoisonError::into_inner).clone();
+    let remembered = known.lock().clone();
     let own = match remembered {
         Some(own) => own,
         None => match read_own_node(engine).await {
@@ -431,7 +431,7 @@ async fn observe_leader(engine: &Engine, uid: &ClusterUid, known: &OwnNode) -> L
     };
     let leadership =
         answer.map_or_else(unanswered, |nodes| leadership_from_nodes(&own, &nodes, uid));
-    *known.lock().unwrap_or_else(PoisonError::into_inner) = is_own.then_some(own);
+    *known.lock() = is_own.then_some(own);
     leadership
 }
 

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::fs::{self, OpenOptions};
 use std::io::{Read as _, Seek as _, SeekFrom, Write as _};
 use std::path::{Path, PathBuf};
-use std::sync::Mutex;
 
 use kit_model::{Address, Level, Report};
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 use crate::{OperatorError, codes};
@@ -127,10 +127,7 @@ impl EventLog {
     }
 
     fn append(&self, event: &EventRecord) -> std::io::Result<()> {
-        let _writing = self
-            .writing
-            .lock()
-            .unwrap_or_else(std::sync::PoisonError::into_inner);
+        let _writing = self.writing.lock();
         if fs::metadata(&self.path).is_ok_and(|file| file.len() > MAX_LOG_BYTES) {
             fs::rename(&self.path, self.path.with_file_name(FORMER_EVENTS))?;
         }

@@ -7,7 +7,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 use std::process::{ExitStatus, Stdio};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use kit_graph::Secrets;
@@ -17,6 +17,7 @@ use kit_system::event_log::{EventRecord, EventSink};
 use kit_system::mounts::is_mounted;
 use kit_system::process::{ErrorOutput, LastLine};
 use kit_system::{OperatorError, atomic_file, codes};
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 use tokio::process::Command;
@@ -260,7 +261,7 @@ impl LastServiceExit {
     /// Returns why the service ended in the last minute. It is the better reason for a failed
     /// health check.
     fn recent(&self) -> Option<String> {
-        let last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
+        let last = self.last.lock();
         last.as_ref()
             .filter(|(at, _)| at.elapsed() < ENDED_RECENTLY)
             .map(|(_, what)| what.clone())
@@ -270,7 +271,7 @@ impl LastServiceExit {
 impl EventSink for LastServiceExit {
     fn event(&self, event: &EventRecord) {
         let last = Some((Instant::now(), event.report.message.clone()));
-        *self.last.lock().unwrap_or_else(PoisonError::into_inner) = last;
+        *self.last.lock() = last;
         self.events.event(event);
     }
 }
@@ -609,7 +610,7 @@ mod tests {
     impl JoinHandler for Leader {
         async fn answer(&self, request: Request, _: IpAddr) -> Answer {
             if let Some(BootReport::Service(report)) = request.found {
-                *self.last.lock().unwrap() = Some(report);
+                *self.last.lock() = Some(report);
             }
             Answer::Orders(Box::new(self.orders.clone()))
         }
@@ -738,13 +739,13 @@ mod tests {
             let removed = Some((Address::from("store.e3"), Generation(1)));
             let is_last =
                 |report: &ServiceReport| report.failure.is_none() && report.removed == removed;
-            while !leader.last.lock().unwrap().as_ref().is_some_and(is_last) {
+            while !leader.last.lock().as_ref().is_some_and(is_last) {
                 sleep(Duration::from_millis(20)).await;
             }
         };
         // The second start continues with the data.
         for _ in 0..2 {
-            *leader.last.lock().unwrap() = None;
+            *leader.last.lock() = None;
             timeout(
                 Duration::from_secs(30),
                 run_service(&paths, Arc::new(NoEvents), is_done()),

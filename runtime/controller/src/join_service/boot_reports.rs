@@ -1,10 +1,11 @@
 //! Boot errors that machines report to the Swarm leader if they do not start Docker.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use kit_model::{Address, BootReport, Generation, ServiceReport};
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 /// Time for which a report is valid. A machine repeats it with each attempt to boot, about every
@@ -39,7 +40,7 @@ impl BootReports {
         generation: Generation,
         found: BootReport,
     ) -> bool {
-        let mut reports = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut reports = self.0.lock();
         reports.retain(|_, reported| reported.is_valid());
         let is_successor = |it: &LastReport| {
             it.generation > generation && matches!(it.found, BootReport::Health(..))
@@ -71,21 +72,18 @@ impl BootReports {
 
     /// Deletes the reports of machines for which `is_there` is false.
     pub(crate) fn retain(&self, is_there: impl Fn(&Address, Generation) -> bool) {
-        let mut reports = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut reports = self.0.lock();
         reports.retain(|address, reported| is_there(address, reported.generation));
     }
 
     /// Deletes the report of a member whose machine joins the Swarm.
     pub(crate) fn forget(&self, address: &Address) {
-        self.0
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .remove(address);
+        self.0.lock().remove(address);
     }
 
     /// Returns all valid reports.
     pub(crate) fn all(&self) -> Vec<(Address, BootReport)> {
-        let reports = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let reports = self.0.lock();
         let valid = reports.iter().filter(|(_, reported)| reported.is_valid());
         valid
             .map(|(address, reported)| (address.clone(), reported.found()))

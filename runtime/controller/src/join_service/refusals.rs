@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use kit_model::{Address, Level};
 use kit_system::codes;
+use parking_lot::Mutex;
 
 use super::EventReporter;
 
@@ -37,7 +38,7 @@ impl Refusals {
     pub(crate) fn emit(&self, address: Option<&Address>, from: IpAddr, code: &str, why: &str) {
         let now_ms = self.reporter.clock.now().boot_ms;
         {
-            let mut reported = self.reported.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut reported = self.reported.lock();
             reported.retain(|_, told_ms| now_ms.saturating_sub(*told_ms) < LOG_INTERVAL_MS);
             let key = (from, address.cloned(), code.to_owned());
             if reported.contains_key(&key) || reported.len() >= MAX_LOGGED {

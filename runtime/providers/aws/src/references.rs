@@ -3,12 +3,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use ipnet::IpNet;
 use kit_graph::{Properties, Value};
 use kit_model::{Address, ClusterUid, ErrorClass, Inventory, Outcome, Token};
+use parking_lot::Mutex;
 
 use crate::connection::Connection;
 use crate::errors::{not_sent, refused};
@@ -66,10 +66,7 @@ pub(crate) struct IdCache {
 impl IdCache {
     /// Updates the cache from a listing.
     pub(crate) fn learn(&self, uid: &ClusterUid, inventory: &Inventory) {
-        let mut known = self
-            .resources
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.resources.lock();
         known.retain(|(of, _), _| of != uid);
         known.extend(inventory.resources.iter().map(|live| {
             (
@@ -77,7 +74,7 @@ impl IdCache {
                 live.id.as_str().to_owned(),
             )
         }));
-        let mut launches = self.launches.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut launches = self.launches.lock();
         if !launches.is_empty() {
             let listed: BTreeSet<&Token> = inventory
                 .machines
@@ -92,18 +89,12 @@ impl IdCache {
     pub(crate) fn record_attempt(&self, token: &Token, attempt: Attempt) {
         self.launches
             .lock()
-            .unwrap_or_else(PoisonError::into_inner)
             .insert(token.clone(), Launch::Sent(attempt));
     }
 
     /// Returns the next attempt of a launch that this process sent.
     pub(crate) fn next_attempt(&self, token: &Token) -> Option<Attempt> {
-        match self
-            .launches
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .get(token)
-        {
+        match self.launches.lock().get(token) {
             Some(Launch::Sent(attempt)) => Some(*attempt),
             _ => None,
         }
@@ -112,7 +103,7 @@ impl IdCache {
     /// Stores that EC2 shows no machine of a launch at `now`. Returns true if it would show one
     /// that another process created.
     pub(crate) fn is_past_listing_delay(&self, token: &Token, now: Instant) -> bool {
-        let mut launches = self.launches.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut launches = self.launches.lock();
         match launches
             .entry(token.clone())
             .or_insert(Launch::NotListed(now))
@@ -144,12 +135,7 @@ impl IdCache {
             }
         };
         let key = (uid.clone(), address);
-        let known = self
-            .resources
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .get(&key)
-            .cloned();
+        let known = self.resources.lock().get(&key).cloned();
         if let Some(id) = known {
             return Ok(id);
         }
@@ -165,10 +151,7 @@ impl IdCache {
                 format!("{} does not exist yet (needed for `{what}`)", key.1),
             )
         })?;
-        self.resources
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .insert(key, id.clone());
+        self.resources.lock().insert(key, id.clone());
         Ok(id)
     }
 
@@ -195,12 +178,7 @@ impl IdCache {
         connection: &Connection,
         image: &str,
     ) -> Result<String, Outcome> {
-        let known = self
-            .root_devices
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .get(image)
-            .cloned();
+        let known = self.root_devices.lock().get(image).cloned();
         if let Some(device) = known {
             return Ok(device);
         }
@@ -222,10 +200,7 @@ impl IdCache {
                     format!("image {image} does not exist, or has no root disk"),
                 )
             })?;
-        let mut known = self
-            .root_devices
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.root_devices.lock();
         Ok(known
             .entry(image.to_owned())
             .or_insert_with(|| device.to_owned())
@@ -236,7 +211,6 @@ impl IdCache {
     pub(crate) fn reserved(&self, subnet: &str) -> Vec<IpNet> {
         self.reserved
             .lock()
-            .unwrap_or_else(PoisonError::into_inner)
             .get(subnet)
             .cloned()
             .unwrap_or_default()
@@ -244,10 +218,7 @@ impl IdCache {
 
     /// Stores the reserved ranges of a subnet.
     pub(crate) fn learn_reserved(&self, subnet: &str, ranges: Vec<IpNet>) {
-        self.reserved
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .insert(subnet.to_owned(), ranges);
+        self.reserved.lock().insert(subnet.to_owned(), ranges);
     }
 }
 

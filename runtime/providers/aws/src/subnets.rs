@@ -2,7 +2,6 @@
 //! zone. Other machines are distributed evenly.
 
 use std::net::IpAddr;
-use std::sync::PoisonError;
 use std::time::{Duration, Instant};
 
 use aws_sdk_ec2::types::{self as ec2, Filter};
@@ -72,12 +71,7 @@ impl IdCache {
                 .collect()
         };
         let network = format!("{filters:?}");
-        let known = self
-            .subnets
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .get(&network)
-            .cloned();
+        let known = self.subnets.lock().get(&network).cloned();
         if let Some((at, known)) = known
             && at.elapsed() < CACHE_TTL
             && let found = wanted(&known)
@@ -89,7 +83,6 @@ impl IdCache {
         let found = wanted(&described);
         self.subnets
             .lock()
-            .unwrap_or_else(PoisonError::into_inner)
             .insert(network, (Instant::now(), described));
         if found.is_empty() {
             let what = ip.map_or("a subnet of the network".to_owned(), |ip| {

@@ -5,8 +5,9 @@ use std::fs::{self, File, OpenOptions};
 use std::io::{Read as _, Write as _};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
-use std::sync::{LazyLock, Mutex, PoisonError};
+use std::sync::LazyLock;
 
+use parking_lot::Mutex;
 use rustix::process::{Signal, geteuid, getpid, kill_process};
 
 use super::Point;
@@ -45,7 +46,7 @@ pub(super) fn fail_point(point: Point, detail: &str) {
     let Some(count) = matching(&line, point, detail) else {
         return;
     };
-    let mut passes = PASSES.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut passes = PASSES.lock();
     if passes.0 != line {
         *passes = (line, 0);
     }

@@ -2,9 +2,10 @@
 
 use std::fmt;
 use std::io::Write;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::io::AsyncReadExt as _;
 use tokio::process::ChildStderr;
 use tokio::time::timeout;
@@ -41,7 +42,7 @@ impl ErrorOutput {
             while let Ok(count @ 1..) = output.read(&mut bytes).await {
                 // The program must not stop because nothing reads this output.
                 let _ = copy.write_all(&bytes[..count]);
-                let mut tail = shared.lock().unwrap_or_else(PoisonError::into_inner);
+                let mut tail = shared.lock();
                 tail.extend_from_slice(&bytes[..count]);
                 let excess = tail.len().saturating_sub(MAX_BYTES);
                 tail.drain(..excess);
@@ -67,7 +68,7 @@ impl LastLine {
             return Self(None);
         };
         let _ = timeout(TIME_LIMIT, output.copying).await;
-        let tail = output.tail.lock().unwrap_or_else(PoisonError::into_inner);
+        let tail = output.tail.lock();
         let text = String::from_utf8_lossy(&tail);
         let line = text.lines().map(str::trim).rfind(|line| !line.is_empty());
         Self(line.map(str::to_owned))
