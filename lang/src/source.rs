@@ -116,11 +116,6 @@ impl LineIndex {
         }
     }
 
-    /// Returns the number of lines. A text that ends with a newline has an empty last line.
-    pub fn line_count(&self) -> usize {
-        self.starts.len()
-    }
-
     /// Returns a line (from 1) without its newline.
     pub fn line<'text>(&self, text: &'text str, line: u32) -> Option<&'text str> {
         let index = (line as usize).checked_sub(1)?;

@@ -66,12 +66,6 @@ pub fn format_duration(duration_ms: u64) -> String {
     format_in(duration_ms, &DURATION_UNITS, "ms")
 }
 
-/// Formats a percentage: `25%`.
-#[must_use]
-pub fn format_percent(percent: u32) -> String {
-    format!("{percent}%")
-}
-
 /// Parses a size and returns it in bytes.
 ///
 /// # Errors

@@ -82,17 +82,7 @@ ast_enum! {
     }
 }
 
-impl Expr {
-    /// Returns the expression without parentheses around it.
-    pub fn unparenthesized(self) -> Option<Expr> {
-        let mut expr = self;
-        // The parser limits the depth.
-        while let Expr::Paren(paren) = &expr {
-            expr = paren.inner()?;
-        }
-        Some(expr)
-    }
-}
+impl Expr {}
 
 impl NameExpr {
     /// Returns the name.

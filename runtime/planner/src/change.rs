@@ -6,8 +6,8 @@ use std::fmt;
 
 use kit_graph::{Instance, Properties, Value};
 use kit_model::{
-    Address, Approval, ClusterState, Condition, DOCKER_POOL, Generation, GroupSpec, IpNet, Machine,
-    MachineId, RevisionId, Role, Scaling, Spec, Token, VolumeSource, can_change, overlap,
+    Address, Approval, ClusterState, DOCKER_POOL, Generation, GroupSpec, IpNet, Machine, MachineId,
+    RevisionId, Role, Scaling, Spec, Token, VolumeSource, can_change, overlap,
 };
 
 use crate::plan::order_limit;
@@ -547,19 +547,7 @@ pub(crate) fn restarted(state: &ClusterState, machine: &Machine) -> Option<Clust
     })
 }
 
-impl ChangeRefused {
-    /// Returns the condition that `kitc plan` shows, for a change of one member.
-    #[must_use]
-    pub fn as_reason(&self) -> Option<Condition> {
-        match self {
-            Self::Pairing { what, .. } => Some(Condition::PairingChanged { what: what.clone() }),
-            Self::IpCrossed { owner, ip, .. } => Some(Condition::PairingChanged {
-                what: format!("the owner of {ip}, which is {owner},"),
-            }),
-            _ => None,
-        }
-    }
-}
+impl ChangeRefused {}
 
 fn same_cluster(committed: &Spec, new: &Spec) -> Result<(), ChangeRefused> {
     let none = || "none".to_owned();

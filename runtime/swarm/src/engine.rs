@@ -37,8 +37,6 @@ const CLIENT_TIMEOUT_S: u64 = 60;
 #[derive(Debug, Clone)]
 pub struct Engine {
     socket: PathBuf,
-    /// Its name in error messages.
-    display_name: String,
     /// The negotiated version of its API, until it refuses that.
     api_version: Arc<Mutex<Option<DockerApiVersion>>>,
 }
@@ -178,18 +176,8 @@ impl Engine {
     pub fn at(socket: impl Into<PathBuf>) -> Self {
         let socket = socket.into();
         Self {
-            display_name: socket.display().to_string(),
             socket,
             api_version: Arc::default(),
-        }
-    }
-
-    /// Sets the name in error messages, for a socket that only forwards to Docker.
-    #[must_use]
-    pub fn with_display_name(self, name: impl Into<String>) -> Self {
-        Self {
-            display_name: name.into(),
-            ..self
         }
     }
 
@@ -253,7 +241,7 @@ impl Engine {
         let silent = |why: String| {
             EngineError::Silent(format!(
                 "Docker at {} does not answer: {why}",
-                self.display_name
+                self.socket.display()
             ))
         };
         match timeout(CALL_TIMEOUT, exchange).await {
@@ -293,7 +281,7 @@ impl Engine {
         version.ok_or_else(|| {
             EngineError::Silent(format!(
                 "Docker at {} names no API version",
-                self.display_name
+                self.socket.display()
             ))
         })
     }
@@ -325,7 +313,7 @@ impl Engine {
             Ok(answer) => answer.map_err(|error| self.no_answer(error)),
             Err(_) => Err(EngineError::Silent(format!(
                 "Docker at {} did not answer within {} s",
-                self.display_name,
+                self.socket.display(),
                 time_limit.as_secs()
             ))),
         }
@@ -348,7 +336,7 @@ impl Engine {
                 }
                 EngineError::Silent(format!(
                     "Docker at {} does not answer: {cause}",
-                    self.display_name
+                    self.socket.display()
                 ))
             }
         }
@@ -412,7 +400,7 @@ pub(crate) mod tests {
                         Some((method, rest)) => {
                             let request = format!("{method} /{rest}");
                             let answer = answer(&request);
-                            received.lock().unwrap().push(request);
+                            received.lock().push(request);
                             answer
                         }
                         None if request == "GET /version" => {
@@ -456,7 +444,7 @@ pub(crate) mod tests {
         }
 
         pub(crate) fn asked(&self) -> Vec<String> {
-            self.asked.lock().unwrap().clone()
+            self.asked.lock().clone()
         }
     }
 
