@@ -253,11 +253,7 @@ impl Apply {
         listener: Option<Listener>,
     ) -> Result<Exit, Failure> {
         let member = Address::from(member);
-        let leaders = revision
-            .spec
-            .manager_group()
-            .map(|group| group.members.clone())
-            .unwrap_or_default();
+        let leaders = revision.spec.managers();
         if !leaders.contains(&member) {
             let known: Vec<&str> = leaders.iter().map(Address::as_str).collect();
             return Err(Failure::new(
@@ -443,11 +439,7 @@ impl Apply {
         }
         let progress = Arc::new(ProgressLine::new());
         let events = events(self.format);
-        let mut members = revision
-            .spec
-            .manager_group()
-            .map(|group| group.members.clone())
-            .unwrap_or_default();
+        let mut members = revision.spec.managers().to_vec();
         members.retain(|member| operator.connection.can_run_controller(member));
         let mut hosted = ControllerSet::start(
             &operator.connection,

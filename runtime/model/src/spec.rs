@@ -422,6 +422,12 @@ impl Spec {
         default_ms.saturating_add(self.groups.values().map(extra_ms).max().unwrap_or(0))
     }
 
+    /// Returns the members of the managers' group. Empty if there is none.
+    #[must_use]
+    pub fn managers(&self) -> &[Address] {
+        self.manager_group().map_or(&[], |group| &group.members)
+    }
+
     /// Returns the fixed IP addresses of the managers, in the order of the file.
     #[must_use]
     pub fn manager_ips(&self) -> Vec<IpAddr> {

@@ -87,10 +87,7 @@ impl Operator {
         {
             return Ok(());
         }
-        let cluster_claim = self
-            .cluster_claim()
-            .await?
-            .ok_or_else(|| self.not_formed())?;
+        let cluster_claim = self.existing_claim().await?;
         let inventory = self.list(&cluster_claim.uid, Some(&revision.spec)).await?;
         let mut groups = revision
             .spec
@@ -124,10 +121,7 @@ impl Operator {
         let total = targets_of(spec);
         let mut lost = Lost::default();
         loop {
-            let cluster_claim = self
-                .cluster_claim()
-                .await?
-                .ok_or_else(|| self.not_formed())?;
+            let cluster_claim = self.existing_claim().await?;
             let waits = match self.list(&cluster_claim.uid, Some(spec)).await {
                 Ok(inventory) => match missing_parts(spec, &inventory) {
                     Ok(missing_parts) if missing_parts.is_empty() => {

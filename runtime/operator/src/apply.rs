@@ -668,11 +668,7 @@ impl Operator {
             }
             Some(_) | None => "the first one is taken after the time in `every`",
         };
-        let uid = self
-            .cluster_claim()
-            .await?
-            .ok_or_else(|| self.not_formed())?
-            .uid;
+        let uid = self.existing_claim().await?.uid;
         let snapshots = self.snapshots_of(&uid, address).await?;
         let mut retired = self.list(&uid, known.as_ref()).await?.retired;
         retired.retain(|volume| volume.ownership.address == *address);
@@ -785,36 +781,52 @@ impl Operator {
 /// Converts a refused change to an error with a code.
 pub(crate) fn refused(refusal: ChangeRefused) -> OperatorError {
     let message = refusal.to_string();
-    match refusal {
-        ChangeRefused::BaseMoved { .. } => OperatorError::new(codes::BASE_MOVED, message)
-            .with_help("see the changes with `kitc history`, then plan and commit again"),
+    let (code, help) = match refusal {
+        ChangeRefused::BaseMoved { .. } => (
+            codes::BASE_MOVED,
+            "see the changes with `kitc history`, then plan and commit again",
+        ),
         ChangeRefused::NoSuchAddress { .. } => {
-            OperatorError::new(codes::NO_SUCH_MEMBER, message).with_help("`kitc status` lists the addresses")
+            (codes::NO_SUCH_MEMBER, "`kitc status` lists the addresses")
         }
         ChangeRefused::NoSuchRevision { history, .. } if history.is_empty() => {
-            OperatorError::new(codes::NO_SUCH_REVISION, "no earlier revision: the current one is the first")
+            return OperatorError::new(
+                codes::NO_SUCH_REVISION,
+                "no earlier revision: the current one is the first",
+            );
         }
-        ChangeRefused::NoSuchRevision { .. } | ChangeRefused::AmbiguousRevision { .. } => {
-            OperatorError::new(codes::NO_SUCH_REVISION, message).with_help("`kitc history` lists the revisions")
-        }
-        ChangeRefused::Pairing { .. } | ChangeRefused::IpCrossed { .. } => {
-            OperatorError::new(codes::CHANGE_REFUSED, message)
-                .with_help("remove the member in one commit, and add one with another ID in the next")
-        }
-        ChangeRefused::ServiceSize { .. } => OperatorError::new(codes::CHANGE_REFUSED, message)
-            .with_help("add the script to the group; the page \"Stateful services\" of the documentation describes it"),
-        ChangeRefused::Network { .. } => OperatorError::new(codes::CHANGE_REFUSED, message).with_help(
+        ChangeRefused::NoSuchRevision { .. } | ChangeRefused::AmbiguousRevision { .. } => (
+            codes::NO_SUCH_REVISION,
+            "`kitc history` lists the revisions",
+        ),
+        ChangeRefused::Pairing { .. } | ChangeRefused::IpCrossed { .. } => (
+            codes::CHANGE_REFUSED,
+            "remove the member in one commit, and add one with another ID in the next",
+        ),
+        ChangeRefused::ServiceSize { .. } => (
+            codes::CHANGE_REFUSED,
+            "add the script to the group; the page \"Stateful services\" of the documentation describes it",
+        ),
+        ChangeRefused::Network { .. } => (
+            codes::CHANGE_REFUSED,
             "give the network its former name and settings; if you rename it or move it into a component, it is a new \
              network. To use a new network, create another cluster in it",
         ),
-        ChangeRefused::GroupRole { .. } => OperatorError::new(codes::CHANGE_REFUSED, message)
-            .with_help("add a group with another name for the new role"),
-        ChangeRefused::OtherCluster { .. } => OperatorError::new(codes::CHANGE_REFUSED, message)
-            .with_help("write the committed value again; it cannot change while the cluster exists"),
+        ChangeRefused::GroupRole { .. } => (
+            codes::CHANGE_REFUSED,
+            "add a group with another name for the new role",
+        ),
+        ChangeRefused::OtherCluster { .. } => (
+            codes::CHANGE_REFUSED,
+            "write the committed value again; it cannot change while the cluster exists",
+        ),
         ChangeRefused::NothingChanged
         | ChangeRefused::Destroying
         | ChangeRefused::OrderImpossible { .. }
         | ChangeRefused::OverlayPool { .. }
-        | ChangeRefused::Resource { .. } => OperatorError::new(codes::CHANGE_REFUSED, message),
-    }
+        | ChangeRefused::Resource { .. } => {
+            return OperatorError::new(codes::CHANGE_REFUSED, message);
+        }
+    };
+    OperatorError::new(code, message).with_help(help)
 }

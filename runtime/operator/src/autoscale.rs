@@ -44,10 +44,7 @@ impl fmt::Display for AutoscaleReport {
 impl ClusterView {
     /// Returns the autoscaled groups of the committed revision.
     pub(crate) fn autoscaling(&self) -> Vec<AutoscaleReport> {
-        let leader = self
-            .leader
-            .as_ref()
-            .and_then(|leader| self.controllers.get(leader));
+        let leader = self.leader_status();
         let report = |group: &GroupSpec| {
             let autoscale = group.autoscale.as_ref()?;
             let scaling = self.cluster_state.as_ref()?.value.scaling.get(&group.name);

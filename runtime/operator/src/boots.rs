@@ -64,10 +64,7 @@ impl Operator {
         progress: &dyn Progress,
     ) -> Result<Option<String>, OperatorError> {
         self.check_launches(inventory, &mut watch.terminations, progress)?;
-        let members = spec
-            .manager_group()
-            .into_iter()
-            .flat_map(|group| &group.members);
+        let members = spec.managers().iter();
         let machines = members.flat_map(|address| inventory.machines_of(address));
         let mut first_problem = None;
         for machine in machines.filter(|machine| machine.state == MachineState::Running) {

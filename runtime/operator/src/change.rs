@@ -5,7 +5,7 @@ use std::time::Duration;
 use kit_controller::spec_of;
 use kit_graph::Graph;
 use kit_model::{
-    ClusterState, CommitResult, RevisionId, Spec, StateVersion, StoreError, Versioned,
+    ClusterClaim, ClusterState, CommitResult, RevisionId, Spec, StateVersion, StoreError, Versioned,
 };
 use kit_swarm::failpoints::{Point, fail_point};
 use kit_system::{OperatorError, codes};
@@ -145,10 +145,7 @@ impl Operator {
             Some(spec) => candidates(Some(spec), None),
             None if self.connection.manager().is_some() => Vec::new(),
             None => {
-                let cluster_claim = self
-                    .cluster_claim()
-                    .await?
-                    .ok_or_else(|| self.not_formed())?;
+                let cluster_claim = self.existing_claim().await?;
                 let inventory = self.list(&cluster_claim.uid, None).await?;
                 self.candidates(&cluster_claim.uid, None, Some(&inventory))
                     .await
@@ -206,6 +203,11 @@ impl Operator {
         .unwrap_or_else(|_| {
             CommitResult::Unknown(format!("no answer within {} s", time_limit.as_secs()))
         })
+    }
+
+    /// Returns the claim of a cluster that must exist.
+    pub(crate) async fn existing_claim(&self) -> Result<ClusterClaim, OperatorError> {
+        self.cluster_claim().await?.ok_or_else(|| self.not_formed())
     }
 
     /// Error of a command that needs a cluster with an initialized Swarm.

@@ -36,12 +36,7 @@ pub fn new_key() -> Result<ClusterKey, OperatorError> {
 /// one are invalid.
 pub fn store_key(cluster: &str, clouds: &Path, key: &ClusterKey) -> Result<(), OperatorError> {
     let path = path_of(cluster, clouds);
-    let unwritten = |error: io::Error| {
-        OperatorError::new(
-            codes::STATE_UNREADABLE,
-            format!("{}: {error}", path.display()),
-        )
-    };
+    let unwritten = |error: io::Error| OperatorError::at_path(&path, error);
     if let Some(directory) = path.parent() {
         private_directory::create(directory).map_err(unwritten)?;
     }
@@ -63,12 +58,7 @@ fn path_of(cluster: &str, clouds: &Path) -> PathBuf {
 }
 
 fn read(path: &Path) -> Result<Option<ClusterKey>, OperatorError> {
-    let unreadable = |why: String| {
-        OperatorError::new(
-            codes::STATE_UNREADABLE,
-            format!("{}: {why}", path.display()),
-        )
-    };
+    let unreadable = |why: String| OperatorError::at_path(path, why);
     let bytes = atomic_file::read_limited(path, KEY_BYTES)
         .map_err(|error| unreadable(error.to_string()))?;
     let Some(bytes) = bytes else { return Ok(None) };

@@ -64,7 +64,7 @@ impl Clusters<'_> {
         let path = settings_file(connection.directory(), definition);
         private_directory::create(connection.directory())
             .and_then(|()| atomic_file::replace(&path, format!("{settings:#}").as_bytes()))
-            .map_err(|error| unreadable(&path, error))?;
+            .map_err(|error| OperatorError::at_path(&path, error))?;
         Ok(connection)
     }
 
@@ -158,7 +158,7 @@ impl Clusters<'_> {
         let path = settings_file(&self.directory_of(cluster), definition);
         self.connect(definition, cluster, &read_settings(&path)?)
             .map_err(|error| match error.code {
-                codes::STATE_UNREADABLE => unreadable(&path, error),
+                codes::STATE_UNREADABLE => OperatorError::at_path(&path, error),
                 _ => error,
             })
     }
@@ -183,7 +183,7 @@ impl Clusters<'_> {
         let entries = match fs::read_dir(self.directory) {
             Ok(entries) => entries,
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
-            Err(error) => return Err(unreadable(self.directory, error)),
+            Err(error) => return Err(OperatorError::at_path(self.directory, error)),
         };
         let mut known: Vec<(String, Kind)> = entries
             .flatten()
@@ -232,16 +232,9 @@ fn settings_file(directory: &Path, definition: &ProviderDefinition) -> PathBuf {
 
 fn read_settings(path: &Path) -> Result<Value, OperatorError> {
     let bytes = atomic_file::read_limited(path, MAX_SETTINGS_BYTES)
-        .map_err(|error| unreadable(path, error))?;
-    serde_json::from_slice(&bytes.ok_or_else(|| unreadable(path, "file not found"))?)
-        .map_err(|error| unreadable(path, error))
-}
-
-fn unreadable(path: &Path, why: impl std::fmt::Display) -> OperatorError {
-    OperatorError::new(
-        codes::STATE_UNREADABLE,
-        format!("{}: {why}", path.display()),
-    )
+        .map_err(|error| OperatorError::at_path(path, error))?;
+    serde_json::from_slice(&bytes.ok_or_else(|| OperatorError::at_path(path, "file not found"))?)
+        .map_err(|error| OperatorError::at_path(path, error))
 }
 
 /// Returns the cluster with this name, or the only one.

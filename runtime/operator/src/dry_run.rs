@@ -284,10 +284,7 @@ impl Operator {
         if !self.is_destroyed(&new.spec).await {
             return self.dry_run(new).await;
         }
-        let cluster_claim = self
-            .cluster_claim()
-            .await?
-            .ok_or_else(|| self.not_formed())?;
+        let cluster_claim = self.existing_claim().await?;
         let inventory = self.list(&cluster_claim.uid, Some(&new.spec)).await?;
         let (absent, mut attempts) = (BTreeSet::new(), RetryTracker::default());
         let plan = kit_planner::restart(

@@ -70,10 +70,7 @@ impl Operator {
         recovery: &Recovery,
         progress: &dyn Progress,
     ) -> Result<ElectionAbility, OperatorError> {
-        let members = spec
-            .manager_group()
-            .into_iter()
-            .flat_map(|group| &group.members);
+        let members = spec.managers().iter();
         let voters: Vec<&Address> = members
             .filter(|member| {
                 inventory

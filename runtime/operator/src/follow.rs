@@ -178,10 +178,7 @@ impl Operator {
                     .machines_of(address)
                     .all(|it| it.state.is_terminal())
         });
-        let leader = view
-            .leader
-            .as_ref()
-            .and_then(|leader| view.controllers.get(leader));
+        let leader = view.leader_status();
         for blocked in leader
             .iter()
             .flat_map(|controller| &controller.status.blocked)
@@ -265,10 +262,7 @@ fn stopped_for_services(view: &ClusterView) -> Option<OperatorError> {
         address: None,
         reason: Condition::ServiceHarmed(harm),
     });
-    let leader = view
-        .leader
-        .as_ref()
-        .and_then(|leader| view.controllers.get(leader));
+    let leader = view.leader_status();
     let is_current = leader.is_some_and(|it| it.status.revision.as_ref() == Some(&state.revision));
     let mut blocked = leader
         .iter()
@@ -308,10 +302,7 @@ fn seen(spec: &Spec, view: &ClusterView) -> Result<Vec<Drift>, EffectError> {
     let mut found = drift(spec, inventory, Some(swarm), Some(&cluster_state.value));
     // Only the leader has the boot reports of machines, the errors of the provider, and the service
     // that an update waits for.
-    let leader = view
-        .leader
-        .as_ref()
-        .and_then(|leader| view.controllers.get(leader));
+    let leader = view.leader_status();
     for blocked in leader
         .iter()
         .flat_map(|controller| &controller.status.blocked)

@@ -26,10 +26,7 @@ fn answering_managers(spec: &Spec, inventory: &Inventory) -> Vec<Address> {
             .volume_of(address)
             .is_some_and(|volume| volume.formed)
     };
-    let managers = spec
-        .manager_group()
-        .into_iter()
-        .flat_map(|group| &group.members);
+    let managers = spec.managers().iter();
     managers
         .filter(|address| has_state(address) && !inventory.has_unreachable_host(address))
         .cloned()
@@ -123,10 +120,7 @@ impl Operator {
         recovery: &Recovery,
         progress: &dyn Progress,
     ) -> Result<Option<Vec<Address>>, OperatorError> {
-        let managers = spec
-            .manager_group()
-            .map(|group| group.members.as_slice())
-            .unwrap_or_default();
+        let managers = spec.managers();
         let voters = managers
             .iter()
             .filter(|it| inventory.volume_of(it).is_some_and(|volume| volume.formed))

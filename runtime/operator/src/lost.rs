@@ -58,10 +58,7 @@ impl Operator {
 /// Returns how many managers joined, by the marks of their volumes, and how many of these have a
 /// live machine.
 fn joined(spec: &Spec, inventory: &Inventory) -> (usize, usize) {
-    let members = spec
-        .manager_group()
-        .into_iter()
-        .flat_map(|group| &group.members);
+    let members = spec.managers().iter();
     let joined = members.filter(|address| {
         inventory
             .volume_of(address)

@@ -31,10 +31,7 @@ impl Operator {
         time_limit: Duration,
         progress: &dyn Progress,
     ) -> Result<(), OperatorError> {
-        let members = spec
-            .manager_group()
-            .map(|group| group.members.as_slice())
-            .unwrap_or_default();
+        let members = spec.managers();
         let [member] = members else {
             return Err(OperatorError::new(
                 codes::CHANGE_REFUSED,
@@ -42,10 +39,7 @@ impl Operator {
             )
             .with_help("leave out `--allow-outage`: managers are replaced one after another"));
         };
-        let cluster_claim = self
-            .cluster_claim()
-            .await?
-            .ok_or_else(|| self.not_formed())?;
+        let cluster_claim = self.existing_claim().await?;
         let deadline = Instant::now() + time_limit;
         let mut attempts = RetryTracker::default();
         let mut first_absent: BTreeMap<Address, u64> = BTreeMap::new();

@@ -348,10 +348,7 @@ impl Operator {
         spec: &Spec,
         recovery: &Recovery,
     ) -> Result<(ClusterUid, Inventory), OperatorError> {
-        let cluster_claim = self
-            .cluster_claim()
-            .await?
-            .ok_or_else(|| self.not_formed())?;
+        let cluster_claim = self.existing_claim().await?;
         // The quorum needs a removed manager until its demotion is committed.
         let voting = self.revision_with_removed_voters().await;
         let spec = voting.as_deref().unwrap_or(spec);
@@ -435,10 +432,7 @@ impl Operator {
         spec: &Spec,
         progress: &dyn Progress,
     ) -> Result<Recovered, OperatorError> {
-        let cluster_claim = self
-            .cluster_claim()
-            .await?
-            .ok_or_else(|| self.not_formed())?;
+        let cluster_claim = self.existing_claim().await?;
         // The file may have other managers than the Swarm.
         let mut restarted = self
             .cached(&cluster_claim.uid)
@@ -674,10 +668,7 @@ impl LostVolumes {
 fn electors(spec: &Spec, inventory: &Inventory) -> Option<String> {
     let present = present_managers(spec, inventory);
     // The tag of its volume shows that a member is a voter.
-    let members = spec
-        .manager_group()
-        .into_iter()
-        .flat_map(|group| &group.members);
+    let members = spec.managers().iter();
     let voters = members
         .filter(|address| {
             inventory

@@ -612,10 +612,7 @@ const LEADER_MOVES_WITHIN: Duration = Duration::from_secs(60);
 /// True if an update replaces managers, and the machines of all of them run. After a failure, one
 /// does not.
 fn is_rolling(spec: &Spec, inventory: &Inventory) -> bool {
-    let managers = spec
-        .manager_group()
-        .map(|group| group.members.as_slice())
-        .unwrap_or_default();
+    let managers = spec.managers();
     let machine = |address| {
         inventory
             .machines_of(address)

@@ -98,11 +98,7 @@ impl Operator {
         if new.resources.iter().all(is_known) && new.volumes().all(is_same) && has_same_tags {
             return Ok(());
         }
-        let uid = self
-            .cluster_claim()
-            .await?
-            .ok_or_else(|| self.not_formed())?
-            .uid;
+        let uid = self.existing_claim().await?.uid;
         let deadline = Instant::now() + TIME_LIMIT;
         let mut attempts = RetryTracker::default();
         let mut waits_for = String::new();

@@ -59,7 +59,7 @@ impl VarsStore {
     pub fn read(&self) -> Result<Vars, OperatorError> {
         let path = self.path();
         let bytes = atomic_file::read_limited(&path, 2 * MAX_VARS_BYTES)
-            .map_err(|error| unreadable(&path, &error.to_string()))?;
+            .map_err(|error| OperatorError::at_path(&path, error))?;
         let Some(bytes) = bytes else {
             return Ok(Vars::default());
         };
@@ -67,9 +67,9 @@ impl VarsStore {
             .map_err(|error| OperatorError::new(codes::STATE_UNREADABLE, error.to_string()))?;
         let version = version
             .parse()
-            .map_err(|_| unreadable(&path, "its version is not a number"))?;
+            .map_err(|_| OperatorError::at_path(&path, "its version is not a number"))?;
         let values = serde_json::from_slice(content)
-            .map_err(|error| unreadable(&path, &error.to_string()))?;
+            .map_err(|error| OperatorError::at_path(&path, error))?;
         Ok(Vars { version, values })
     }
 
@@ -90,7 +90,7 @@ impl VarsStore {
             }
         }
         let path = self.path();
-        let failed = |error: &std::io::Error| unreadable(&path, &error.to_string());
+        let failed = |error: &std::io::Error| OperatorError::at_path(&path, error);
         private_directory::create(&self.directory).map_err(|error| failed(&error))?;
         let _lock = FileLock::take(&self.directory.join("vars.lock"), LOCK_TIMEOUT)
             .await
@@ -107,7 +107,7 @@ impl VarsStore {
             return Ok(vars);
         }
         let content = serde_json::to_vec(&vars.values)
-            .map_err(|error| unreadable(&path, &error.to_string()))?;
+            .map_err(|error| OperatorError::at_path(&path, error))?;
         if content.len() > MAX_VARS_BYTES {
             return Err(OperatorError::new(
                 codes::BAD_VARS,
@@ -133,13 +133,6 @@ fn is_name(text: &str) -> bool {
                 .all(|byte| byte.is_ascii_alphanumeric() || byte == b'_')
     };
     text.len() <= MAX_NAME_BYTES && text.split('.').all(is_word)
-}
-
-fn unreadable(path: &Path, why: &str) -> OperatorError {
-    OperatorError::new(
-        codes::STATE_UNREADABLE,
-        format!("{}: {why}", path.display()),
-    )
 }
 
 /// The data source `meta.vars`.

@@ -61,6 +61,11 @@ impl ClusterView {
         self.specs.get(&self.cluster_state.as_ref()?.value.revision)
     }
 
+    /// Returns the status of the leader's controller.
+    pub(crate) fn leader_status(&self) -> Option<&PublishedStatus> {
+        self.controllers.get(self.leader.as_ref()?)
+    }
+
     /// Returns warnings that do not depend on a change of the revision.
     #[must_use]
     pub fn warnings(&self, spec: &Spec) -> Vec<String> {

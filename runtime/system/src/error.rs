@@ -5,6 +5,8 @@ use std::path::{Path, PathBuf};
 
 use thiserror::Error;
 
+use crate::codes;
+
 /// I/O error with the path of its file or directory.
 #[derive(Debug, Error)]
 #[error("{}: {source}", path.display())]
@@ -46,6 +48,14 @@ impl OperatorError {
             causes: Vec::new(),
             help: None,
         }
+    }
+
+    /// Returns the error of a file with Kit's state that cannot be read or written.
+    pub fn at_path(path: &Path, why: impl std::fmt::Display) -> Self {
+        Self::new(
+            codes::STATE_UNREADABLE,
+            format!("{}: {why}", path.display()),
+        )
     }
 
     /// Sets the suggested fix.

@@ -9,7 +9,7 @@ use kit_model::{Address, Level, Report};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
-use crate::{OperatorError, codes};
+use crate::OperatorError;
 
 /// Size at which the log is rotated, in bytes. With one rotated file, the log has about 10,000
 /// events.
@@ -191,8 +191,8 @@ impl EventReader {
     /// If a log cannot be read.
     pub fn new_events(&mut self) -> Result<Vec<EventRecord>, OperatorError> {
         let mut events = Vec::new();
-        let mut directories =
-            directories_in(&self.members).map_err(|error| unreadable(&self.members, &error))?;
+        let mut directories = directories_in(&self.members)
+            .map_err(|error| OperatorError::at_path(&self.members, error))?;
         if self.reads_copies {
             directories = directories
                 .iter()
@@ -210,7 +210,7 @@ impl EventReader {
                 None => read_from(&directory.join(FORMER_EVENTS), 0)
                     .and_then(|old| Ok((old, read_from(&directory.join(EVENTS), 0)?))),
             };
-            let (old, new) = bytes.map_err(|error| unreadable(&directory, &error))?;
+            let (old, new) = bytes.map_err(|error| OperatorError::at_path(&directory, error))?;
             // An incomplete line is read again with the next call.
             let whole = new
                 .iter()
@@ -258,13 +258,6 @@ fn read_from(path: &Path, offset: u64) -> std::io::Result<Vec<u8>> {
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(bytes),
         Err(error) => Err(error),
     }
-}
-
-fn unreadable(path: &Path, error: &std::io::Error) -> OperatorError {
-    OperatorError::new(
-        codes::STATE_UNREADABLE,
-        format!("{}: {error}", path.display()),
-    )
 }
 
 #[cfg(test)]

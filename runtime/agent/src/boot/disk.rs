@@ -353,10 +353,7 @@ impl<'a> Disk<'a> {
     }
 
     fn record_error(&self, error: &std::io::Error) -> OperatorError {
-        OperatorError::new(
-            codes::STATE_UNREADABLE,
-            format!("{}: {error}", self.memory.display()),
-        )
+        OperatorError::at_path(&self.memory, error)
     }
 }
 

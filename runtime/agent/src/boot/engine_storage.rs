@@ -47,12 +47,7 @@ impl Machine<'_> {
             return Ok(());
         }
         let path = self.paths.document.with_file_name(CONTAINERD_ON_VOLUME);
-        atomic_file::replace(&path, b"").map_err(|error| {
-            OperatorError::new(
-                codes::STATE_UNREADABLE,
-                format!("{}: {error}", path.display()),
-            )
-        })
+        atomic_file::replace(&path, b"").map_err(|error| OperatorError::at_path(&path, error))
     }
 
     /// Mounts a directory of the volume for containerd's data, if that was decided. An error is

@@ -12,7 +12,7 @@ use kit_join::{Answer, JoinGrant, JoinRequestError, PORT, Request, ask};
 use kit_model::{
     BootDocument, BootReport, Generation, Nonce, ServiceOrders, ServiceReport, SwarmPin,
 };
-use kit_system::{OperatorError, atomic_file, codes};
+use kit_system::{OperatorError, atomic_file};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
@@ -76,12 +76,8 @@ impl JoinAttempts {
             return Ok(None);
         };
         let place = path.with_file_name(NONCE);
-        let nonce = nonce_at(&place, document.generation).map_err(|error| {
-            OperatorError::new(
-                codes::STATE_UNREADABLE,
-                format!("{}: {error}", place.display()),
-            )
-        })?;
+        let nonce = nonce_at(&place, document.generation)
+            .map_err(|error| OperatorError::at_path(&place, error))?;
         let (uid, address) = (document.uid.clone(), document.address.clone());
         let from = if document.manager {
             Some(own_address::of_manager(document)?)

@@ -269,12 +269,7 @@ impl Machine<'_> {
     /// Boots once no other boot of this machine is running.
     async fn boot_alone(&mut self) -> Result<Booted, OperatorError> {
         let path = self.paths.document.with_file_name(LOCK);
-        let failed = |error: std::io::Error| {
-            OperatorError::new(
-                codes::STATE_UNREADABLE,
-                format!("{}: {error}", path.display()),
-            )
-        };
+        let failed = |error: std::io::Error| OperatorError::at_path(&path, error);
         let _alone = match FileLock::try_take(&path).map_err(failed)? {
             Some(lock) => lock,
             None => {

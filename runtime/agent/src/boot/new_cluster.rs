@@ -71,10 +71,9 @@ impl Machine<'_> {
     pub(super) fn forget_docker_state(&self) -> Result<(), OperatorError> {
         let path = self.paths.state.join(DOCKER_STATE);
         match fs::rename(&path, path.with_extension("json.before")) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(OperatorError::new(
-                codes::STATE_UNREADABLE,
-                format!("{}: {error}", path.display()),
-            )),
+            Err(error) if error.kind() != io::ErrorKind::NotFound => {
+                Err(OperatorError::at_path(&path, error))
+            }
             _ => Ok(()),
         }
     }

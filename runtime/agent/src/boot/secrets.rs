@@ -257,12 +257,7 @@ impl Machine<'_> {
         let created = path.parent().map_or(Ok(()), fs::create_dir_all);
         created
             .and_then(|()| atomic_file::replace_private(&path, &secrets.to_json()))
-            .map_err(|error| {
-                OperatorError::new(
-                    codes::STATE_UNREADABLE,
-                    format!("{}: {error}", path.display()),
-                )
-            })
+            .map_err(|error| OperatorError::at_path(&path, error))
     }
 
     fn sibling(&self, name: &str) -> PathBuf {
@@ -271,12 +266,7 @@ impl Machine<'_> {
 }
 
 fn read(path: &std::path::Path) -> Result<Option<Secrets>, OperatorError> {
-    let unreadable = |why: String| {
-        OperatorError::new(
-            codes::STATE_UNREADABLE,
-            format!("{}: {why}", path.display()),
-        )
-    };
+    let unreadable = |why: String| OperatorError::at_path(path, why);
     let bytes = atomic_file::read_limited(path, MAX_FILE_BYTES)
         .map_err(|error| unreadable(error.to_string()))?;
     bytes

@@ -76,12 +76,7 @@ impl StateVolume {
     /// Writes the volume's member. Returns false if it is up to date.
     pub(super) fn write(&self, record: &VolumeRecord) -> Result<bool, OperatorError> {
         let path = self.state.join(RECORD);
-        let failed = |error: io::Error| {
-            OperatorError::new(
-                codes::STATE_UNREADABLE,
-                format!("{}: {error}", path.display()),
-            )
-        };
+        let failed = |error: io::Error| OperatorError::at_path(&path, error);
         if self.record().map_err(failed)?.as_ref() == Some(record) {
             return Ok(false);
         }
@@ -98,10 +93,9 @@ impl StateVolume {
     pub(super) fn discard_swarm(&self, record: &VolumeRecord) -> Result<(), OperatorError> {
         let swarm = self.state.join("swarm");
         match fs::remove_dir_all(&swarm) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(OperatorError::new(
-                codes::STATE_UNREADABLE,
-                format!("{}: {error}", swarm.display()),
-            )),
+            Err(error) if error.kind() != io::ErrorKind::NotFound => {
+                Err(OperatorError::at_path(&swarm, error))
+            }
             _ => self.write(record).map(|_| ()),
         }
     }

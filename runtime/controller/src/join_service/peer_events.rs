@@ -32,9 +32,8 @@ pub(crate) struct PeerEvents {
 
 /// Returns the managers of a revision.
 fn managers(spec: &Spec) -> impl Iterator<Item = &MemberSpec> {
-    spec.manager_group()
-        .into_iter()
-        .flat_map(|group| &group.members)
+    spec.managers()
+        .iter()
         .filter_map(|address| spec.members.get(address))
 }
 

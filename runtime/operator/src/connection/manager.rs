@@ -332,10 +332,7 @@ fn managers_of(graph: &Graph) -> BTreeMap<IpAddr, Address> {
     let Ok(spec) = Spec::from_graph(graph) else {
         return BTreeMap::new();
     };
-    let managers = spec
-        .manager_group()
-        .into_iter()
-        .flat_map(|group| &group.members);
+    let managers = spec.managers().iter();
     managers
         .filter_map(|address| Some((spec.members.get(address)?.ip?, address.clone())))
         .collect()

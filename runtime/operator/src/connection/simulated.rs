@@ -78,22 +78,12 @@ pub fn set_pace(graph: &Graph, clouds: &Path, pace: u32) -> Result<(), OperatorE
     let path = directory.join("pace");
     private_directory::create(&directory)
         .and_then(|()| atomic_file::replace(&path, pace.clamp(1, MAX_PACE).to_string().as_bytes()))
-        .map_err(|error| {
-            OperatorError::new(
-                codes::STATE_UNREADABLE,
-                format!("{}: {error}", path.display()),
-            )
-        })
+        .map_err(|error| OperatorError::at_path(&path, error))
 }
 
 fn pace_in(directory: &Path) -> Result<u32, OperatorError> {
     let path = directory.join("pace");
-    let unreadable = |why: String| {
-        OperatorError::new(
-            codes::STATE_UNREADABLE,
-            format!("{}: {why}", path.display()),
-        )
-    };
+    let unreadable = |why: String| OperatorError::at_path(&path, why);
     match atomic_file::read_limited(&path, 16).map_err(|error| unreadable(error.to_string()))? {
         None => Ok(1),
         Some(bytes) => std::str::from_utf8(&bytes)
@@ -162,12 +152,8 @@ impl SimulatedCloud {
                 format!("cannot get a random seed: {error}"),
             )
         })?;
-        private_directory::create(&directory).map_err(|error| {
-            OperatorError::new(
-                codes::STATE_UNREADABLE,
-                format!("{}: {error}", directory.display()),
-            )
-        })?;
+        private_directory::create(&directory)
+            .map_err(|error| OperatorError::at_path(&directory, error))?;
         let file = SimFile::open(&directory, settings, seed).map_err(|error| unusable(&error))?;
         Ok(SimulatedCloud {
             cluster: graph.cluster.name.clone(),

@@ -112,12 +112,7 @@ impl Stack<'_> {
                 &mut resources,
             )?;
         }
-        let leaders = self
-            .spec
-            .manager_group()
-            .map(|group| group.members.clone())
-            .unwrap_or_default();
-        for address in &leaders {
+        for address in self.spec.managers() {
             self.volume(address, &mut resources)?;
         }
         self.seed(&mut resources)?;
