@@ -563,14 +563,7 @@ impl Checker<'_> {
         let DefKind::Group { items, .. } = &program.def(def).kind else {
             return info;
         };
-        let machine = items.iter().find_map(|item| match item {
-            Item::Field {
-                name: own::MACHINE,
-                value,
-                ..
-            } => Some(*value),
-            _ => None,
-        });
+        let machine = Item::field(items, own::MACHINE);
         let mut info = GroupInfo {
             has_machine: true,
             ..GroupInfo::clone(&info)
@@ -793,14 +786,7 @@ impl Checker<'_> {
     /// Reports a declared volume of two members.
     fn paired_volume(&mut self, module: u16, items: &[Item]) {
         let program = self.program;
-        let volume = items.iter().find_map(|item| match item {
-            Item::Field {
-                name: own::VOLUME,
-                value,
-                ..
-            } => Some(*value),
-            _ => None,
-        });
+        let volume = Item::field(items, own::VOLUME);
         let Some(value) = volume.filter(|value| self.is_path(module, *value)) else {
             return;
         };

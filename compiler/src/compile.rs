@@ -549,11 +549,7 @@ fn cycle_names(
     users: impl Iterator<Item = SourceId>,
     source: SourceId,
 ) -> Vec<&str> {
-    let text = |source: SourceId| {
-        sources
-            .get(source)
-            .map_or("", |source| source.name.as_str())
-    };
+    let text = |source: SourceId| sources.name(source);
     users
         .skip_while(|user| *user != source)
         .chain([source])
@@ -620,9 +616,7 @@ fn parse_module(
     report: &mut Report,
 ) -> OpenFile {
     let parsed = sources.take_parsed(source);
-    let text = sources
-        .get(source)
-        .map_or("", |source| source.text.as_str());
+    let text = sources.text(source);
     let found = parsed.diagnostics_in(text, source);
     let errors = ErrorRegions::new(&found, &parsed.syntax(), text);
     report.misplaced.extend(misplaced_text(&found, text));

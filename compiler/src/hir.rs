@@ -379,6 +379,16 @@ pub(crate) enum Item {
 }
 
 impl Item {
+    /// Returns the value of the first field `wanted` among `items`, outside of `if` and `for`.
+    pub(crate) fn field(items: &[Self], wanted: Name) -> Option<ExprId> {
+        items.iter().find_map(|item| match item {
+            Self::Field { name, value, .. } if *name == wanted => Some(*value),
+            _ => None,
+        })
+    }
+}
+
+impl Item {
     /// True if the item or an item in its `for` and `if` blocks fulfils a condition.
     pub(crate) fn has(&self, is_one: fn(&Item) -> bool) -> bool {
         match self {

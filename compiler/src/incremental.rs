@@ -390,9 +390,7 @@ fn module_name(program: &Program, span: Span) -> Option<&str> {
 }
 
 fn text_of(sources: &Sources, source: SourceId) -> &str {
-    sources
-        .get(source)
-        .map_or("", |source| source.text.as_str())
+    sources.text(source)
 }
 
 fn part_of<'t>(text: &'t str, declaration: &Decl) -> &'t str {

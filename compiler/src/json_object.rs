@@ -46,9 +46,7 @@ pub(crate) fn entries(
     source: SourceId,
     example: &str,
 ) -> (Vec<Entry>, Vec<Diagnostic>) {
-    let text = sources
-        .get(source)
-        .map_or("", |source| source.text.as_str());
+    let text = sources.text(source);
     let raw = match raw_fields(text) {
         Ok(raw) => raw,
         Err(error) => {

@@ -99,9 +99,7 @@ fn nodes(
 ) -> Vec<MetadataNode> {
     let written = |expr| {
         let span = program.expr_span(module, expr);
-        let text = sources
-            .get(span.source)
-            .map_or("", |source| source.text.as_str());
+        let text = sources.text(span.source);
         text.get(span.start as usize..span.end as usize)
             .unwrap_or_default()
             .to_owned()

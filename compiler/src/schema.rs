@@ -70,7 +70,7 @@ pub fn parameter_schema(sources: &mut Sources, root: SourceId) -> Result<Value, 
         }
         properties.insert(name.to_owned(), Value::Object(schema));
     }
-    let title = sources.get(root).map_or("", |source| source.name.as_str());
+    let title = sources.name(root);
     let mut schema = json!({
         "$schema": "https://json-schema.org/draft/2020-12/schema",
         "title": format!("The parameters of {title}"),

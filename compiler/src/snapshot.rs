@@ -52,9 +52,7 @@ impl Snapshot {
         sources: &Sources,
         source: SourceId,
     ) -> Result<(Self, BTreeMap<String, Answer>), Vec<Diagnostic>> {
-        let by = sources
-            .get(source)
-            .map_or("", |source| source.name.as_str());
+        let by = sources.name(source);
         let mut snapshot = Self::default();
         let mut answers = BTreeMap::new();
         let (found, mut errors) = entries(

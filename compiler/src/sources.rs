@@ -42,6 +42,18 @@ impl Sources {
         self.all.get(id.0 as usize)
     }
 
+    /// Returns the text of a source. Empty if there is none with this ID.
+    #[must_use]
+    pub fn text(&self, id: SourceId) -> &str {
+        self.get(id).map_or("", |source| &source.text)
+    }
+
+    /// Returns the name of a source. Empty if there is none with this ID.
+    #[must_use]
+    pub fn name(&self, id: SourceId) -> &str {
+        self.get(id).map_or("", |source| &source.name)
+    }
+
     /// Returns all texts in the order of their IDs.
     pub fn iter(&self) -> impl Iterator<Item = &Source> {
         self.all.iter()

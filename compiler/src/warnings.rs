@@ -105,9 +105,7 @@ mod tests {
             .enumerate()
             .filter(|(_, module)| module.is_std)
         {
-            let text = sources
-                .get(module.source)
-                .map_or("", |source| source.text.as_str());
+            let text = sources.text(module.source);
             unused::find(&program, module, text, false, &mut report);
             conditions::find(&program, u16::try_from(index).unwrap(), &mut report);
         }

@@ -252,7 +252,7 @@ fn template_of(answer: &str) -> Option<Template> {
 
 /// Returns an option for each parameter without a default, with a space before it.
 fn required_options(sources: &Sources, root: SourceId) -> Vec<String> {
-    let parsed = kit_lang::parse(sources.get(root).map_or("", |source| source.text.as_str()));
+    let parsed = kit_lang::parse(sources.text(root));
     let params = parsed.file().declarations().filter_map(|one| match one {
         Decl::Param(param) if param.default().is_none() => {
             let name = param.name()?.text().to_owned();

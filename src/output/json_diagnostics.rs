@@ -129,10 +129,7 @@ fn edit<'a>(findings: &'a Findings, edit: &'a kit_lang::Edit) -> Edit<'a> {
 
 fn place(findings: &Findings, span: Span) -> Location<'_> {
     let start = position(findings, span.source, span.start);
-    let file = findings
-        .sources
-        .get(span.source)
-        .map_or("", |source| source.name.as_str());
+    let file = findings.sources.name(span.source);
     Location {
         file,
         line: start.line,

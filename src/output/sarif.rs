@@ -145,12 +145,7 @@ fn change(findings: &Findings, edit: &Edit) -> Value {
 }
 
 fn uri(findings: &Findings, span: Span) -> String {
-    uri_of(
-        findings
-            .sources
-            .get(span.source)
-            .map_or("", |source| source.name.as_str()),
-    )
+    uri_of(findings.sources.name(span.source))
 }
 
 /// Converts the name of a source to a URI reference.

@@ -65,7 +65,7 @@ impl Joined {
         tests: &str,
         file: SourceId,
     ) -> (Joined, Findings) {
-        let whole = sources.get(file).map_or("", |source| source.text.as_str());
+        let whole = sources.text(file);
         let text = whole.strip_prefix(BYTE_ORDER_MARK).unwrap_or(whole);
         let length = |text: &str| u32::try_from(text.len()).unwrap_or(u32::MAX);
         let (tested_start, skipped) = (

@@ -60,10 +60,7 @@ impl Program {
 
     /// The text of a source, without the appended tested file.
     pub(crate) fn text(&self, source: SourceId) -> &str {
-        let text = self
-            .sources
-            .get(source)
-            .map_or("", |source| source.text.as_str());
+        let text = self.sources.text(source);
         self.joined
             .filter(|joined| joined.root == source)
             .map_or(text, |joined| joined.tests(text))
@@ -82,10 +79,7 @@ impl Program {
     }
 
     pub(crate) fn lines(&self, source: SourceId) -> Rc<Lines> {
-        let text = self
-            .sources
-            .get(source)
-            .map_or("", |source| source.text.as_str());
+        let text = self.sources.text(source);
         self.lines
             .borrow_mut()
             .entry(source)
@@ -107,10 +101,7 @@ impl Program {
     /// Converts a span to an LSP range.
     pub(crate) fn range(&self, span: Span, encoding: Encoding) -> Range {
         let span = self.original_span(span);
-        let text = self
-            .sources
-            .get(span.source)
-            .map_or("", |source| source.text.as_str());
+        let text = self.sources.text(span.source);
         self.lines(span.source)
             .range(text, span.start, span.end, encoding)
     }

@@ -283,9 +283,6 @@ fn is_file_local(kind: SymbolKind) -> bool {
 }
 
 fn file_name(program: &Program, source: SourceId) -> String {
-    let name = program
-        .sources
-        .get(source)
-        .map_or("", |source| source.name.as_str());
+    let name = program.sources.name(source);
     name.rsplit('/').next().unwrap_or(name).to_owned()
 }

@@ -59,10 +59,7 @@ pub(crate) fn of_workspace(
             ) {
                 continue;
             }
-            let text = program
-                .sources
-                .get(source)
-                .map_or("", |source| source.text.as_str());
+            let text = program.sources.text(source);
             let written = text
                 .get(name.span.start as usize..name.span.end as usize)
                 .unwrap_or_default();

@@ -128,11 +128,7 @@ impl View {
 
     /// The text of a span in any source.
     pub(crate) fn text_at(&self, span: Span) -> &str {
-        let text = self
-            .program
-            .sources
-            .get(span.source)
-            .map_or("", |source| source.text.as_str());
+        let text = self.program.sources.text(span.source);
         text.get(span.start as usize..span.end as usize)
             .unwrap_or_default()
     }

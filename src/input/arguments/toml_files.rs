@@ -20,9 +20,7 @@ pub(super) fn parameters(
     source: SourceId,
     private: bool,
 ) -> Vec<Diagnostic> {
-    let text = sources
-        .get(source)
-        .map_or("", |source| source.text.as_str());
+    let text = sources.text(source);
     let (table, errors) = DeTable::parse_recoverable(text);
     let mut wrong = Vec::new();
     // Offsets of lines with an error. Only the first error of a line is reported: the others follow

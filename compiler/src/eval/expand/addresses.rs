@@ -98,14 +98,8 @@ impl Evaluator<'_> {
         let member = self.member_value(def, index)?;
         let population = self.population(def).ok()?;
         let entry = population.entries.get(index as usize)?;
-        let written = entry.decl.items.iter().find_map(|item| match item {
-            Item::Field {
-                name: own::IP,
-                value,
-                ..
-            } => Some(self.program.expr_span(def.module, *value)),
-            _ => None,
-        });
+        let written = Item::field(&entry.decl.items, own::IP)
+            .map(|ip| self.program.expr_span(def.module, ip));
         let span = written.unwrap_or_else(|| self.origin_span(member.ip.origin));
         Some((span, format!("{}.{}", self.program.path_of(def), entry.id)))
     }

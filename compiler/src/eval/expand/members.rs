@@ -76,14 +76,7 @@ impl<'a> Evaluator<'a> {
         }
         let population = self.population(def).ok()?;
         let entry = population.entries.get(index as usize)?;
-        let written = entry.decl.items.iter().find_map(|item| match item {
-            Item::Field {
-                name: own::IP,
-                value,
-                ..
-            } => Some(*value),
-            _ => None,
-        })?;
+        let written = Item::field(&entry.decl.items, own::IP)?;
         let what = Task::Ip(def, index);
         if self.is_open(what) {
             self.cycle(what);
@@ -139,14 +132,7 @@ impl<'a> Evaluator<'a> {
         let Some(kind) = described else {
             let error = Value::new(Data::Error, origin);
             // The IP is needed to find duplicates.
-            let ip = entry.decl.items.iter().find_map(|item| match item {
-                Item::Field {
-                    name: own::IP,
-                    value,
-                    ..
-                } => Some(*value),
-                _ => None,
-            });
+            let ip = Item::field(&entry.decl.items, own::IP);
             let ip = ip.map_or_else(|| error.clone(), |ip| self.eval(def.module, ip));
             return MemberValue {
                 ip,

@@ -312,10 +312,7 @@ impl<'a> Evaluator<'a> {
         let Some(entry) = population.entries.get(index as usize) else {
             return;
         };
-        let expr = entry.decl.items.iter().find_map(|item| match item {
-            Item::Field { name, value, .. } if *name == field => Some(*value),
-            _ => None,
-        });
+        let expr = Item::field(&entry.decl.items, field);
         if let Some(expr) = expr.or_else(|| self.group_field_expr(def, own::MACHINE)) {
             let what = format!("the {} of a member", self.program.names.text(field));
             self.known_early(value, def.module, expr, &what);
@@ -602,10 +599,7 @@ impl<'a> Evaluator<'a> {
                     continue;
                 }
                 // The origin is the field of the member, not the declaration of the network.
-                let written = entry.decl.items.iter().find_map(|item| match item {
-                    Item::Field { name, value, .. } if *name == network => Some(*value),
-                    _ => None,
-                });
+                let written = Item::field(&entry.decl.items, network);
                 place.origin =
                     written.map_or(place.origin, |written| Origin::expr(def.module, written));
                 machines.push((format!("{group}.{}", entry.id), place));
