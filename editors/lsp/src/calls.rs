@@ -20,9 +20,7 @@ pub(crate) fn prepare(
     state: &mut State,
     params: CallHierarchyPrepareParams,
 ) -> Result<Option<Vec<CallHierarchyItem>>, RequestError> {
-    let at = params.text_document_position_params;
-    let view = View::new(state, &at.text_document.uri)?;
-    let offset = view.offset(at.position);
+    let (view, offset) = View::at(state, &params.text_document_position_params)?;
     let function = view.use_at(offset).and_then(|name| {
         let named = view.index()?.named(&name.symbol);
         (named.kind == SymbolKind::Function).then_some(named.declared?)

@@ -36,9 +36,7 @@ pub(crate) fn complete(
     state: &mut State,
     params: CompletionParams,
 ) -> Result<Option<CompletionResponse>, RequestError> {
-    let at = params.text_document_position;
-    let view = View::new(state, &at.text_document.uri)?;
-    let offset = view.offset(at.position);
+    let (view, offset) = View::at(state, &params.text_document_position)?;
     if let Some(found) = context::in_text(&view, offset) {
         return Ok(found.map(|(range, texts)| {
             let items = texts.into_iter().map(|text| CompletionItem {
@@ -172,8 +170,7 @@ impl List<'_> {
             let mut item = self.item(word, CompletionItemKind::KEYWORD, Rank::Keyword, None);
             if self.snippets && !snippet.is_empty() {
                 item.kind = Some(CompletionItemKind::SNIPPET);
-                item.insert_text_format = Some(InsertTextFormat::SNIPPET);
-                item.text_edit = Some(self.edit(snippet));
+                self.set_snippet(&mut item, snippet);
             }
             self.items.push(item);
         }
@@ -196,16 +193,14 @@ impl List<'_> {
             let is_described =
                 matches!(name.kind, SymbolKind::ResourceType | SymbolKind::Component);
             if is_described && !self.wants_type && self.snippets {
-                item.insert_text_format = Some(InsertTextFormat::SNIPPET);
-                item.text_edit = Some(self.edit(&format!("{} {{ $0 }}", name.name)));
+                self.set_snippet(&mut item, &format!("{} {{ $0 }}", name.name));
             }
             if let Some(params) = name.params.filter(|_| self.snippets) {
                 let places: Vec<String> = (1..)
                     .zip(&params)
                     .map(|(number, param)| format!("${{{number}:{param}}}"))
                     .collect();
-                item.insert_text_format = Some(InsertTextFormat::SNIPPET);
-                item.text_edit = Some(self.edit(&format!("{}({})", name.name, places.join(", "))));
+                self.set_snippet(&mut item, &format!("{}({})", name.name, places.join(", ")));
             }
             self.items.push(item);
         }
@@ -224,8 +219,7 @@ impl List<'_> {
             .and_then(|place| crate::hover::documentation_at(self.view, place))
             .map(markdown);
         if field.kind == SymbolKind::Method && self.snippets {
-            item.insert_text_format = Some(InsertTextFormat::SNIPPET);
-            item.text_edit = Some(self.edit(&format!("{}($0)", field.name)));
+            self.set_snippet(&mut item, &format!("{}($0)", field.name));
         }
         self.items.push(item);
     }
@@ -248,8 +242,7 @@ impl List<'_> {
             .and_then(|place| crate::hover::documentation_at(self.view, place))
             .map(markdown);
         if self.snippets {
-            item.insert_text_format = Some(InsertTextFormat::SNIPPET);
-            item.text_edit = Some(self.edit(&format!("{} = $0", field.name)));
+            self.set_snippet(&mut item, &format!("{} = $0", field.name));
         } else {
             item.text_edit = Some(self.edit(&format!("{} = ", field.name)));
         }
@@ -278,6 +271,12 @@ impl List<'_> {
             range: self.range,
             new_text: text.to_owned(),
         })
+    }
+
+    /// Makes `item` insert a snippet.
+    fn set_snippet(&self, item: &mut CompletionItem, snippet: &str) {
+        item.insert_text_format = Some(InsertTextFormat::SNIPPET);
+        item.text_edit = Some(self.edit(snippet));
     }
 }
 

@@ -9,9 +9,7 @@ use crate::state::State;
 use crate::view::{View, documentation};
 
 pub(crate) fn hover(state: &mut State, params: HoverParams) -> Result<Option<Hover>, RequestError> {
-    let at = params.text_document_position_params;
-    let view = View::new(state, &at.text_document.uri)?;
-    let offset = view.offset(at.position);
+    let (view, offset) = View::at(state, &params.text_document_position_params)?;
     Ok(of_name(&view, offset).or_else(|| of_value(&view, offset)))
 }
 

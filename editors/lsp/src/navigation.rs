@@ -14,9 +14,7 @@ pub(crate) fn definition(
     state: &mut State,
     params: GotoDefinitionParams,
 ) -> Result<Option<GotoDefinitionResponse>, RequestError> {
-    let at = params.text_document_position_params;
-    let view = View::new(state, &at.text_document.uri)?;
-    let offset = view.offset(at.position);
+    let (view, offset) = View::at(state, &params.text_document_position_params)?;
     let declared = view
         .use_at(offset)
         .and_then(|name| view.program.declared(&name.symbol));
@@ -29,9 +27,7 @@ pub(crate) fn type_definition(
     state: &mut State,
     params: GotoDefinitionParams,
 ) -> Result<Option<GotoDefinitionResponse>, RequestError> {
-    let at = params.text_document_position_params;
-    let view = View::new(state, &at.text_document.uri)?;
-    let offset = view.offset(at.position);
+    let (view, offset) = View::at(state, &params.text_document_position_params)?;
     let declared = view
         .use_at(offset)
         .and_then(|name| view.index()?.type_declared(name));
@@ -44,9 +40,7 @@ pub(crate) fn references(
     state: &mut State,
     params: ReferenceParams,
 ) -> Result<Option<Vec<Location>>, RequestError> {
-    let at = params.text_document_position;
-    let view = View::new(state, &at.text_document.uri)?;
-    let offset = view.offset(at.position);
+    let (view, offset) = View::at(state, &params.text_document_position)?;
     let Some(place) = DeclarationSite::at(&view, offset) else {
         return Ok(None);
     };
@@ -61,9 +55,7 @@ pub(crate) fn highlight(
     state: &mut State,
     params: DocumentHighlightParams,
 ) -> Result<Option<Vec<DocumentHighlight>>, RequestError> {
-    let at = params.text_document_position_params;
-    let view = View::new(state, &at.text_document.uri)?;
-    let offset = view.offset(at.position);
+    let (view, offset) = View::at(state, &params.text_document_position_params)?;
     let Some(name) = view.use_at(offset) else {
         return Ok(None);
     };

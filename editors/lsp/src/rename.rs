@@ -50,9 +50,7 @@ pub(crate) fn rename(
     state: &mut State,
     params: RenameParams,
 ) -> Result<Option<WorkspaceEdit>, RequestError> {
-    let at = params.text_document_position;
-    let view = View::new(state, &at.text_document.uri)?;
-    let offset = view.offset(at.position);
+    let (view, offset) = View::at(state, &params.text_document_position)?;
     let kind = renameable_kind(&view, offset)?;
     let new = params.new_name;
     check_name(&new, kind)?;

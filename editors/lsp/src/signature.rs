@@ -17,9 +17,7 @@ pub(crate) fn help(
     state: &mut State,
     params: SignatureHelpParams,
 ) -> Result<Option<SignatureHelp>, RequestError> {
-    let at = params.text_document_position_params;
-    let view = View::new(state, &at.text_document.uri)?;
-    let offset = view.offset(at.position);
+    let (view, offset) = View::at(state, &params.text_document_position_params)?;
     // An unfinished call may lack its closing parenthesis or last argument.
     Ok(of(&view, offset).or_else(|| {
         let (view, offset) = patched(state, &view, offset)?;

@@ -6,7 +6,7 @@ use kit_compiler::{Index, Use};
 use kit_lang::ast::{self, AstNode as _};
 use kit_lang::{SourceId, Span, SyntaxNode, SyntaxToken, TextSize};
 use lsp_server::ErrorCode;
-use lsp_types::{Location, Position, Range, Url};
+use lsp_types::{Location, Position, Range, TextDocumentPositionParams, Url};
 
 use crate::documents::Document;
 use crate::program::Program;
@@ -37,6 +37,16 @@ impl View {
             program,
             encoding: state.encoding,
         })
+    }
+
+    /// Returns the view of a request's document, and the offset of its position.
+    pub(crate) fn at(
+        state: &mut State,
+        at: &TextDocumentPositionParams,
+    ) -> Result<(View, u32), RequestError> {
+        let view = View::new(state, &at.text_document.uri)?;
+        let offset = view.offset(at.position);
+        Ok((view, offset))
     }
 
     /// Names, types and values; `None` if the document is not a program.
