@@ -299,11 +299,10 @@ impl ClusterArgs {
     /// Returns the cluster's name: from `--cluster`, from the file, or of the only cluster on this
     /// machine.
     pub(crate) async fn name(&self, of_file: Option<String>) -> Result<String, Failure> {
+        if let Some(of_file) = &of_file {
+            self.same(of_file)?;
+        }
         match (&self.cluster, of_file) {
-            (Some(named), Some(of_file)) if *named != of_file => Err(Failure::wrong_usage(
-                codes::WRONG_CLUSTER,
-                format!("the file defines cluster {of_file}, but --cluster names {named}"),
-            )),
             (Some(name), _) => Ok(name.clone()),
             (None, Some(name)) => Ok(name),
             (None, None) => Ok(self.operator().await?.connection.cluster().to_owned()),

@@ -120,8 +120,7 @@ impl Input {
             // All keys are strings, so serialization cannot fail.
             Ok(schema) => Some((format!("{schema:#}\n").into_bytes(), root)),
             Err(found) => {
-                findings.diagnostics.extend(found.diagnostics);
-                findings.omitted += found.omitted;
+                findings.add(found);
                 None
             }
         }
@@ -186,8 +185,7 @@ impl Input {
         if findings.has_errors() {
             // Report all other errors of the file and its inputs in the same run.
             let found = kit_compiler::check_with(&mut findings.sources, root, &inputs);
-            findings.diagnostics.extend(found.diagnostics);
-            findings.omitted += found.omitted;
+            findings.add(found);
             return None;
         }
         Some((root, inputs))
@@ -229,8 +227,7 @@ impl Input {
                     });
                 }
                 Step::Failed(found) => {
-                    findings.diagnostics.extend(found.diagnostics);
-                    findings.omitted += found.omitted;
+                    findings.add(found);
                     return None;
                 }
                 Step::Need(lookups) => match resolver.answer(&lookups) {

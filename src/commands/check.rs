@@ -146,8 +146,7 @@ impl Check {
 
     fn judge(&self, root: SourceId, findings: &mut Findings) {
         let found = kit_compiler::check_cluster(&mut findings.sources, root);
-        findings.diagnostics.extend(found.diagnostics);
-        findings.omitted += found.omitted;
+        findings.add(found);
         if self.shell {
             let found = shell_check::scripts_of(&mut findings.sources);
             findings.diagnostics.extend(found);

@@ -1,12 +1,12 @@
 //! `kitc compile`: prints the resource graph of a file.
 
-use std::io::Write as _;
 use std::path::PathBuf;
 
 use clap::Args;
 use kit_lang::SourceId;
 
 use super::graph::{Draw, Language};
+use crate::codes;
 use crate::data_sources::DataSourceResolver;
 use crate::exit::Exit;
 use crate::failure::Failure;
@@ -16,7 +16,6 @@ use crate::output::findings::Findings;
 use crate::output::formats;
 use crate::output::formats::DiagnosticArgs;
 use crate::state_directory::default_state_directory;
-use crate::{codes, files};
 
 /// Print the resource graph of a file as JSON, or draw it
 #[derive(Debug, Args)]
@@ -94,10 +93,7 @@ impl Compile {
         let Some((bytes, _)) = result.filter(|_| !findings.has_errors()) else {
             return Err(Failure::Reported);
         };
-        match &self.output {
-            Some(path) => files::write_atomically(path, &bytes)?,
-            None => console.out().write_all(&bytes)?,
-        }
+        console.write_output(self.output.as_deref(), &bytes)?;
         Ok(Exit::Success)
     }
 

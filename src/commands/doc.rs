@@ -3,7 +3,6 @@
 mod page;
 mod reference;
 
-use std::io::Write as _;
 use std::path::PathBuf;
 
 use clap::Args;
@@ -76,10 +75,7 @@ impl Doc {
             Vec::new()
         };
         let html = page::html(&title, &modules, &pages);
-        match &self.output {
-            Some(path) => files::write_atomically(path, html.as_bytes())?,
-            None => console.out().write_all(html.as_bytes())?,
-        }
+        console.write_output(self.output.as_deref(), html.as_bytes())?;
         Ok(Exit::Success)
     }
 }

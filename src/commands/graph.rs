@@ -1,6 +1,5 @@
 //! `kitc compile --draw`, and its former name `kitc graph`: draws the resource graph of a file.
 
-use std::io::Write as _;
 use std::path::PathBuf;
 
 use clap::{Args, ValueEnum};
@@ -8,7 +7,6 @@ use kit_graph::draw;
 
 use crate::exit::Exit;
 use crate::failure::Failure;
-use crate::files;
 use crate::input::Input;
 use crate::output::console::Console;
 
@@ -51,10 +49,7 @@ impl Draw {
             Language::Dot => draw::dot(&graph),
             Language::Mermaid => draw::mermaid(&graph),
         };
-        match &self.output {
-            Some(path) => files::write_atomically(path, drawing.as_bytes())?,
-            None => console.out().write_all(drawing.as_bytes())?,
-        }
+        console.write_output(self.output.as_deref(), drawing.as_bytes())?;
         Ok(Exit::Success)
     }
 }

@@ -79,8 +79,7 @@ impl Lock {
                 &Disk,
                 &mut locking,
             );
-            findings.diagnostics.extend(found.diagnostics);
-            findings.omitted += found.omitted;
+            findings.add(found);
         }
         if findings.has_errors() {
             formats::show(&findings, console);

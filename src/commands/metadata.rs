@@ -11,6 +11,7 @@ use kit_compiler::Snapshot;
 use kit_operator::VarsStore;
 
 use crate::cluster::ClusterArgs;
+use crate::codes;
 use crate::exit::Exit;
 use crate::failure::Failure;
 use crate::input::Input;
@@ -20,7 +21,6 @@ use crate::output::formats::Format;
 use crate::output::printable::printable;
 use crate::output::timestamp::now_rfc3339;
 use crate::state_directory::default_state_directory;
-use crate::{codes, files};
 
 /// Query data sources, set values for a cluster, or write a snapshot
 #[derive(Debug, Args)]
@@ -263,10 +263,7 @@ impl Write {
             answers: graph.lookups,
         };
         let text = snapshot.to_text();
-        match &self.output {
-            Some(path) => files::write_atomically(path, text.as_bytes())?,
-            None => console.out().write_all(text.as_bytes())?,
-        }
+        console.write_output(self.output.as_deref(), text.as_bytes())?;
         Ok(Exit::Success)
     }
 }

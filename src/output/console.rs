@@ -1,10 +1,12 @@
 //! Output streams of a command: results on standard output, diagnostics on standard error.
 
 use std::io::{self, BufWriter, IsTerminal, Stderr, Stdout, Write};
+use std::path::Path;
 
 use clap::ValueEnum;
 
 use crate::failure::Failure;
+use crate::files;
 use crate::output::printable::{printable, printable_line};
 
 /// Buffer size of standard output. A graph can have several megabytes.
@@ -80,6 +82,18 @@ impl Console {
     /// Flushes standard output.
     pub(crate) fn flush(&mut self) -> Result<(), Failure> {
         Ok(self.out.flush()?)
+    }
+
+    /// Writes the result of a command to the file of `--output`, or else to standard output.
+    pub(crate) fn write_output(
+        &mut self,
+        file: Option<&Path>,
+        bytes: &[u8],
+    ) -> Result<(), Failure> {
+        match file {
+            Some(path) => files::write_atomically(path, bytes),
+            None => Ok(self.out().write_all(bytes)?),
+        }
     }
 
     /// Prints a failure on standard error.

@@ -1,5 +1,6 @@
 //! `kitc aws export`: exports a cluster as a CloudFormation template, which then starts it.
 
+#[cfg(feature = "aws")]
 use std::io::Write as _;
 use std::path::PathBuf;
 
@@ -7,7 +8,6 @@ use clap::{Args, Subcommand};
 
 use crate::exit::Exit;
 use crate::failure::Failure;
-use crate::files;
 use crate::input::Input;
 use crate::output::console::Console;
 
@@ -55,10 +55,7 @@ impl CloudFormation {
     /// Compiles the file and writes the template.
     pub(crate) fn run(self, console: &mut Console) -> Result<Exit, Failure> {
         let text = format!("{:#}\n", template(&self, console)?);
-        match &self.output {
-            Some(path) => files::write_atomically(path, text.as_bytes())?,
-            None => console.out().write_all(text.as_bytes())?,
-        }
+        console.write_output(self.output.as_deref(), text.as_bytes())?;
         Ok(Exit::Success)
     }
 }

@@ -92,10 +92,7 @@ impl Infrakit {
         let Some(converted) = converted.filter(|_| !findings.has_errors()) else {
             return Err(Failure::Reported);
         };
-        match &self.output {
-            Some(path) => files::write_atomically(path, converted.text.as_bytes())?,
-            None => console.out().write_all(converted.text.as_bytes())?,
-        }
+        console.write_output(self.output.as_deref(), converted.text.as_bytes())?;
         // Ignore write errors on standard error.
         let _ = console
             .err()

@@ -112,8 +112,7 @@ impl Question {
             &kit_loader::Disk,
             &mut kit_loader::Locked::for_root(on_disk),
         );
-        findings.diagnostics.extend(found.diagnostics);
-        findings.omitted += found.omitted;
+        findings.add(found);
         let (inputs, input_errors) = input_args.read(&mut findings.sources);
         findings.diagnostics.extend(input_errors);
         let file = file.unwrap_or(Path::new("")).to_owned();

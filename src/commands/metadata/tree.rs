@@ -98,8 +98,7 @@ pub(super) fn roots(
     };
     let nodes = root.map(|root| {
         let (nodes, found) = kit_compiler::metadata(&mut findings.sources, root);
-        findings.diagnostics.extend(found.diagnostics);
-        findings.omitted += found.omitted;
+        findings.add(found);
         nodes
     });
     if findings.has_errors() {
