@@ -37,16 +37,7 @@ pub(crate) fn write_atomically(path: &Path, bytes: &[u8]) -> Result<(), Failure>
 /// Creates a file atomically. Fails if it already exists.
 pub(crate) fn write_new(path: &Path, bytes: &[u8]) -> Result<(), Failure> {
     let write = || -> io::Result<()> {
-        let directory = path
-            .parent()
-            .filter(|parent| !parent.as_os_str().is_empty())
-            .unwrap_or(Path::new("."));
-        fs::metadata(directory)?;
-        let mut file = tempfile::Builder::new()
-            .prefix(".kitc-")
-            .suffix(".tmp")
-            .tempfile_in(directory)?;
-        file.write_all(bytes)?;
+        let file = temporary_beside(path, bytes)?;
         file.as_file().set_permissions(new_file_permissions()?)?;
         file.as_file().sync_all()?;
         file.persist_noclobber(path).map_err(|error| error.error)?;
@@ -59,6 +50,23 @@ pub(crate) fn write_new(path: &Path, bytes: &[u8]) -> Result<(), Failure> {
             format!("`{}` cannot be written: {error}", display_path(path)),
         ),
     })
+}
+
+/// Writes `bytes` to a temporary file in the directory of `target`.
+fn temporary_beside(target: &Path, bytes: &[u8]) -> io::Result<tempfile::NamedTempFile> {
+    let directory = target
+        .parent()
+        .filter(|parent| !parent.as_os_str().is_empty())
+        .unwrap_or(Path::new("."));
+    // Report a missing directory here; the error of `tempfile_in` would contain the name of the
+    // temporary file.
+    fs::metadata(directory)?;
+    let mut file = tempfile::Builder::new()
+        .prefix(".kitc-")
+        .suffix(".tmp")
+        .tempfile_in(directory)?;
+    file.write_all(bytes)?;
+    Ok(file)
 }
 
 fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
@@ -78,18 +86,7 @@ fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
     } else {
         path.to_owned()
     };
-    let directory = target
-        .parent()
-        .filter(|parent| !parent.as_os_str().is_empty())
-        .unwrap_or(Path::new("."));
-    // Report a missing directory here; the error of `tempfile_in` would contain the name of the
-    // temporary file.
-    fs::metadata(directory)?;
-    let mut file = tempfile::Builder::new()
-        .prefix(".kitc-")
-        .suffix(".tmp")
-        .tempfile_in(directory)?;
-    file.write_all(bytes)?;
+    let file = temporary_beside(&target, bytes)?;
     match &old {
         Some(old) => file.as_file().set_permissions(old.permissions())?,
         None => file.as_file().set_permissions(new_file_permissions()?)?,

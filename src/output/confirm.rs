@@ -12,21 +12,8 @@ pub(crate) fn confirm(console: &mut Console, question: &str, yes: bool) -> Resul
     if yes {
         return Ok(());
     }
-    console.flush()?;
-    if !std::io::stdin().is_terminal() {
-        return Err(
-            refused("a confirmation is needed, but standard input is not a terminal")
-                .with_help("add --yes to skip the prompt"),
-        );
-    }
-    let err = console.err();
-    // An error on standard error has nowhere to be reported.
-    let _ = write!(err, "{question} Type `yes` to continue: ").and_then(|()| err.flush());
-    let mut answer = String::new();
-    std::io::stdin()
-        .lock()
-        .read_line(&mut answer)
-        .map_err(|error| refused(&format!("cannot read the answer: {error}")))?;
+    let help = "add --yes to skip the prompt";
+    let answer = prompt(console, question, "`yes`", help)?;
     if answer.trim() == "yes" {
         Ok(())
     } else {
@@ -45,25 +32,40 @@ pub(crate) fn confirm_by_name(
     if confirmed_name == Some(name) {
         return Ok(());
     }
-    console.flush()?;
-    if !std::io::stdin().is_terminal() {
-        return Err(refused("a confirmation is needed, but standard input is not a terminal")
-            .with_help("nothing was deleted. Run the command in a terminal; `kitc destroy --help` describes --yes"));
-    }
-    let err = console.err();
-    // An error on standard error has nowhere to be reported.
-    let _ =
-        write!(err, "{question} Type the cluster's name to continue: ").and_then(|()| err.flush());
-    let mut answer = String::new();
-    std::io::stdin()
-        .lock()
-        .read_line(&mut answer)
-        .map_err(|error| refused(&format!("cannot read the answer: {error}")))?;
+    let help =
+        "nothing was deleted. Run the command in a terminal; `kitc destroy --help` describes --yes";
+    let answer = prompt(console, question, "the cluster's name", help)?;
     if answer.trim() == name {
         Ok(())
     } else {
         Err(refused("the name does not match; nothing was changed"))
     }
+}
+
+/// Asks the user to type `expected`, and returns the line. `help` is for the error without a
+/// terminal.
+fn prompt(
+    console: &mut Console,
+    question: &str,
+    expected: &str,
+    help: &str,
+) -> Result<String, Failure> {
+    console.flush()?;
+    if !std::io::stdin().is_terminal() {
+        return Err(
+            refused("a confirmation is needed, but standard input is not a terminal")
+                .with_help(help),
+        );
+    }
+    let err = console.err();
+    // An error on standard error has nowhere to be reported.
+    let _ = write!(err, "{question} Type {expected} to continue: ").and_then(|()| err.flush());
+    let mut answer = String::new();
+    std::io::stdin()
+        .lock()
+        .read_line(&mut answer)
+        .map_err(|error| refused(&format!("cannot read the answer: {error}")))?;
+    Ok(answer)
 }
 
 fn refused(why: &str) -> Failure {
