@@ -600,12 +600,7 @@ impl Operator {
         what: &Resume,
     ) -> Result<Changed, OperatorError> {
         let reached = self.reach_for(spec).await?;
-        let cluster_state = reached
-            .cluster_state
-            .clone()
-            .ok_or_else(|| self.not_formed())?
-            .value;
-        let committed = self.spec_at(&reached, &cluster_state.revision).await?;
+        let committed = self.committed_spec(&reached).await?;
         self.change_state(spec, None, &|cluster_state| {
             kit_planner::resume(cluster_state, &committed, what).map_err(refused)
         })
@@ -624,12 +619,7 @@ impl Operator {
         source: Option<&VolumeSource>,
     ) -> Result<Changed, OperatorError> {
         let reached = self.reach_for(None).await?;
-        let cluster_state = reached
-            .cluster_state
-            .clone()
-            .ok_or_else(|| self.not_formed())?
-            .value;
-        let committed = self.spec_at(&reached, &cluster_state.revision).await?;
+        let committed = self.committed_spec(&reached).await?;
         self.change_state(None, None, &|cluster_state| {
             kit_planner::order(cluster_state, &committed, address, source).map_err(refused)
         })
@@ -726,6 +716,15 @@ impl Operator {
             .as_ref()
             .map(|cluster_state| spec.scaled(&cluster_state.value))
             .unwrap_or(spec))
+    }
+
+    /// Returns the specification of the committed revision.
+    async fn committed_spec(&self, reached: &Reached) -> Result<Arc<Spec>, OperatorError> {
+        let state = reached
+            .cluster_state
+            .as_ref()
+            .ok_or_else(|| self.not_formed())?;
+        self.spec_at(reached, &state.value.revision).await
     }
 
     pub(crate) async fn revision_at(

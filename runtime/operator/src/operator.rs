@@ -87,6 +87,12 @@ impl Operator {
             .await
     }
 
+    /// Lists the cluster's resources. None if it does not exist, or the provider does not answer.
+    pub(crate) async fn try_list(&self, spec: Option<&Spec>) -> Option<Inventory> {
+        let claim = self.cluster_claim().await.ok()??;
+        self.list(&claim.uid, spec).await.ok()
+    }
+
     pub(crate) async fn call_provider<T>(
         &self,
         question: impl Future<Output = Result<T, ProviderError>>,

@@ -124,10 +124,7 @@ impl Operator {
         member: &Address,
         cluster_state: &ClusterState,
     ) -> bool {
-        let Ok(Some(cluster_claim)) = self.cluster_claim().await else {
-            return true;
-        };
-        let Ok(inventory) = self.list(&cluster_claim.uid, Some(spec)).await else {
+        let Some(inventory) = self.try_list(Some(spec)).await else {
             return true;
         };
         let pending_termination = cluster_state

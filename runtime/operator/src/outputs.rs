@@ -15,8 +15,8 @@ impl Operator {
             .values()
             .for_each(|value| value.each_ref(&mut |_| has_reference = true));
         let mut inventory = Inventory::default();
-        if has_reference && let Ok(Some(claim)) = self.cluster_claim().await {
-            inventory = self.list(&claim.uid, None).await.unwrap_or_default();
+        if has_reference {
+            inventory = self.try_list(None).await.unwrap_or_default();
         }
         graph
             .outputs

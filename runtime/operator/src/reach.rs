@@ -101,10 +101,7 @@ impl Operator {
             }
             result => return result,
         };
-        let Ok(Some(cluster_claim)) = self.cluster_claim().await else {
-            return Err(error);
-        };
-        let Ok(inventory) = self.list(&cluster_claim.uid, None).await else {
+        let Some(inventory) = self.try_list(None).await else {
             return Err(error);
         };
         let mut others = self::candidates(None, Some(&inventory));

@@ -595,11 +595,7 @@ impl Operator {
         if !inventory.complete {
             return BTreeSet::new();
         }
-        let members: BTreeSet<&Address> = spec
-            .manager_group()
-            .iter()
-            .flat_map(|group| &group.members)
-            .collect();
+        let members: BTreeSet<&Address> = spec.managers().iter().collect();
         let absent: BTreeSet<Address> = members
             .into_iter()
             .filter(|address| {
@@ -683,9 +679,8 @@ fn electors(spec: &Spec, inventory: &Inventory) -> Option<String> {
 
 /// Returns the managers whose machine runs with its volume, or is in an unknown state.
 fn present_managers(spec: &Spec, inventory: &Inventory) -> Vec<Address> {
-    spec.manager_group()
+    spec.managers()
         .iter()
-        .flat_map(|group| &group.members)
         .filter(|address| {
             let volume = inventory.volume_of(address).filter(|volume| volume.formed);
             let holder = volume

@@ -106,10 +106,7 @@ impl Operator {
         if let Some(only) = self.connection.manager() {
             return vec![only.clone()];
         }
-        let Ok(Some(cluster_claim)) = self.cluster_claim().await else {
-            return Vec::new();
-        };
-        let Ok(inventory) = self.list(&cluster_claim.uid, None).await else {
+        let Some(inventory) = self.try_list(None).await else {
             return Vec::new();
         };
         super::reach::candidates(None, Some(&inventory))

@@ -90,11 +90,11 @@ impl VarsStore {
             }
         }
         let path = self.path();
-        let failed = |error: &std::io::Error| OperatorError::at_path(&path, error);
-        private_directory::create(&self.directory).map_err(|error| failed(&error))?;
+        let failed = |error: std::io::Error| OperatorError::at_path(&path, error);
+        private_directory::create(&self.directory).map_err(failed)?;
         let _lock = FileLock::take(&self.directory.join("vars.lock"), LOCK_TIMEOUT)
             .await
-            .map_err(|error| failed(&error))?;
+            .map_err(failed)?;
         let mut vars = self.read()?;
         let before = vars.values.clone();
         for (name, value) in changes {
@@ -119,7 +119,7 @@ impl VarsStore {
         }
         vars.version += 1;
         atomic_file::replace(&path, &envelope(KIND, &vars.version.to_string(), &content))
-            .map_err(|error| failed(&error))?;
+            .map_err(failed)?;
         Ok(vars)
     }
 }
