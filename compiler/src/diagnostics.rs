@@ -61,6 +61,10 @@ fn synonym(name: &str, is_type: bool) -> Option<&'static str> {
         .map(|(_, own)| *own)
 }
 
+fn undefined_name(span: Span, name: &str) -> Diagnostic {
+    Diagnostic::error(codes::UNDEFINED, span, format!("undefined name `{name}`"))
+}
+
 pub(crate) fn undefined<'n>(
     names: &mut Suggester<'_>,
     span: Span,
@@ -68,7 +72,7 @@ pub(crate) fn undefined<'n>(
     known: impl IntoIterator<Item = &'n str> + Clone,
     is_called: bool,
 ) -> Diagnostic {
-    let error = Diagnostic::error(codes::UNDEFINED, span, format!("undefined name `{name}`"));
+    let error = undefined_name(span, name);
     if let Some(own) = synonym(name, false) {
         return error
             .with_help(format!("use `{own}`"))
@@ -103,26 +107,24 @@ pub(crate) fn undefined<'n>(
 
 /// `name` is the first word of the string.
 pub(crate) fn unquoted_string(span: Span, name: &str, string: &str) -> Diagnostic {
-    Diagnostic::error(codes::UNDEFINED, span, format!("undefined name `{name}`"))
-        .with_help(format!("a string needs quotes: \"{string}\""))
+    undefined_name(span, name).with_help(format!("a string needs quotes: \"{string}\""))
 }
 
 /// `Machine` instead of `aws.Machine`.
 pub(crate) fn name_of_module(span: Span, module: &str, name: &str) -> Diagnostic {
-    Diagnostic::error(codes::UNDEFINED, span, format!("undefined name `{name}`"))
+    undefined_name(span, name)
         .with_help(format!("use `{module}.{name}`"))
         .with_fix(span, format!("{module}.{name}"), false)
 }
 
 /// Terraform's `aws_vpc.net.id` instead of `net`.
 pub(crate) fn resource_by_type(span: Span, kind: &str, name: &str) -> Diagnostic {
-    Diagnostic::error(codes::UNDEFINED, span, format!("undefined name `{kind}`"))
-        .with_help(format!("a resource has only its name: `{name}`"))
+    undefined_name(span, kind).with_help(format!("a resource has only its name: `{name}`"))
 }
 
 /// `var.size` instead of `size`.
 pub(crate) fn value_by_name(span: Span, field: Span, prefix: &str, name: &str) -> Diagnostic {
-    Diagnostic::error(codes::UNDEFINED, span, format!("undefined name `{prefix}`"))
+    undefined_name(span, prefix)
         .with_help(format!("use `{name}`"))
         .with_fix(
             Span {
