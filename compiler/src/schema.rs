@@ -1,6 +1,8 @@
 //! JSON schema of the parameters of a file. Editors use it to check and complete JSON parameter
 //! files.
 
+use std::time::Duration;
+
 use kit_lang::SourceId;
 use kit_lang::ast::{AstNode as _, Decl};
 use serde_json::{Map, Value, json};
@@ -244,9 +246,9 @@ fn literal(program: &Program, expr: ExprId) -> Option<Value> {
         Expr::Ip(ip) => json!(ip.to_string()),
         Expr::Cidr(net) => json!(net.to_string()),
         Expr::Bytes(bytes) => json!(kit_graph::format_bytes(u64::try_from(*bytes).ok()?)),
-        Expr::Duration(duration_ms) => json!(kit_graph::format_duration(
+        Expr::Duration(duration_ms) => json!(kit_graph::format_duration(Duration::from_millis(
             u64::try_from(*duration_ms).ok()?
-        )),
+        ))),
         Expr::Percent(percent) => json!(format!("{percent}%")),
         Expr::Unary {
             op: UnaryOp::Negate,

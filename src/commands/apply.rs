@@ -47,7 +47,7 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 const CONNECT_ATTEMPTS: u32 = 3;
 
 /// Default of `--timeout`, with the default `start_timeout`.
-const TIMEOUT_MS: u64 = 30 * 60 * 1000;
+const TIMEOUT: Duration = Duration::from_mins(30);
 
 /// Create or change a cluster and wait until it is up to date
 #[derive(Debug, Args)]
@@ -161,7 +161,7 @@ impl Apply {
     /// Returns `--timeout`, or its default for `spec`.
     fn time_limit(&self, spec: &Spec) -> Duration {
         self.timeout
-            .unwrap_or_else(|| Duration::from_millis(spec.time_for_starts_ms(TIMEOUT_MS)))
+            .unwrap_or_else(|| spec.time_for_starts(TIMEOUT))
     }
 
     /// Applies the file, or runs the controller of this machine if no file is given.

@@ -92,7 +92,7 @@ impl Events {
             }
             let mut events = reader.new_events()?;
             events.extend(others.new_events()?);
-            events.sort_by_key(|event| event.wall_ms);
+            events.sort_by_key(|event| event.at);
             if connection.route() == Route::ThroughManager {
                 events.retain(|event| printed.insert(serde_json::json!(event).to_string()));
             }

@@ -63,7 +63,7 @@ impl History {
                         "-"
                     };
                     let when = entry
-                        .at_wall_ms
+                        .at
                         .map_or_else(|| unknown_time.to_owned(), date_and_minute);
                     let by = entry
                         .by

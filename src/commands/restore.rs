@@ -63,10 +63,7 @@ impl Restore {
             .map_err(|error| instead_of_file(error.into(), Some(&self.address)))?;
         if self.list {
             for snapshot in &snapshots {
-                let (id, at) = (
-                    &snapshot.id,
-                    timestamp::date_and_second(snapshot.at_wall_ms),
-                );
+                let (id, at) = (&snapshot.id, timestamp::date_and_second(snapshot.at));
                 let state = if snapshot.complete {
                     ""
                 } else {
@@ -138,7 +135,7 @@ impl Restore {
     ) -> Result<(VolumeSource, String), Failure> {
         let Some(id) = &self.volume else {
             let snapshot = self.chosen(snapshots)?;
-            let time = timestamp::date_and_second(snapshot.at_wall_ms);
+            let time = timestamp::date_and_second(snapshot.at);
             return Ok((
                 VolumeSource::Snapshot(snapshot.id.clone()),
                 format!("the data of {time} ({})", snapshot.id),

@@ -74,7 +74,7 @@ pub(crate) struct Simulate {
 
     /// Simulate at least this much time after the cluster is ready
     #[arg(long, value_name = "TIME", value_parser = parse_time)]
-    duration: Option<u64>,
+    duration: Option<Duration>,
 
     /// Output format: human or json
     #[arg(
@@ -380,7 +380,7 @@ impl Simulate {
     ) -> Run {
         let mut faults = self.schedule.0.clone();
         faults.extend(simulator.schedule(seed, kinds));
-        simulator.run(seed, &faults, self.duration.unwrap_or(0), timeline)
+        simulator.run(seed, &faults, self.duration.unwrap_or_default(), timeline)
     }
 
     /// Returns the command that repeats a run.
@@ -388,7 +388,7 @@ impl Simulate {
         let mut words = vec![source.command.clone(), format!("--seed {}", run.seed)];
         words.extend(
             self.duration
-                .map(|duration_ms| format!("--duration {duration_ms}ms")),
+                .map(|duration| format!("--duration {}ms", duration.as_millis())),
         );
         for fault in &run.faults {
             words.push(format!(
@@ -444,11 +444,11 @@ impl Simulate {
         let finding = |run: &Run| {
             let simulator =
                 Simulator::new(shape_of(run.seed, clusters)?.clone(), Policy::default());
-            let at_least_ms = self.duration.unwrap_or(0);
+            let at_least = self.duration.unwrap_or_default();
             let shortest = simulator.run(
                 run.seed,
-                &simulator.shortest(run, at_least_ms),
-                at_least_ms,
+                &simulator.shortest(run, at_least),
+                at_least,
                 false,
             );
             Some(Finding {
@@ -571,7 +571,7 @@ impl Source {
 /// Results of many runs.
 #[derive(Default)]
 struct Results {
-    virtual_ms: u64,
+    virtual_time: Duration,
     faults: usize,
     /// Runs that violated an invariant, by seed.
     broken: BTreeMap<u64, Run>,
@@ -579,7 +579,7 @@ struct Results {
 
 impl Results {
     fn add(&mut self, run: Run) {
-        self.virtual_ms += run.ended_ms;
+        self.virtual_time += run.ended_at.since_epoch();
         self.faults += run.faults.len();
         if run.violation.is_some() {
             self.broken.insert(run.seed, run);
@@ -627,7 +627,7 @@ fn print_findings(
         writeln!(
             out,
             "invariant {invariant} violated with seed {seed} after {}",
-            span(violation.at_ms)
+            span(violation.at.since_epoch())
         )?;
         writeln!(out, "  expected: never {}", violation.never)?;
         writeln!(out, "  found:    {}", violation.what)?;
@@ -645,7 +645,7 @@ fn print_findings(
         out,
         "{runs} runs with {} faults, {} hours of virtual time, in {:.1} s: {}",
         results.faults,
-        results.virtual_ms / 3_600_000,
+        results.virtual_time.as_secs() / 3600,
         took.as_secs_f64(),
         match broken {
             0 => "no invariant was violated, and all clusters recovered".to_owned(),

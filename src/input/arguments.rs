@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use clap::Args;
 use kit_compiler::{Inputs, ParameterValue, Sources};
-use kit_graph::parse_duration_ms;
+use kit_graph::parse_duration;
 use kit_lang::{Diagnostic, MAX_DIAGNOSTICS, SourceId, Span};
 
 use crate::{codes, files};
@@ -256,9 +256,7 @@ fn parameters(
 }
 
 pub(crate) fn duration(text: &str) -> Result<Duration, String> {
-    parse_duration_ms(text)
-        .map(Duration::from_millis)
-        .map_err(|error| error.to_string())
+    parse_duration(text).map_err(|error| error.to_string())
 }
 
 #[cfg(test)]

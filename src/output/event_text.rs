@@ -1,6 +1,6 @@
 //! Events as text.
 
-use kit_model::Level;
+use kit_model::{Level, Timestamp};
 use kit_system::event_log::EventRecord;
 
 use crate::output::printable::printable_line;
@@ -8,7 +8,7 @@ use crate::output::timestamp::date_and_time;
 
 /// Parts of an event in the order of the text.
 pub(crate) struct Line<'a> {
-    pub(crate) wall_ms: u64,
+    pub(crate) at: Timestamp,
     /// The member whose controller reports.
     pub(crate) member: Option<&'a str>,
     pub(crate) kind: &'a str,
@@ -22,7 +22,7 @@ impl Line<'_> {
     /// Formats the event in one line. Escapes control characters, because events may come from
     /// another machine.
     pub(crate) fn text(&self, color: bool) -> String {
-        let time = date_and_time(self.wall_ms);
+        let time = date_and_time(self.at);
         let mut text = format!(
             "{time} {:<12} {:<12} ",
             self.member.unwrap_or("kitc"),
@@ -49,7 +49,7 @@ impl Line<'_> {
 pub(crate) fn line(event: &EventRecord, color: bool) -> String {
     let report = &event.report;
     let line = Line {
-        wall_ms: event.wall_ms,
+        at: event.at,
         member: event.controller.as_ref().map(|member| member.as_str()),
         kind: &report.kind,
         address: report.address.as_ref().map(|address| address.as_str()),

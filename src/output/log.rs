@@ -26,7 +26,7 @@ use tracing_subscriber::util::SubscriberInitExt as _;
 use crate::output::event_text::Line;
 use crate::output::formats::Format;
 use crate::output::progress;
-use crate::output::timestamp::now_ms;
+use crate::output::timestamp::now;
 
 /// Options of the log.
 #[derive(Debug, Default, Args)]
@@ -188,7 +188,7 @@ where
             message.push_str(&format!(" {name}={value}"));
         }
         let line = Line {
-            wall_ms: now_ms(),
+            at: now(),
             member: member.as_deref(),
             kind: kind.as_deref().unwrap_or(span_name),
             address: address.as_deref(),

@@ -1,8 +1,9 @@
 //! Output of a simulated run, as text and as JSON.
 
 use std::io::Write;
+use std::time::Duration;
 
-use kit_model::Level;
+use kit_model::{Level, Timestamp};
 use kit_simulator::{Fault, Line, Run, ServiceOutage, SimulatedCluster, TimelineActor};
 
 use crate::failure::Failure;
@@ -23,8 +24,8 @@ pub(crate) fn flags(faults: &[Fault]) -> Vec<String> {
 }
 
 /// Formats a duration: `34 s`, `3 min 5 s`.
-pub(crate) fn span(milliseconds: u64) -> String {
-    let seconds = milliseconds / 1000;
+pub(crate) fn span(duration: Duration) -> String {
+    let seconds = duration.as_secs();
     match (seconds / 60, seconds % 60) {
         (0, seconds) => format!("{seconds} s"),
         (minutes, 0) => format!("{minutes} min"),
@@ -36,7 +37,7 @@ pub(crate) fn span(milliseconds: u64) -> String {
 pub(crate) struct Page<'a> {
     run: &'a Run,
     color: bool,
-    whole_ms: u64,
+    ready_at: Timestamp,
 }
 
 impl<'a> Page<'a> {
@@ -45,14 +46,14 @@ impl<'a> Page<'a> {
         Page {
             run,
             color,
-            whole_ms: run.ready_ms.unwrap_or(run.ended_ms),
+            ready_at: run.ready_at.unwrap_or(run.ended_at),
         }
     }
 
     /// Formats a time as minutes and seconds since the cluster was ready.
-    fn clock(&self, at_ms: u64) -> String {
-        let before = at_ms < self.whole_ms;
-        let tenths = at_ms.abs_diff(self.whole_ms) / 100;
+    fn clock(&self, at: Timestamp) -> String {
+        let before = at < self.ready_at;
+        let tenths = at.as_millis().abs_diff(self.ready_at.as_millis()) / 100;
         let sign = if before { "-" } else { "" };
         format!(
             "{sign}{}:{:02}.{}",
@@ -104,7 +105,7 @@ impl<'a> Page<'a> {
                 ("leader", _) => "36",
                 _ => "",
             };
-            let clock = format!("{:>9}", self.clock(line.at_ms));
+            let clock = format!("{:>9}", self.clock(line.at));
             let what = match &line.address {
                 Some(address) if !line.what.contains(address.as_str()) => {
                     format!("{address}: {}", line.what)
@@ -133,13 +134,13 @@ impl<'a> Page<'a> {
         let run = self.run;
         for recovery in &run.recoveries {
             let address = &recovery.address;
-            match recovery.healthy_ms {
+            match recovery.healthy_at {
                 // A run converges only if all members of the last revision are healthy.
                 None if run.violation.is_none() => {
                     writeln!(out, "{address} was removed before it recovered.")?
                 }
                 None => writeln!(out, "{address} has not recovered.")?,
-                Some(whole_ms) => {
+                Some(ready_at) => {
                     let options: Vec<&str> = [
                         (recovery.same_ip, "the same IP"),
                         (recovery.same_volume, "the same volume"),
@@ -161,7 +162,7 @@ impl<'a> Page<'a> {
                     writeln!(
                         out,
                         "{address} recovered in {}: {machine}{with}.",
-                        span(whole_ms.saturating_sub(recovery.faulted_ms))
+                        span(ready_at - recovery.faulted_at)
                     )?;
                 }
             }
@@ -181,7 +182,7 @@ impl<'a> Page<'a> {
                     writeln!(out, "Service {service} is still down at the end.")?
                 }
                 ServiceOutage {
-                    longest_ms: 0,
+                    longest: Duration::ZERO,
                     fewest_tasks,
                     first_tasks,
                     ..
@@ -191,11 +192,11 @@ impl<'a> Page<'a> {
                         "Service {service} stayed up, with at least {fewest_tasks} of {first_tasks} tasks."
                     )?;
                 }
-                ServiceOutage { longest_ms, .. } => {
+                ServiceOutage { longest, .. } => {
                     writeln!(
                         out,
                         "Service {service} was down for {} at the longest.",
-                        span(*longest_ms)
+                        span(*longest)
                     )?;
                 }
             }
@@ -231,7 +232,7 @@ impl<'a> Page<'a> {
                     out,
                     "{} at {}: {}",
                     self.paint("1;31", "VIOLATED"),
-                    self.clock(violation.at_ms),
+                    self.clock(violation.at),
                     violation.what
                 )?;
                 writeln!(
@@ -242,14 +243,14 @@ impl<'a> Page<'a> {
                 writeln!(out, "`kitc explain {}` describes it.", violation.invariant)?;
             }
             None => {
-                let recovery_ms = run.ended_ms.saturating_sub(run.faults_over_ms);
+                let recovery_time = run.ended_at - run.faults_over_at;
                 let after = if run.faults.is_empty() {
                     format!(
                         "Converged in {}",
-                        span(run.ready_ms.unwrap_or(run.ended_ms))
+                        span(run.ready_at.unwrap_or(run.ended_at).since_epoch())
                     )
                 } else {
-                    format!("Converged {} after the last fault", span(recovery_ms))
+                    format!("Converged {} after the last fault", span(recovery_time))
                 };
                 writeln!(
                     out,
@@ -273,7 +274,7 @@ pub(crate) fn json_of(run: &Run) -> serde_json::Value {
         .iter()
         .map(|line| {
             serde_json::json!({
-                "at_ms": line.at_ms,
+                "at_ms": line.at,
                 "who": line.who.to_string(),
                 "kind": line.kind,
                 "level": line.level,
@@ -288,8 +289,8 @@ pub(crate) fn json_of(run: &Run) -> serde_json::Value {
         .map(|it| {
             serde_json::json!({
                 "address": it.address,
-                "hurt_ms": it.faulted_ms,
-                "whole_ms": it.healthy_ms,
+                "hurt_ms": it.faulted_at,
+                "whole_ms": it.healthy_at,
                 "other_machine": it.other_machine,
                 "same_ip": it.same_ip,
                 "same_volume": it.same_volume,
@@ -301,9 +302,9 @@ pub(crate) fn json_of(run: &Run) -> serde_json::Value {
         "seed": run.seed,
         "faults": flags(&run.faults),
         "breach": run.violation,
-        "whole_ms": run.ready_ms,
-        "ended_ms": run.ended_ms,
-        "faults_over_ms": run.faults_over_ms,
+        "whole_ms": run.ready_at,
+        "ended_ms": run.ended_at,
+        "faults_over_ms": run.faults_over_at,
         "recoveries": recoveries,
         "services": run.outages,
         "stops": run.totals.stops,

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use kit_model::serde_millis;
 use kit_operator::{ConditionGroup, ControllerStatus, Health, Report, Row};
 use kit_system::event_log::EventRecord;
 use serde::Serialize;
@@ -28,7 +29,8 @@ pub(super) struct Live<'a> {
     /// Why the last observation failed.
     failed: Option<&'a str>,
     /// Age in milliseconds at which the data counts as old.
-    old_after_ms: u64,
+    #[serde(rename = "old_after_ms", with = "serde_millis")]
+    old_after: Duration,
     /// The state of the cluster.
     state: Option<State<'a>>,
     /// The newest events, in order of time.
@@ -38,7 +40,8 @@ pub(super) struct Live<'a> {
 #[derive(Serialize)]
 struct State<'a> {
     /// Time since the observation began, in milliseconds.
-    age_ms: u64,
+    #[serde(rename = "age_ms", with = "serde_millis")]
+    age: Duration,
     /// The manager that answered.
     via: Option<&'a str>,
     health: Health,
@@ -67,7 +70,7 @@ impl<'a> Live<'a> {
             controllers,
             controller_error,
             failed: status.failed.as_deref(),
-            old_after_ms: millis(OLD_AFTER),
+            old_after: OLD_AFTER,
             state: status
                 .report
                 .as_ref()
@@ -86,7 +89,7 @@ impl<'a> State<'a> {
             rows.truncate(MAX_ROWS);
         }
         Self {
-            age_ms: millis(begun.elapsed()),
+            age: begun.elapsed(),
             via: report.via.as_ref().map(kit_model::Address::as_str),
             health: report.health,
             needs_attention: report.health.needs_attention(),
@@ -101,9 +104,4 @@ impl<'a> State<'a> {
             left_out,
         }
     }
-}
-
-/// Converts to milliseconds.
-fn millis(time: Duration) -> u64 {
-    u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
 }

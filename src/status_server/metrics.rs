@@ -62,11 +62,8 @@ pub(super) fn text(
         "Age of the controller's last report.",
     );
     for controller in controllers {
-        if let Some(age_ms) = controller.age_ms {
-            out.sample(
-                &[("member", &each(controller))],
-                seconds(Duration::from_millis(age_ms)),
-            );
+        if let Some(age) = controller.age {
+            out.sample(&[("member", &each(controller))], seconds(age));
         }
     }
     out.family(

@@ -108,7 +108,7 @@ async fn observe(
                 events.extend(own.into_iter().chain(copied));
                 events
                     .make_contiguous()
-                    .sort_by_key(|event: &EventRecord| event.wall_ms);
+                    .sort_by_key(|event: &EventRecord| event.at);
                 events.drain(..events.len().saturating_sub(MAX_EVENTS));
                 status.events = Arc::new(events.clone());
             }

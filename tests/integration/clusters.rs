@@ -7,7 +7,7 @@ use std::process::{Child, Command, Output, Stdio};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use kit_model::{Action, Authority, Call, CallId, Outcome};
+use kit_model::{Action, Authority, BootInstant, Call, CallId, Outcome};
 use kit_operator::Clusters;
 use kit_provider::Registry;
 use kit_sim::CloudFault;
@@ -1098,7 +1098,7 @@ fn destroy_lists_unused_volumes_and_needs_full_list() {
         id: CallId(1),
         address: "managers.m1".into(),
         authority: Authority::Operator,
-        not_after_boot_ms: u64::MAX,
+        not_after: BootInstant::MAX,
         action: Action::RetireVolume {
             volume: volumes[0].2.as_str().into(),
         },

@@ -8,7 +8,8 @@ use std::sync::Arc;
 
 use kit_graph::{Graph, Properties, Value};
 use kit_model::{
-    Action, Authority, BootDocument, Call, CallId, Generation, Outcome, Provider, RevisionId, Token,
+    Action, Authority, BootDocument, BootInstant, Call, CallId, Generation, Outcome, Provider,
+    RevisionId, Token,
 };
 
 use crate::root;
@@ -336,7 +337,7 @@ async fn sent(provider: &dyn Provider, action: Action) {
         id,
         address,
         authority: Authority::Operator,
-        not_after_boot_ms: u64::MAX,
+        not_after: BootInstant::MAX,
         action,
     };
     assert_eq!(

@@ -29,7 +29,7 @@ pub use graph::{
     Resource,
 };
 pub use quantity::{
-    QuantityError, format_bytes, format_duration, parse_bytes, parse_duration_ms, parse_percent,
+    QuantityError, format_bytes, format_duration, parse_bytes, parse_duration, parse_percent,
 };
 pub use script::{
     Answers, MAX_SCRIPT_BYTES, Rendered, Script, ScriptError, Shell, shell_of, why_no_variable,

@@ -1,5 +1,7 @@
 //! Canonical text form of sizes, durations and percentages.
 
+use std::time::Duration;
+
 const BYTE_UNITS: [(&str, u64); 4] = [
     ("TiB", 1 << 40),
     ("GiB", 1 << 30),
@@ -60,9 +62,10 @@ pub fn format_bytes(bytes: u64) -> String {
     format_in(bytes, &BYTE_UNITS, "B")
 }
 
-/// Formats a duration in milliseconds with the largest unit that divides it: `90s`, `5min`.
+/// Formats a duration with the largest unit that divides it: `90s`, `5min`.
 #[must_use]
-pub fn format_duration(duration_ms: u64) -> String {
+pub fn format_duration(duration: Duration) -> String {
+    let duration_ms = u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
     format_in(duration_ms, &DURATION_UNITS, "ms")
 }
 
@@ -84,12 +87,12 @@ pub fn parse_bytes(text: &str) -> Result<u64, QuantityError> {
     parse_in(text, &BYTE_UNITS, expected)
 }
 
-/// Parses a duration and returns it in milliseconds.
+/// Parses a duration.
 ///
 /// # Errors
 /// If the text is not an integer with one of the units ms, s, min, h and d.
-pub fn parse_duration_ms(text: &str) -> Result<u64, QuantityError> {
-    parse_in(text, &DURATION_UNITS, "duration, such as 30s")
+pub fn parse_duration(text: &str) -> Result<Duration, QuantityError> {
+    parse_in(text, &DURATION_UNITS, "duration, such as 30s").map(Duration::from_millis)
 }
 
 /// Parses a percentage.
@@ -115,14 +118,11 @@ mod tests {
         for bytes in [0, 10, 1024, 20 << 30, 1536 << 20, u64::MAX] {
             assert_eq!(parse_bytes(&format_bytes(bytes)), Ok(bytes));
         }
-        for duration_ms in [0, 1, 30_000, 90_000, 300_000, 86_400_000] {
-            assert_eq!(
-                parse_duration_ms(&format_duration(duration_ms)),
-                Ok(duration_ms)
-            );
+        for duration in [0, 1, 30_000, 90_000, 300_000, 86_400_000].map(Duration::from_millis) {
+            assert_eq!(parse_duration(&format_duration(duration)), Ok(duration));
         }
         assert_eq!(format_bytes(20 << 30), "20GiB");
-        assert_eq!(format_duration(90_000), "90s");
+        assert_eq!(format_duration(Duration::from_secs(90)), "90s");
         assert_eq!(parse_percent("25%"), Ok(25));
         assert!(parse_bytes("10GB").is_err());
         assert!(parse_bytes("99999999999TiB").is_err());

@@ -1,6 +1,7 @@
 //! Values as text: in strings and in messages.
 
 use std::fmt::Write as _;
+use std::time::Duration;
 
 use super::{Data, RuntimeValue, Value};
 use crate::hir::Program;
@@ -22,7 +23,8 @@ pub(crate) fn write_scalar(data: &Data, out: &mut String) -> bool {
         }
         Data::Bytes(bytes) => out.push_str(&signed(*bytes, kit_graph::format_bytes)),
         Data::Duration(duration_ms) => {
-            out.push_str(&signed(*duration_ms, kit_graph::format_duration))
+            let format = |millis| kit_graph::format_duration(Duration::from_millis(millis));
+            out.push_str(&signed(*duration_ms, format))
         }
         Data::Percent(percent) => {
             let _ = write!(out, "{percent}%");

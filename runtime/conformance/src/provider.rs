@@ -5,14 +5,15 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::Poll;
+use std::time::Duration;
 
 use async_trait::async_trait;
 use futures_util::future::select;
 use kit_graph::{Instance, Properties};
 use kit_model::{
-    Action, Address, Authority, BootDocument, Call, CallError, CallId, ClusterUid, ContentHash,
-    ErrorClass, Generation, Inventory, Machine, MachineId, MachineRequest, MachineState, Outcome,
-    Provider, Token, Volume, VolumeState,
+    Action, Address, Authority, BootDocument, BootInstant, Call, CallError, CallId, ClusterUid,
+    ContentHash, ErrorClass, Generation, Inventory, Machine, MachineId, MachineRequest,
+    MachineState, Outcome, Provider, Token, Volume, VolumeState,
 };
 
 /// Cloud for one test, with a network for machines.
@@ -36,9 +37,9 @@ pub trait CloudWorld: Send + Sync {
     /// only in a cluster's own networks.
     fn share_network_with(&self, _other: &ClusterUid) {}
     /// Waits for this time.
-    async fn pass(&self, ms: u64);
+    async fn pass(&self, duration: Duration);
     /// Maximum time until a listing shows a change.
-    fn timeout_ms(&self) -> u64;
+    fn timeout(&self) -> Duration;
     /// Creates a declared resource, such as the network of [`Self::machine`].
     async fn create_resource(&self, address: Address, instance: Arc<Instance>)
     where
@@ -56,7 +57,7 @@ pub trait CloudWorld: Send + Sync {
 }
 
 /// Number of observations during the maximum time.
-const ATTEMPTS: u64 = 40;
+const ATTEMPTS: u32 = 40;
 
 static CALLS: AtomicU64 = AtomicU64::new(1);
 
@@ -66,7 +67,7 @@ fn call(address: &Address, action: Action) -> Call {
         id,
         address: address.clone(),
         authority: Authority::Operator,
-        not_after_boot_ms: u64::MAX,
+        not_after: BootInstant::MAX,
         action,
     }
 }
@@ -110,11 +111,11 @@ async fn until<T>(world: &impl CloudWorld, what: &str, see: impl Fn(&Inventory) 
         if let Some(seen) = see(&inventory).filter(|_| inventory.complete) {
             return seen;
         }
-        world.pass(world.timeout_ms().div_ceil(ATTEMPTS)).await;
+        world.pass(world.timeout() / ATTEMPTS).await;
     }
     panic!(
         "no {what} within {} ms: {:#?}",
-        world.timeout_ms(),
+        world.timeout().as_millis(),
         list(world).await
     );
 }
@@ -242,7 +243,7 @@ async fn repeat(world: &impl CloudWorld, member: &Address, action: Action) {
             Outcome::Unknown(_) | Outcome::NotSent(_) => {}
         }
         world
-            .pass(world.timeout_ms().div_ceil(ATTEMPTS).max(250))
+            .pass((world.timeout() / ATTEMPTS).max(Duration::from_millis(250)))
             .await;
     }
     assert_eq!(send_for(world, member, action).await, Outcome::Done);
@@ -263,7 +264,7 @@ async fn lose_reply(world: &impl CloudWorld, member: &Address, action: Action, s
             false => Poll::Pending,
         })
         .await;
-        world.pass(5).await;
+        world.pass(Duration::from_millis(5)).await;
     };
     let (uid, call) = (world.uid(), call(member, action.clone()));
     select(
@@ -371,7 +372,7 @@ pub async fn refused_lease_check_sends_nothing(world: &impl CloudWorld) {
         .send(&world.uid(), &create, &|| Err("no lease".to_owned()))
         .await;
     assert_eq!(outcome, Outcome::NotSent("no lease".to_owned()));
-    world.pass(world.timeout_ms()).await;
+    world.pass(world.timeout()).await;
     assert!(list(world).await.machines.is_empty());
 }
 
@@ -379,7 +380,7 @@ pub async fn refused_lease_check_sends_nothing(world: &impl CloudWorld) {
 pub async fn token_creates_one_machine(world: &impl CloudWorld) {
     let machine = running(world, "a", 1).await;
     done(world, create(&request(world, "a", 1, 1))).await;
-    world.pass(world.timeout_ms()).await;
+    world.pass(world.timeout()).await;
     let machines = list(world).await.machines;
     assert_eq!(
         machines
@@ -394,7 +395,7 @@ pub async fn token_creates_one_machine(world: &impl CloudWorld) {
 pub async fn token_creates_one_volume(world: &impl CloudWorld) {
     let created = volume(world, "a").await;
     done(world, create_volume(world, "a")).await;
-    world.pass(world.timeout_ms()).await;
+    world.pass(world.timeout()).await;
     let volumes = list(world).await.volumes;
     assert_eq!(
         volumes.iter().map(|volume| &volume.id).collect::<Vec<_>>(),
@@ -425,7 +426,7 @@ pub async fn late_creation_does_not_revive_a_machine(world: &impl CloudWorld) {
     } else {
         done(world, late).await;
     }
-    world.pass(world.timeout_ms()).await;
+    world.pass(world.timeout()).await;
     let machines = list(world).await.machines;
     assert!(
         machines.iter().all(|machine| machine.state.is_terminal()),
@@ -532,7 +533,7 @@ pub async fn ip_address_is_in_use_until_termination(world: &impl CloudWorld) {
             Outcome::Refused(error) => assert_eq!(error.class, ErrorClass::Conflict),
             other => panic!("{other:?}"),
         }
-        world.pass(world.timeout_ms().div_ceil(ATTEMPTS)).await;
+        world.pass(world.timeout() / ATTEMPTS).await;
     }
     panic!("the IP address is still in use");
 }
@@ -615,7 +616,7 @@ pub async fn forced_detach_from_another_machine_is_refused(world: &impl CloudWor
         },
     )
     .await;
-    world.pass(world.timeout_ms()).await;
+    world.pass(world.timeout()).await;
     let seen = list(world).await;
     assert_eq!(
         seen.volume_of(&volume.ownership.address)
@@ -630,7 +631,7 @@ pub async fn forced_detach_from_another_machine_is_refused(world: &impl CloudWor
 pub async fn volume_survives_its_machine(world: &impl CloudWorld) {
     let (volume, machine) = attached(world, "a", 1).await;
     terminated(world, &machine).await;
-    world.pass(world.timeout_ms()).await;
+    world.pass(world.timeout()).await;
     let address = &volume.ownership.address;
     if list(world)
         .await

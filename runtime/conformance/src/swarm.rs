@@ -1,10 +1,12 @@
 //! Tests of a Swarm: [`LeaderDetector`], [`SwarmControl`] and its [`StateStore`].
 
+use std::time::Duration;
+
 use async_trait::async_trait;
 use kit_model::{
-    Action, Address, Authority, Availability, Call, CallId, ClusterState, CommitResult, Epoch,
-    LeaderDetector, Leadership, Node, NodeRole, NodeState, Outcome, StateStore, SwarmControl,
-    Versioned,
+    Action, Address, Authority, Availability, BootInstant, Call, CallId, ClusterState,
+    CommitResult, Epoch, LeaderDetector, Leadership, Node, NodeRole, NodeState, Outcome,
+    StateStore, SwarmControl, Versioned,
 };
 
 /// Swarm for one test: three managers and a worker, all ready, with a cluster state.
@@ -21,13 +23,13 @@ pub trait SwarmWorld: Send + Sync {
     /// Reconnects all managers.
     async fn mend(&self);
     /// Waits for this time.
-    async fn pass(&self, ms: u64);
+    async fn pass(&self, duration: Duration);
     /// Maximum time of an election and of the changes of node states after it.
-    fn timeout_ms(&self) -> u64;
+    fn timeout(&self) -> Duration;
 }
 
 /// Number of observations during the maximum time.
-const ATTEMPTS: u64 = 60;
+const ATTEMPTS: u32 = 60;
 
 /// Waits until `look` returns a value.
 async fn until<W: SwarmWorld, T>(world: &W, what: &str, observe: impl AsyncFn() -> Option<T>) -> T {
@@ -35,9 +37,9 @@ async fn until<W: SwarmWorld, T>(world: &W, what: &str, observe: impl AsyncFn() 
         if let Some(seen) = observe().await {
             return seen;
         }
-        world.pass(world.timeout_ms().div_ceil(ATTEMPTS)).await;
+        world.pass(world.timeout() / ATTEMPTS).await;
     }
-    panic!("no {what} within {} ms", world.timeout_ms());
+    panic!("no {what} within {} ms", world.timeout().as_millis());
 }
 
 /// Returns the manager among `indices` that is the leader and lists the nodes.
@@ -93,7 +95,7 @@ async fn send<W: SwarmWorld>(world: &W, via: usize, action: Action) -> Outcome {
         id: CallId(1),
         address: "contract".into(),
         authority: Authority::Lease(Epoch(1)),
-        not_after_boot_ms: u64::MAX,
+        not_after: BootInstant::MAX,
         action,
     };
     SwarmControl::send(&world.managers()[via].1, &call, &|| Ok(())).await
@@ -222,7 +224,7 @@ pub async fn partitioned_leader_commits_nothing(world: &impl SwarmWorld) {
     assert!(!matches!(result, CommitResult::Committed(_)), "{result:?}");
     assert_eq!(cluster_state(world, new).await, before);
     world.mend().await;
-    world.pass(world.timeout_ms()).await;
+    world.pass(world.timeout()).await;
     let new = leader(world).await;
     let after = cluster_state(world, new).await;
     let late = matches!(result, CommitResult::Unknown(_)) && after.value == stale.value;
@@ -264,7 +266,7 @@ pub async fn nothing_is_committed_without_a_majority(world: &impl SwarmWorld) {
     for _ in 0..2 {
         let result = manager.update_state(before.version, &before.value).await;
         assert!(!matches!(result, CommitResult::Committed(_)), "{result:?}");
-        world.pass(world.timeout_ms()).await;
+        world.pass(world.timeout()).await;
     }
     assert_ne!(manager.observe().await, Leadership::Leader);
 }

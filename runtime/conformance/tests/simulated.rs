@@ -6,12 +6,13 @@ mod cluster;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use async_trait::async_trait;
 use cluster::{TestCluster, member};
 use kit_conformance::{CloudWorld, StoreWorld, SwarmWorld};
 use kit_graph::{Instance, Properties, Value};
-use kit_model::{Address, ClusterUid, Provider, StateStore};
+use kit_model::{Address, ClusterUid, Provider, StateStore, millis};
 use kit_sim::{CloudFault, SimClock, SimFile, SimMember, SimProvider, SimSettings};
 use tempfile::TempDir;
 
@@ -75,13 +76,13 @@ impl Simulated {
 
     fn inject(&self, fault: &CloudFault) {
         self.file
-            .with(|cloud| cloud.inject(fault, cloud.now_ms()))
+            .with(|cloud| cloud.inject(fault, cloud.now()))
             .expect("written")
             .expect("possible");
     }
 
-    fn advance(&self, ms: u64) {
-        self.clock.fetch_add(ms, Ordering::SeqCst);
+    fn advance(&self, duration: Duration) {
+        self.clock.fetch_add(millis(duration), Ordering::SeqCst);
     }
 }
 
@@ -128,12 +129,12 @@ impl CloudWorld for Simulated {
         cluster::ip(number)
     }
 
-    async fn pass(&self, ms: u64) {
-        self.advance(ms);
+    async fn pass(&self, duration: Duration) {
+        self.advance(duration);
     }
 
-    fn timeout_ms(&self) -> u64 {
-        10_000
+    fn timeout(&self) -> Duration {
+        Duration::from_secs(10)
     }
 }
 
@@ -157,12 +158,12 @@ impl SwarmWorld for Simulated {
         self.inject(&CloudFault::MendAll);
     }
 
-    async fn pass(&self, ms: u64) {
-        self.advance(ms);
+    async fn pass(&self, duration: Duration) {
+        self.advance(duration);
     }
 
-    fn timeout_ms(&self) -> u64 {
-        60_000
+    fn timeout(&self) -> Duration {
+        Duration::from_mins(1)
     }
 }
 

@@ -10,8 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kit_model::{
-    Action, Address, Authority, BootId, Call, ClusterState, ClusterUid, CommitResult,
-    ControllerIdentity, Effect, EffectError, EffectId, Event, Host, HostState, Inventory,
+    Action, Address, Authority, BootId, BootInstant, Call, ClusterState, ClusterUid, CommitResult, ControllerIdentity, Effect, EffectError, EffectId, Event, Host, HostState, Inventory,
     LeaderDetector, Leadership, Level, MachineRequest, Now, Observation, Outcome, Policy, Provider,
     Report, RevisionId, Spec, StateError, StateStore, StateVersion, StoreError, SwarmControl,
     SwarmView, Versioned,
@@ -160,7 +159,7 @@ impl Controller {
     /// Returns the state of the machine. After a timeout, it counts as frozen: the controller then
     /// waits, and keeps its state.
     async fn machine(&self) -> HostState {
-        let time_limit = Duration::from_millis(self.policy.call_timeout_ms);
+        let time_limit = self.policy.call_timeout;
         timeout(time_limit, self.context.host.state())
             .await
             .unwrap_or(HostState::Frozen)
@@ -169,7 +168,7 @@ impl Controller {
     /// Returns the reconciler and the executor of one boot, with the cached cluster state if it is
     /// still valid.
     async fn restore(&self, boot_id: &BootId) -> (Reconciler, Arc<Executor>) {
-        let time_limit = Duration::from_millis(self.policy.call_timeout_ms);
+        let time_limit = self.policy.call_timeout;
         // After a timeout, the cluster's ID comes from the cluster state.
         let document = timeout(time_limit, self.context.host.boot_document())
             .await
@@ -237,24 +236,23 @@ impl Controller {
             boot_id.clone(),
         );
         let mut effects_running = RunningEffects::default();
-        let mut wake_ms = None;
+        let mut wake_time = None;
         let mut next = Some(Event::Tick);
         loop {
             let event = match next.take() {
                 Some(event) => Some(event),
                 None => {
                     let now = self.context.clock.now();
-                    let until_wake = wake_ms
-                        .map(|due: u64| Duration::from_millis(due.saturating_sub(now.boot_ms)));
+                    let until_wake = wake_time.map(|due: BootInstant| due - now.boot);
                     let nap = until_wake.map_or(POLL_INTERVAL, |left| left.min(POLL_INTERVAL));
                     tokio::select! {
                         biased;
                         () = stopped(&mut stop) => return BootEnd::Stopped,
                         Some(event) = effects_running.next() => Some(event),
                         () = sleep(nap) => {
-                            let due = wake_ms.is_some_and(|due| due <= self.context.clock.now().boot_ms);
+                            let due = wake_time.is_some_and(|due| due <= self.context.clock.now().boot);
                             due.then(|| {
-                                wake_ms = None;
+                                wake_time = None;
                                 Event::Tick
                             })
                         }
@@ -289,7 +287,7 @@ impl Controller {
             for effect in effects {
                 match effect {
                     Effect::Report(report) => self.emit(&log, report),
-                    Effect::WakeAt { boot_ms } => wake_ms = Some(boot_ms),
+                    Effect::WakeAt { at } => wake_time = Some(at),
                     effect => {
                         reconcile.in_scope(|| effects_running.begin(&executor, self.hooks, effect))
                     }
@@ -307,7 +305,7 @@ impl Controller {
             ..report
         };
         let record = EventRecord::new(
-            self.context.clock.now().wall_ms,
+            self.context.clock.now().wall,
             Some(self.member.clone()),
             report,
         );
@@ -388,7 +386,7 @@ impl RunningEffects {
                 Event::EngineStarted(id, Err(died())),
             ),
             Effect::RunHook { id, run } => {
-                let limit = Duration::from_millis(kit_model::HOOK_TIMEOUT_MS);
+                let limit = kit_model::HOOK_TIMEOUT;
                 let answer = async move {
                     let value = match hooks {
                         Hooks::Run => hook::run(&run, limit).await.map_err(EffectError::new),
@@ -544,7 +542,7 @@ impl Executor {
     }
 
     fn time_limit(&self) -> Duration {
-        Duration::from_millis(self.policy.call_timeout_ms)
+        self.policy.call_timeout
     }
 
     /// Observes the cluster. The cluster state is read before the machines are listed: otherwise,

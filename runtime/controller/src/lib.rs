@@ -34,6 +34,6 @@ pub use request_log::{describe_failure, logged};
 pub use revision::{RevisionError, spec_of};
 pub use state_directory::StateDirectory;
 pub use status_file::{
-    MEMORY, PublishedState, PublishedStatus, STATUS, STATUS_AT_LEAST_EVERY_MS, memory_in, status_in,
+    MEMORY, PublishedState, PublishedStatus, STATUS, STATUS_AT_LEAST_EVERY, memory_in, status_in,
 };
 pub use this_machine::ThisMachine;

@@ -3,8 +3,9 @@
 
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
-use kit_model::{Address, BootId, Now};
+use kit_model::{Address, BootId, BootInstant, Now, Timestamp};
 use kit_planner::{ReconcileState, Reconciler, Status};
 use serde::{Deserialize, Serialize};
 
@@ -17,14 +18,14 @@ pub const STATUS: &str = "status.json";
 pub const MEMORY: &str = "memory.json";
 
 /// Minimum interval between writes of the status.
-const STATUS_EVERY_MS: u64 = 250;
+const STATUS_EVERY: Duration = Duration::from_millis(250);
 
 /// Maximum interval between writes of the status. Its age shows if the controller is alive.
-pub const STATUS_AT_LEAST_EVERY_MS: u64 = 5_000;
+pub const STATUS_AT_LEAST_EVERY: Duration = Duration::from_secs(5);
 
 /// Minimum interval between writes of the reconcile state, which is large. Only `kitc plan` reads
 /// it.
-const MEMORY_EVERY_MS: u64 = 5_000;
+const MEMORY_EVERY: Duration = Duration::from_secs(5);
 
 /// Status file of a controller.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -37,7 +38,8 @@ pub struct PublishedStatus {
     /// Process ID.
     pub process: u32,
     /// Time of the last write, in milliseconds since 1970.
-    pub wall_ms: u64,
+    #[serde(rename = "wall_ms")]
+    pub at: Timestamp,
     /// Newest format of the cluster state that it reads. 0 for versions up to format 4.
     #[serde(default)]
     pub state_format: u32,
@@ -54,7 +56,8 @@ pub struct PublishedState {
     /// Boot ID of its machine. The times in the state are those of its boot clock.
     pub boot_id: BootId,
     /// Time of the last write, in milliseconds since 1970.
-    pub wall_ms: u64,
+    #[serde(rename = "wall_ms")]
+    pub at: Timestamp,
     /// The reconcile state.
     pub memory: ReconcileState,
 }
@@ -80,9 +83,9 @@ pub(crate) struct StatusFile {
     state: Arc<StateDirectory>,
     member: Address,
     boot_id: BootId,
-    last: Option<(u64, Status)>,
+    last: Option<(BootInstant, Status)>,
     /// Time of the last write, by the boot clock.
-    written_ms: u64,
+    written_at: BootInstant,
 }
 
 impl StatusFile {
@@ -92,7 +95,7 @@ impl StatusFile {
             member,
             boot_id,
             last: None,
-            written_ms: 0,
+            written_at: BootInstant::ZERO,
         }
     }
 
@@ -100,30 +103,30 @@ impl StatusFile {
         if self
             .last
             .as_ref()
-            .is_some_and(|(at, _)| now.since(*at) < STATUS_EVERY_MS)
+            .is_some_and(|(at, _)| now.since(*at) < STATUS_EVERY)
         {
             return;
         }
         let status = reconciler.status();
         if let Some((at, last)) = &mut self.last
             && *last == status
-            && now.since(self.written_ms) < STATUS_AT_LEAST_EVERY_MS
+            && now.since(self.written_at) < STATUS_AT_LEAST_EVERY
         {
-            *at = now.boot_ms;
+            *at = now.boot;
             return;
         }
         let published = PublishedStatus {
             controller: self.member.clone(),
             boot_id: self.boot_id.clone(),
             process: std::process::id(),
-            wall_ms: now.wall_ms,
+            at: now.wall,
             state_format: kit_model::STATE_FORMAT,
             status,
         };
         // A write error must not stop the controller. The next status is written again.
         if self.state.show(STATUS, &published).is_ok() {
-            self.last = Some((now.boot_ms, published.status));
-            self.written_ms = now.boot_ms;
+            self.last = Some((now.boot, published.status));
+            self.written_at = now.boot;
         }
     }
 }
@@ -132,7 +135,7 @@ pub(crate) struct MemoryFile {
     state: Arc<StateDirectory>,
     member: Address,
     boot_id: BootId,
-    last: Option<(u64, ReconcileState)>,
+    last: Option<(BootInstant, ReconcileState)>,
 }
 
 impl MemoryFile {
@@ -152,18 +155,18 @@ impl MemoryFile {
         if self
             .last
             .as_ref()
-            .is_some_and(|(at, last)| now.since(*at) < MEMORY_EVERY_MS || last == memory)
+            .is_some_and(|(at, last)| now.since(*at) < MEMORY_EVERY || last == memory)
         {
             return;
         }
         let published = PublishedState {
             controller: self.member.clone(),
             boot_id: self.boot_id.clone(),
-            wall_ms: now.wall_ms,
+            at: now.wall,
             memory: memory.clone(),
         };
         if self.state.show(MEMORY, &published).is_ok() {
-            self.last = Some((now.boot_ms, published.memory));
+            self.last = Some((now.boot, published.memory));
         }
     }
 }

@@ -5,7 +5,9 @@ use std::io;
 use std::net::IpAddr;
 
 use kit_graph::{Script, SecretText, Secrets, Value};
-use kit_model::{Address, BootReport, ClusterUid, Generation, Nonce, ServiceOrders, Ticket};
+use kit_model::{
+    Address, BootReport, ClusterUid, Generation, Nonce, ServiceOrders, Ticket, Timestamp,
+};
 use kit_system::event_log::EventRecord;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
@@ -45,7 +47,7 @@ pub struct Request {
     /// Set if another manager asks for the events of this one after this time, in milliseconds
     /// since 1970.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub events_after: Option<u64>,
+    pub events_after: Option<Timestamp>,
 }
 
 impl Request {
@@ -79,9 +81,9 @@ impl Request {
     }
 
     /// Converts to a request for the events after a time.
-    pub fn for_events(self, after_wall_ms: u64) -> Self {
+    pub fn for_events(self, after: Timestamp) -> Self {
         Self {
-            events_after: Some(after_wall_ms),
+            events_after: Some(after),
             ..self
         }
     }

@@ -17,6 +17,7 @@ use crate::identity::{
     VolumeId,
 };
 use crate::swarm::{Availability, NodeRole};
+use crate::time::{BootInstant, Timestamp};
 
 /// Request to the provider or the Swarm.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -59,7 +60,8 @@ pub enum Action {
         volume: VolumeId,
         /// Time in milliseconds since 1970. With a later snapshot, none is taken, so that the
         /// request may be repeated.
-        since_wall_ms: u64,
+        #[serde(rename = "since_wall_ms")]
+        since: Timestamp,
         /// Number of complete snapshots that the volume keeps.
         keep: u32,
     },
@@ -280,7 +282,7 @@ pub struct Lease {
     /// Epoch of the write that opened it.
     pub epoch: Epoch,
     /// Expiry, in milliseconds of the boot clock.
-    pub not_after_boot_ms: u64,
+    pub not_after: BootInstant,
 }
 
 /// Request with its permission. It is sent once; the next plan decides about a repetition.
@@ -293,7 +295,8 @@ pub struct Call {
     /// Permission.
     pub authority: Authority,
     /// Time until which it may be sent, in milliseconds of the boot clock.
-    pub not_after_boot_ms: u64,
+    #[serde(rename = "not_after_boot_ms")]
+    pub not_after: BootInstant,
     /// The request.
     pub action: Action,
 }

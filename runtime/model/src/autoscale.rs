@@ -2,15 +2,17 @@
 //! current count.
 
 use std::sync::Arc;
+use std::time::Duration;
 
-use kit_graph::{Script, Value, parse_duration_ms};
+use kit_graph::{Script, Value, parse_duration};
 use serde::{Deserialize, Serialize};
 
 use crate::cluster_state::ClusterState;
 use crate::spec::Spec;
+use crate::time::Timestamp;
 
 /// Maximum time of one run of a hook.
-pub const HOOK_TIMEOUT_MS: u64 = 10_000;
+pub const HOOK_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Autoscaling settings of a group.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -22,9 +24,9 @@ pub struct Autoscale {
     /// Source of the wanted number.
     pub hook: Hook,
     /// Time between two runs of the hook.
-    pub interval_ms: u64,
+    pub interval: Duration,
     /// Minimum time between two changes of the count.
-    pub cooldown_ms: u64,
+    pub cooldown: Duration,
 }
 
 /// Source of the wanted number of machines.
@@ -60,8 +62,12 @@ pub struct Scaling {
     pub count: u32,
     /// Time of the last change by the hook, in milliseconds since 1970 by the clock of the
     /// controller.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub changed_wall_ms: Option<u64>,
+    #[serde(
+        rename = "changed_wall_ms",
+        default,
+        skip_serializing_if = "Option::is_none"
+    )]
+    pub changed_at: Option<Timestamp>,
 }
 
 impl Autoscale {
@@ -77,7 +83,7 @@ impl Autoscale {
                 .ok_or(format!("autoscale has no {name}"))
         };
         let duration =
-            |name: &str| parse_duration_ms(text(name)?).map_err(|error| format!("{name}: {error}"));
+            |name: &str| parse_duration(text(name)?).map_err(|error| format!("{name}: {error}"));
         let hook = match fields.get("command") {
             Some(Value::Script(script)) => Hook::Command(Script::clone(script)),
             _ => Hook::Prometheus {
@@ -89,8 +95,8 @@ impl Autoscale {
             min,
             max,
             hook,
-            interval_ms: duration("interval")?,
-            cooldown_ms: duration("cooldown")?,
+            interval: duration("interval")?,
+            cooldown: duration("cooldown")?,
         })
     }
 
@@ -102,11 +108,10 @@ impl Autoscale {
 
     /// Returns the time until the count may change again.
     #[must_use]
-    pub fn cooldown_left_ms(&self, scaling: &Scaling, now_wall_ms: u64) -> u64 {
-        scaling.changed_wall_ms.map_or(0, |at_ms| {
-            self.cooldown_ms
-                .saturating_sub(now_wall_ms.saturating_sub(at_ms))
-        })
+    pub fn cooldown_left(&self, scaling: &Scaling, now: Timestamp) -> Duration {
+        scaling
+            .changed_at
+            .map_or(Duration::ZERO, |at| self.cooldown.saturating_sub(now - at))
     }
 }
 

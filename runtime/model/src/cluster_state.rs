@@ -17,6 +17,7 @@ use crate::service_guard::ServiceGuard;
 use crate::store::StateVersion;
 use crate::swarm::{Availability, NodeRole};
 use crate::ticket::Redemption;
+use crate::time::Timestamp;
 
 /// Newest format that this version reads. It writes the oldest one that has everything in the
 /// state: [`ClusterState::needed_format`].
@@ -158,7 +159,8 @@ pub struct Commit {
     /// User and host, for information only.
     pub by: String,
     /// Time in milliseconds since 1970, by the author's clock.
-    pub at_wall_ms: u64,
+    #[serde(rename = "at_wall_ms")]
+    pub at: Timestamp,
 }
 
 /// Controller that opened a lease.
@@ -174,7 +176,7 @@ pub struct LeaseHolder {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum LeaseState {
-    /// Open for [`crate::Policy::lease_ms`] from the start of the write, by the holder's clock.
+    /// Open for [`crate::Policy::lease_duration`] from the start of the write, by the holder's clock.
     Open,
     /// Closed.
     Closed,
@@ -223,7 +225,8 @@ pub struct Operation {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub availability: Option<Availability>,
     /// Start in milliseconds since 1970, by the clock of the controller.
-    pub begun_wall_ms: u64,
+    #[serde(rename = "begun_wall_ms")]
+    pub begun_at: Timestamp,
 }
 
 /// Operations of many slots of one group. Thousands of workers are created or updated with one
@@ -250,7 +253,8 @@ pub struct Batch {
     /// The slot of `request`.
     pub request_slot: u32,
     /// Start in milliseconds since 1970, by the clock of the controller.
-    pub begun_wall_ms: u64,
+    #[serde(rename = "begun_wall_ms")]
+    pub begun_at: Timestamp,
 }
 
 /// Progress of a wave. The *successor* of a slot has the wave's generation, and its *former
@@ -292,7 +296,7 @@ pub struct Intent<'a> {
     /// Revision of the machine.
     pub revision: &'a RevisionId,
     /// Start in milliseconds since 1970, by the clock of the controller.
-    pub begun_wall_ms: u64,
+    pub begun_at: Timestamp,
 }
 
 /// Kind of an operation.
@@ -475,7 +479,7 @@ impl Operation {
         kind: OperationKind,
         generation: Generation,
         revision: RevisionId,
-        begun_wall_ms: u64,
+        begun_at: Timestamp,
     ) -> Self {
         Self {
             kind,
@@ -486,7 +490,7 @@ impl Operation {
             rebooted: false,
             reboot_confirmed: false,
             availability: None,
-            begun_wall_ms,
+            begun_at,
         }
     }
 
@@ -646,7 +650,7 @@ impl ClusterState {
             kind,
             generation,
             revision,
-            begun_wall_ms,
+            begun_at,
             ..
         }) = self.operations.get(address)
         {
@@ -654,21 +658,21 @@ impl ClusterState {
                 kind: *kind,
                 generation: *generation,
                 revision,
-                begun_wall_ms: *begun_wall_ms,
+                begun_at: *begun_at,
             });
         }
         let Batch {
             kind,
             generation,
             revision,
-            begun_wall_ms,
+            begun_at,
             ..
         } = self.batch_of(address)?;
         Some(Intent {
             kind: *kind,
             generation: *generation,
             revision,
-            begun_wall_ms: *begun_wall_ms,
+            begun_at: *begun_at,
         })
     }
 
@@ -683,7 +687,7 @@ impl ClusterState {
                 batch.kind,
                 batch.generation,
                 batch.revision.clone(),
-                batch.begun_wall_ms,
+                batch.begun_at,
             );
             Some(Operation {
                 availability: may_be_drained.then_some(Availability::Active),

@@ -7,7 +7,6 @@ use serde::{Deserialize, Serialize};
 use crate::action::{Call, CallId, Outcome};
 use crate::autoscale::HookRun;
 use crate::boot::BootReport;
-use crate::clock::Now;
 use crate::cluster_state::{ClusterState, StateError, Versioned};
 use crate::effect_error::EffectError;
 use crate::identity::{Address, BootId, ClusterUid, RevisionId};
@@ -16,6 +15,7 @@ use crate::plan::Condition;
 use crate::spec::Spec;
 use crate::store::{CommitResult, StateVersion, StoreError};
 use crate::swarm::{Leadership, SwarmView};
+use crate::time::{BootInstant, Now};
 
 /// Number of an effect, unique for one reconciler. Its answer has the same one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -114,7 +114,7 @@ pub enum Effect {
         id: EffectId,
     },
     /// Runs the autoscaling hook of a group. The driver always answers, at the latest after
-    /// [`crate::HOOK_TIMEOUT_MS`].
+    /// [`crate::HOOK_TIMEOUT`].
     RunHook {
         /// Number.
         id: EffectId,
@@ -126,7 +126,7 @@ pub enum Effect {
     /// Sends [`Event::Tick`] at this time. The latest such effect replaces earlier ones.
     WakeAt {
         /// Milliseconds of the boot clock.
-        boot_ms: u64,
+        at: BootInstant,
     },
 }
 

@@ -5,11 +5,11 @@ use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
 
-use crate::clock::Now;
 use crate::identity::{
     Address, ClusterUid, ContentHash, Generation, MachineId, ResourceId, SnapshotId, Token,
     VolumeId,
 };
+use crate::time::{Now, Timestamp};
 
 /// Claim of a cluster name. The provider accepts only one.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -58,7 +58,7 @@ pub struct Inventory {
     /// So a volume that was lost and starts empty has no snapshot for a while, and the last one is
     /// that of the former volume.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub snapshots: BTreeMap<VolumeId, u64>,
+    pub snapshots: BTreeMap<VolumeId, Timestamp>,
     /// Load balancers that are ready, by address.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub load_balancers: BTreeMap<Address, LoadBalancer>,
@@ -123,7 +123,8 @@ pub struct Details {
     /// Size of a volume, such as `20GiB`.
     pub size: Option<String>,
     /// Creation time in milliseconds since 1970.
-    pub created_wall_ms: Option<u64>,
+    #[serde(rename = "created_wall_ms")]
+    pub created_at: Option<Timestamp>,
     /// Public address of a running machine.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub public_ip: Option<IpAddr>,
@@ -243,7 +244,8 @@ pub struct Snapshot {
     /// The volume, which may no longer exist.
     pub volume: VolumeId,
     /// Time of the data in it, in milliseconds since 1970.
-    pub at_wall_ms: u64,
+    #[serde(rename = "at_wall_ms")]
+    pub at: Timestamp,
     /// True if a volume can be created from it.
     pub complete: bool,
 }

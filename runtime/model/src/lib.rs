@@ -6,7 +6,6 @@ mod action;
 mod autoscale;
 mod boot;
 mod capabilities;
-mod clock;
 mod cluster_state;
 mod codes;
 mod constraint;
@@ -27,6 +26,7 @@ mod store;
 mod swarm;
 mod text;
 mod ticket;
+mod time;
 mod traits;
 mod wording;
 mod workload;
@@ -35,13 +35,12 @@ pub use action::{
     Action, Authority, Call, CallError, CallId, ErrorClass, Lease, MachineRequest, Outcome,
     ServiceChange,
 };
-pub use autoscale::{Autoscale, HOOK_TIMEOUT_MS, Hook, HookRun, Scaling};
+pub use autoscale::{Autoscale, HOOK_TIMEOUT, Hook, HookRun, Scaling};
 pub use boot::{
     BootDisk, BootDocument, BootReport, BootStage, DataDisk, ManagerState, Membership,
     NewNodeReason, ServiceOrders, ServiceReport,
 };
 pub use capabilities::{Console, Hosts, NewHost, Permissions, SecretStore, Snapshots, StepLog};
-pub use clock::Now;
 pub use cluster_state::{
     Approval, Batch, ClusterState, Commit, Failures, Intent, LeaseHolder, LeaseState,
     MAX_STATE_BYTES, Operation, OperationKind, STATE_FORMAT, ServiceMember, ServiceStage,
@@ -70,7 +69,7 @@ pub use plan::{BlockedCondition, Condition, Plan, Risk, Step, short_duration};
 pub use policy::Policy;
 pub use service_guard::{ServiceGuard, ServiceHarm, ServiceShortage};
 pub use spec::{
-    Amount, DOCKER_POOL, GroupSpec, MemberSpec, ResourceSpec, Role, SERVICE_TIMEOUT_MS,
+    Amount, DOCKER_POOL, GroupSpec, MemberSpec, ResourceSpec, Role, SERVICE_TIMEOUT,
     ServiceScripts, ServiceSpec, SnapshotPolicy, Spec, SpecError, VolumeSpec, can_change,
     changes_in_place, credentials_of, overlap,
 };
@@ -82,6 +81,7 @@ pub use swarm::{
 pub use ticket::{
     CaDigest, JoinCredentials, Nonce, NonceHash, Redemption, SwarmPin, Ticket, TicketKey,
 };
+pub use time::{BootInstant, Now, Timestamp, millis, serde_millis};
 pub use traits::{
     Admission, Host, HostState, LeaderDetector, Provider, ProviderError, StateStore, SwarmControl,
     TRACE_TARGET,

@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::net::IpAddr;
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
@@ -10,6 +11,7 @@ use crate::cluster_state::ClusterState;
 use crate::identity::{Address, MachineId, NodeId, VolumeId};
 use crate::inventory::HostWork;
 use crate::service_guard::{ServiceHarm, ServiceShortage};
+use crate::time::{BootInstant, millis, serde_millis};
 
 /// Plan of the next requests.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -26,7 +28,7 @@ pub struct Plan {
     pub risk: Risk,
     /// Milliseconds until the first timer ends that the plan depends on. Until then, the same
     /// observation leads to the same decisions.
-    pub next_timer_ms: Option<u64>,
+    pub next_timer: Option<Duration>,
     /// True if a decision depends on the Swarm's tasks, so that the next observation must read
     /// them.
     pub reads_tasks: bool,
@@ -87,7 +89,8 @@ pub enum Condition {
     NotLeader,
     #[serde(rename = "previous-permit")]
     PreviousLease {
-        until_boot_ms: u64,
+        #[serde(rename = "until_boot_ms")]
+        until: BootInstant,
     },
     PartialListing,
     ListingFailed {
@@ -100,8 +103,10 @@ pub enum Condition {
         why: String,
     },
     ConfirmingAbsence {
-        seen_boot_ms: u64,
-        until_boot_ms: u64,
+        #[serde(rename = "seen_boot_ms")]
+        seen_at: BootInstant,
+        #[serde(rename = "until_boot_ms")]
+        until: BootInstant,
     },
     StateUnknown {
         machine: MachineId,
@@ -149,20 +154,25 @@ pub enum Condition {
         machine: MachineId,
     },
     NodeDown {
-        grace_left_ms: u64,
+        #[serde(rename = "grace_left_ms", with = "serde_millis")]
+        grace_left: Duration,
     },
     AfterElection {
-        left_ms: u64,
+        #[serde(rename = "left_ms", with = "serde_millis")]
+        left: Duration,
     },
     Rebooting {
-        left_ms: u64,
+        #[serde(rename = "left_ms", with = "serde_millis")]
+        left: Duration,
     },
     Stabilizing {
-        left_ms: u64,
+        #[serde(rename = "left_ms", with = "serde_millis")]
+        left: Duration,
     },
     OutcomeUnknown {
         what: String,
-        left_ms: u64,
+        #[serde(rename = "left_ms", with = "serde_millis")]
+        left: Duration,
     },
     WouldLoseQuorum {
         healthy: u32,
@@ -181,7 +191,8 @@ pub enum Condition {
     },
     Draining {
         tasks: u32,
-        left_ms: u64,
+        #[serde(rename = "left_ms", with = "serde_millis")]
+        left: Duration,
     },
     MassFailure {
         unhealthy: u32,
@@ -200,7 +211,8 @@ pub enum Condition {
     },
     Backoff {
         why: String,
-        left_ms: u64,
+        #[serde(rename = "left_ms", with = "serde_millis")]
+        left: Duration,
     },
     NeedsOutage,
     #[serde(rename = "operator-ends")]
@@ -218,7 +230,8 @@ pub enum Condition {
     },
     #[serde(rename = "rescue-not-yet")]
     RecoveryPending {
-        left_ms: u64,
+        #[serde(rename = "left_ms", with = "serde_millis")]
+        left: Duration,
         why: String,
     },
     #[serde(rename = "rescue-in-vain")]
@@ -260,7 +273,8 @@ pub enum Condition {
     ServiceDown {
         why: String,
         /// `None` while a new member starts.
-        grace_left_ms: Option<u64>,
+        #[serde(rename = "grace_left_ms", default, with = "serde_millis::option")]
+        grace_left: Option<Duration>,
     },
     /// The service of a new member has not become healthy in the time that a machine may need to
     /// join.
@@ -276,17 +290,20 @@ pub enum Condition {
     },
     LeavingLoadBalancer {
         load_balancer: Address,
-        left_ms: u64,
+        #[serde(rename = "left_ms", with = "serde_millis")]
+        left: Duration,
     },
     JoiningLoadBalancer {
         load_balancer: Address,
-        left_ms: u64,
+        #[serde(rename = "left_ms", with = "serde_millis")]
+        left: Duration,
     },
     /// A host does not answer, and Kit waits before it runs the power command, or after a restart.
     HostRestarts {
         why: String,
         is_restarted: bool,
-        left_ms: u64,
+        #[serde(rename = "left_ms", with = "serde_millis")]
+        left: Duration,
     },
     /// A host does not answer, and Kit cannot bring it back.
     HostUnreachable {
@@ -316,9 +333,10 @@ pub enum Condition {
         wanted: IpAddr,
     },
     /// A new machine runs its `setup` script. The attempt fails if its node has not joined in
-    /// `left_ms`.
+    /// `left`.
     SetupRunning {
-        left_ms: u64,
+        #[serde(rename = "left_ms", with = "serde_millis")]
+        left: Duration,
     },
     HostBusy {
         work: HostWork,
@@ -346,27 +364,30 @@ pub enum Condition {
         shortage: ServiceShortage,
         budget: u32,
     },
-    /// A service has not recovered from a drain or an update yet. In `left_ms`, the update stops.
+    /// A service has not recovered from a drain or an update yet. In `left`, the update stops.
     WaitingForTasks {
         shortage: ServiceShortage,
-        left_ms: u64,
+        #[serde(rename = "left_ms", with = "serde_millis")]
+        left: Duration,
     },
     ServiceHarmed(ServiceHarm),
-    /// A service with [`crate::ORDER_LABEL`] still runs on a paused node. In `left_ms`, the update
+    /// A service with [`crate::ORDER_LABEL`] still runs on a paused node. In `left`, the update
     /// stops.
     MovingTasks {
         service: String,
-        left_ms: u64,
+        #[serde(rename = "left_ms", with = "serde_millis")]
+        left: Duration,
     },
     /// A node stays paused until a service has its own settings again.
     RestoringService {
         service: String,
     },
-    /// The group's `health` script has not passed on a new machine yet. In `left_ms`, the update
+    /// The group's `health` script has not passed on a new machine yet. In `left`, the update
     /// stops.
     HealthCheck {
         why: String,
-        left_ms: u64,
+        #[serde(rename = "left_ms", with = "serde_millis")]
+        left: Duration,
     },
     /// The provider refuses the successors of a wave, with this error.
     NoSurge {
@@ -374,7 +395,8 @@ pub enum Condition {
     },
     /// A wave is cancelled, and waits until none of its requests can arrive late.
     WaveCancelled {
-        left_ms: u64,
+        #[serde(rename = "left_ms", with = "serde_millis")]
+        left: Duration,
     },
     ServiceWouldEnd {
         service: String,
@@ -540,8 +562,8 @@ impl Condition {
 
 /// Formats a duration in milliseconds as `12s`, `4m` or `3h`, rounded up.
 #[must_use]
-pub fn short_duration(milliseconds: u64) -> String {
-    match milliseconds.div_ceil(1000) {
+pub fn short_duration(duration: Duration) -> String {
+    match millis(duration).div_ceil(1000) {
         seconds @ 0..120 => format!("{seconds}s"),
         seconds @ 120..7200 => format!("{}m", seconds.div_ceil(60)),
         seconds => format!("{}h", seconds.div_ceil(3600)),
@@ -559,7 +581,7 @@ fn joined(items: &[impl fmt::Display]) -> String {
 impl fmt::Display for Condition {
     #[allow(clippy::too_many_lines, reason = "one line for each condition")]
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let after = |left_ms: &u64| short_duration(*left_ms);
+        let after = |left: &Duration| short_duration(*left);
         match self {
             Self::Paused { why } => write!(f, "the cluster is paused: {why}"),
             Self::Destroying => write!(f, "the cluster is being destroyed"),
@@ -656,22 +678,22 @@ impl fmt::Display for Condition {
                 f,
                 "machine is running; its node has not joined the Swarm yet"
             ),
-            Self::NodeDown { grace_left_ms } => {
-                write!(f, "node is down; repair starts in {}", after(grace_left_ms))
+            Self::NodeDown { grace_left } => {
+                write!(f, "node is down; repair starts in {}", after(grace_left))
             }
             Self::ServiceDown {
                 why,
-                grace_left_ms: Some(left_ms),
+                grace_left: Some(left),
             } => {
                 write!(
                     f,
                     "service is not healthy: {why}; repair starts in {}",
-                    after(left_ms)
+                    after(left)
                 )
             }
             Self::ServiceDown {
                 why,
-                grace_left_ms: None,
+                grace_left: None,
             } => write!(f, "service is not healthy yet: {why}"),
             Self::ServiceNotStarted { why } => write!(
                 f,
@@ -679,22 +701,22 @@ impl fmt::Display for Condition {
             ),
             Self::LeavingLoadBalancer {
                 load_balancer,
-                left_ms,
+                left,
             } => {
                 write!(
                     f,
                     "load balancer {load_balancer} drains its connections, at most {} left",
-                    after(left_ms)
+                    after(left)
                 )
             }
             Self::JoiningLoadBalancer {
                 load_balancer,
-                left_ms,
+                left,
             } => {
                 write!(
                     f,
                     "not healthy in load balancer {load_balancer} yet; the update waits at most {}",
-                    after(left_ms)
+                    after(left)
                 )
             }
             Self::HookFailed { why } => write!(f, "autoscaling is on hold: {why}"),
@@ -704,26 +726,26 @@ impl fmt::Display for Condition {
             Self::HostRestarts {
                 why,
                 is_restarted: false,
-                left_ms: 0,
+                left: Duration::ZERO,
             } => {
                 write!(f, "host does not answer ({why}); its power command is next")
             }
             Self::HostRestarts {
                 why,
                 is_restarted: false,
-                left_ms,
+                left,
             } => {
                 write!(
                     f,
                     "host does not answer ({why}); its power command runs in {}",
-                    after(left_ms)
+                    after(left)
                 )
             }
-            Self::HostRestarts { why, left_ms, .. } => {
+            Self::HostRestarts { why, left, .. } => {
                 write!(
                     f,
                     "host was restarted and does not answer yet ({why}); waiting at most {}",
-                    after(left_ms)
+                    after(left)
                 )
             }
             Self::HostUnreachable { why, because } => {
@@ -755,11 +777,11 @@ impl fmt::Display for Condition {
                     "its machine has the IP address {actual}, but the file gives it {wanted}"
                 )
             }
-            Self::SetupRunning { left_ms } => {
+            Self::SetupRunning { left } => {
                 write!(
                     f,
                     "the setup script is running; {} of the group's `start_timeout` left",
-                    after(left_ms)
+                    after(left)
                 )
             }
             Self::HostBusy { work } => write!(f, "{work}"),
@@ -769,28 +791,28 @@ impl fmt::Display for Condition {
                     "leaves the service once all members that stay are healthy"
                 )
             }
-            Self::AfterElection { left_ms } => {
+            Self::AfterElection { left } => {
                 write!(
                     f,
                     "a new Swarm leader was elected; nodes are checked in {}",
-                    after(left_ms)
+                    after(left)
                 )
             }
-            Self::Rebooting { left_ms } => {
+            Self::Rebooting { left } => {
                 write!(
                     f,
                     "machine was rebooted; it is replaced if it is not healthy in {}",
-                    after(left_ms)
+                    after(left)
                 )
             }
-            Self::Stabilizing { left_ms } => {
-                write!(f, "ready, stabilizing, {} left", after(left_ms))
+            Self::Stabilizing { left } => {
+                write!(f, "ready, stabilizing, {} left", after(left))
             }
-            Self::OutcomeUnknown { what, left_ms } => {
+            Self::OutcomeUnknown { what, left } => {
                 write!(
                     f,
                     "the provider did not confirm \"{what}\"; checking the result for {}",
-                    after(left_ms)
+                    after(left)
                 )
             }
             Self::WouldLoseQuorum { healthy, needed } => {
@@ -817,12 +839,8 @@ impl fmt::Display for Condition {
                     "waiting: unavailable nodes of the group: {unavailable}, allowed: {allowed}"
                 )
             }
-            Self::Draining { tasks, left_ms } => {
-                write!(
-                    f,
-                    "draining: {tasks} tasks left, {} at most",
-                    after(left_ms)
-                )
+            Self::Draining { tasks, left } => {
+                write!(f, "draining: {tasks} tasks left, {} at most", after(left))
             }
             Self::MassFailure { unhealthy, total } => write!(
                 f,
@@ -848,7 +866,7 @@ impl fmt::Display for Condition {
                 f,
                 "update stopped because {because} failed: {why}; correct the file and apply it, or try the same again"
             ),
-            Self::Backoff { why, left_ms } => write!(f, "{why}; retry in {}", after(left_ms)),
+            Self::Backoff { why, left } => write!(f, "{why}; retry in {}", after(left)),
             Self::NeedsOutage => write!(
                 f,
                 "the only manager must be replaced, which stops the Swarm for some minutes"
@@ -869,8 +887,8 @@ impl fmt::Display for Condition {
             ),
             Self::NoQuorum { why } if why.contains("leader") => write!(f, "{why}"),
             Self::NoQuorum { why } => write!(f, "this controller sees no Swarm leader: {why}"),
-            Self::RecoveryPending { left_ms, why } => {
-                write!(f, "{why}; automatic recovery starts in {}", after(left_ms))
+            Self::RecoveryPending { left, why } => {
+                write!(f, "{why}; automatic recovery starts in {}", after(left))
             }
             Self::DependsOn { address } => write!(f, "waiting for {address}"),
             Self::TransferringLeadership => write!(
@@ -901,11 +919,11 @@ impl fmt::Display for Condition {
                     "waiting for its turn: {shortage}, and may lose {budget} at a time"
                 )
             }
-            Self::WaitingForTasks { shortage, left_ms } => {
+            Self::WaitingForTasks { shortage, left } => {
                 write!(
                     f,
                     "{shortage}; the update stops if it does not recover in {}",
-                    after(left_ms)
+                    after(left)
                 )
             }
             Self::ServiceHarmed(ServiceHarm { address, shortage }) => write!(
@@ -918,10 +936,10 @@ impl fmt::Display for Condition {
                     "its drain may end service {service} permanently: {why}. Change the service, or allow that"
                 )
             }
-            Self::MovingTasks { service, left_ms } => write!(
+            Self::MovingTasks { service, left } => write!(
                 f,
                 "service {service} starts on another node first; the update stops if it does not run there in {}",
-                after(left_ms)
+                after(left)
             ),
             Self::RestoringService { service } => {
                 write!(
@@ -929,11 +947,11 @@ impl fmt::Display for Condition {
                     "stays paused until service {service} has its own settings again"
                 )
             }
-            Self::HealthCheck { why, left_ms } => {
+            Self::HealthCheck { why, left } => {
                 write!(
                     f,
                     "{why}; the update stops if it does not pass in {}",
-                    after(left_ms)
+                    after(left)
                 )
             }
             Self::NoSurge { why } => {
@@ -942,11 +960,11 @@ impl fmt::Display for Condition {
                     "no capacity for additional machines ({why}), so Kit removes the old ones first"
                 )
             }
-            Self::WaveCancelled { left_ms } => {
+            Self::WaveCancelled { left } => {
                 write!(
                     f,
                     "the update of these machines is cancelled; a request may still arrive for {}",
-                    after(left_ms)
+                    after(left)
                 )
             }
             Self::WaitingForRemoval { surplus } => write!(f, "waiting until {surplus} is removed"),

@@ -4,16 +4,18 @@ use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
+use std::time::Duration;
 
 use ipnet::{IpNet, Ipv4Net};
 use kit_graph::{
-    Graph, Instance, Population, Properties, Script, Value, parse_bytes, parse_duration_ms,
+    Graph, Instance, Population, Properties, Script, Value, parse_bytes, parse_duration,
     parse_percent,
 };
 use serde::{Deserialize, Serialize};
 
 use crate::autoscale::Autoscale;
 use crate::identity::{Address, ContentHash, RevisionId};
+use crate::time::millis;
 
 /// Fingerprints of secrets by name.
 type Fingerprints = BTreeMap<String, String>;
@@ -125,15 +127,15 @@ pub struct GroupSpec {
     /// Script that must pass on each new machine of a rolling update.
     pub health: Option<Arc<Script>>,
     /// Time for the tasks of a drained node to move.
-    pub drain_ms: u64,
+    pub drain_timeout: Duration,
     /// Time for services to have their tasks again after a drain, and after an update. Then the
     /// update stops.
-    pub service_timeout_ms: u64,
+    pub service_timeout: Duration,
     /// Time that a node may be down before it is repaired.
-    pub grace_ms: u64,
+    pub grace: Duration,
     /// Time that a machine may need to start and join. `None` for the default,
-    /// [`crate::Policy::join_ms`].
-    pub start_timeout_ms: Option<u64>,
+    /// [`crate::Policy::join_timeout`].
+    pub start_timeout: Option<Duration>,
     /// Node labels.
     pub labels: BTreeMap<String, String>,
     /// True if its nodes run tasks.
@@ -248,7 +250,7 @@ impl MemberSpec {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SnapshotPolicy {
     /// Time between two snapshots.
-    pub every_ms: u64,
+    pub every: Duration,
     /// Number of snapshots that are kept.
     pub keep: u32,
 }
@@ -265,17 +267,17 @@ pub struct SpecError {
 
 /// Default time for the tasks of a drained node to move. It exceeds the usual stop grace period of
 /// services.
-const DRAIN_MS: u64 = 300_000;
+const DRAIN_TIMEOUT: Duration = Duration::from_mins(5);
 /// Default time for services to have their tasks again. It covers the pull of a large image and a
 /// slow start.
-pub const SERVICE_TIMEOUT_MS: u64 = 300_000;
+pub const SERVICE_TIMEOUT: Duration = Duration::from_mins(5);
 /// Default time that a machine may need to start and join.
-pub(crate) const START_TIMEOUT_MS: u64 = 300_000;
+pub(crate) const START_TIMEOUT: Duration = Duration::from_mins(5);
 /// Default time before a manager that is down is repaired: until then, the quorum has one voter
 /// less.
-const MANAGER_GRACE_MS: u64 = 60_000;
+const MANAGER_GRACE: Duration = Duration::from_mins(1);
 /// Default time before a worker that is down is repaired. Its tasks run elsewhere.
-const WORKER_GRACE_MS: u64 = 300_000;
+const WORKER_GRACE: Duration = Duration::from_mins(5);
 
 impl Amount {
     /// Returns the number for a group of `total` members.
@@ -294,10 +296,10 @@ impl Amount {
 }
 
 impl GroupSpec {
-    /// Returns `wait_ms`, or the group's `start_timeout` if it has a longer one.
+    /// Returns `wait`, or the group's `start_timeout` if it has a longer one.
     #[must_use]
-    pub fn at_least_start_timeout(&self, wait_ms: u64) -> u64 {
-        wait_ms.max(self.start_timeout_ms.unwrap_or(0))
+    pub fn at_least_start_timeout(&self, wait: Duration) -> Duration {
+        wait.max(self.start_timeout.unwrap_or(Duration::ZERO))
     }
 
     /// Returns the addresses of all members or slots.
@@ -392,34 +394,42 @@ impl Spec {
         self.leader.as_ref().and_then(|name| self.groups.get(name))
     }
 
-    /// Returns the limit of a wait for several starts of machines. `default_ms` is enough with the
+    /// Returns the limit of a wait for several starts of machines. `default` is enough with the
     /// default `start_timeout`, and grows in proportion to the longest one.
     #[must_use]
-    pub fn time_for_starts_ms(&self, default_ms: u64) -> u64 {
-        let longest_ms = self
+    pub fn time_for_starts(&self, default: Duration) -> Duration {
+        let longest = self
             .groups
             .values()
-            .filter_map(|group| group.start_timeout_ms)
-            .fold(START_TIMEOUT_MS, u64::max);
-        default_ms.saturating_mul(longest_ms) / START_TIMEOUT_MS
+            .filter_map(|group| group.start_timeout)
+            .fold(START_TIMEOUT, Duration::max);
+        Duration::from_millis(
+            millis(default).saturating_mul(millis(longest)) / millis(START_TIMEOUT),
+        )
     }
 
     /// Returns the lifetime of join tickets. It begins with the operation, so it includes the drain
-    /// of the former machine. `default_ms` is enough with the default `start_timeout` and `drain`,
+    /// of the former machine. `default` is enough with the default `start_timeout` and `drain`,
     /// and grows by what a group needs beyond them.
     #[must_use]
-    pub fn ticket_lifetime_ms(&self, default_ms: u64) -> u64 {
-        let extra_ms = |group: &GroupSpec| {
-            let start_ms = group
-                .start_timeout_ms
-                .unwrap_or(0)
-                .saturating_sub(START_TIMEOUT_MS);
-            let service_ms = group.service_timeout_ms.saturating_sub(SERVICE_TIMEOUT_MS);
-            start_ms
-                .saturating_add(service_ms)
-                .saturating_add(group.drain_ms.saturating_sub(DRAIN_MS))
+    pub fn ticket_lifetime(&self, default: Duration) -> Duration {
+        let extra_time = |group: &GroupSpec| {
+            let start = group
+                .start_timeout
+                .unwrap_or(Duration::ZERO)
+                .saturating_sub(START_TIMEOUT);
+            let service = group.service_timeout.saturating_sub(SERVICE_TIMEOUT);
+            start
+                .saturating_add(service)
+                .saturating_add(group.drain_timeout.saturating_sub(DRAIN_TIMEOUT))
         };
-        default_ms.saturating_add(self.groups.values().map(extra_ms).max().unwrap_or(0))
+        default.saturating_add(
+            self.groups
+                .values()
+                .map(extra_time)
+                .max()
+                .unwrap_or(Duration::ZERO),
+        )
     }
 
     /// Returns the members of the managers' group. Empty if there is none.
@@ -702,12 +712,12 @@ fn secrets_of(properties: &Properties, fingerprints: &Fingerprints) -> String {
 
 /// Reads the field `snapshots` of a volume.
 fn snapshot_policy(fields: &Value) -> Option<SnapshotPolicy> {
-    let every_ms = parse_duration_ms(fields.get("every")?.as_str()?).ok()?;
+    let every = parse_duration(fields.get("every")?.as_str()?).ok()?;
     let Some(Value::Int(keep)) = fields.get("keep") else {
         return None;
     };
     Some(SnapshotPolicy {
-        every_ms,
+        every,
         keep: u32::try_from(*keep).ok()?,
     })
 }
@@ -733,11 +743,11 @@ fn group_of(
         }
         _ => None,
     };
-    let duration = |value, name, default| duration_ms(value, name, default).map_err(error);
+    let duration = |value, name, default| duration_of(value, name, default).map_err(error);
     let default_grace = if role == Role::Manager {
-        MANAGER_GRACE_MS
+        MANAGER_GRACE
     } else {
-        WORKER_GRACE_MS
+        WORKER_GRACE
     };
     let start_timeout = fields
         .get("start_timeout")
@@ -775,19 +785,19 @@ fn group_of(
         max_unavailable,
         max_surge,
         health,
-        drain_ms: duration(
+        drain_timeout: duration(
             update.and_then(|update| update.get("drain")),
             "drain",
-            DRAIN_MS,
+            DRAIN_TIMEOUT,
         )?,
-        service_timeout_ms: duration(
+        service_timeout: duration(
             update.and_then(|update| update.get("service_timeout")),
             "service_timeout",
-            SERVICE_TIMEOUT_MS,
+            SERVICE_TIMEOUT,
         )?,
-        grace_ms: duration(fields.get("grace"), "grace", default_grace)?,
-        start_timeout_ms: start_timeout
-            .map(|value| duration(Some(value), "start_timeout", 0))
+        grace: duration(fields.get("grace"), "grace", default_grace)?,
+        start_timeout: start_timeout
+            .map(|value| duration(Some(value), "start_timeout", Duration::ZERO))
             .transpose()?,
         labels,
         tasks: fields.get("tasks").and_then(Value::as_bool).unwrap_or(true),
@@ -876,14 +886,14 @@ fn update_limits(group: &kit_graph::Group, role: Role) -> Result<(Amount, Amount
     Ok((max_unavailable, max_surge))
 }
 
-fn duration_ms(value: Option<&Value>, name: &str, default: u64) -> Result<u64, String> {
+fn duration_of(value: Option<&Value>, name: &str, default: Duration) -> Result<Duration, String> {
     let Some(value) = value.filter(|value| **value != Value::Null) else {
         return Ok(default);
     };
     let text = value
         .as_str()
         .ok_or_else(|| format!("{name} is not a duration"))?;
-    parse_duration_ms(text).map_err(|cause| format!("{name}: {cause}"))
+    parse_duration(text).map_err(|cause| format!("{name}: {cause}"))
 }
 
 /// Adds the service to the content of a machine: a changed service restarts one member after

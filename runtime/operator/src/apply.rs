@@ -359,11 +359,7 @@ impl Operator {
             id: CallId(NEXT_CALL.fetch_add(1, Ordering::Relaxed)),
             address: address.clone(),
             authority: Authority::Operator,
-            not_after_boot_ms: self
-                .connection
-                .clock_now()
-                .boot_ms
-                .saturating_add(self.connection.policy().lease_ms),
+            not_after: self.connection.clock_now().boot + self.connection.policy().lease_duration,
             action,
         }
     }
@@ -463,7 +459,7 @@ impl Operator {
         }
         let commit = Commit {
             by: author(),
-            at_wall_ms: self.connection.clock_now().wall_ms,
+            at: self.connection.clock_now().wall,
         };
         self.change_state(
             Some(&committed),

@@ -1,8 +1,9 @@
 //! Autoscaled groups, as `kitc status` shows them.
 
 use std::fmt;
+use std::time::Duration;
 
-use kit_model::{GroupSpec, short_duration};
+use kit_model::{GroupSpec, serde_millis, short_duration};
 use serde::Serialize;
 
 use crate::view::ClusterView;
@@ -21,7 +22,8 @@ pub struct AutoscaleReport {
     /// Last answer of its hook. None if it failed, or the leader's status is not visible.
     pub wanted: Option<u32>,
     /// Time until the count may change again.
-    pub cooldown_left_ms: u64,
+    #[serde(rename = "cooldown_left_ms", with = "serde_millis")]
+    pub cooldown_left: Duration,
 }
 
 impl fmt::Display for AutoscaleReport {
@@ -34,9 +36,9 @@ impl fmt::Display for AutoscaleReport {
         if let Some(wanted) = self.wanted {
             write!(f, ", the hook wants {wanted}")?;
         }
-        match self.cooldown_left_ms {
-            0 => Ok(()),
-            left_ms => write!(f, ", cool-down ends in {}", short_duration(left_ms)),
+        match self.cooldown_left {
+            Duration::ZERO => Ok(()),
+            left => write!(f, ", cool-down ends in {}", short_duration(left)),
         }
     }
 }
@@ -54,8 +56,8 @@ impl ClusterView {
                 min: autoscale.min,
                 max: autoscale.max,
                 wanted: leader.and_then(|leader| leader.status.groups.get(&group.name)?.wanted),
-                cooldown_left_ms: scaling.map_or(0, |scaling| {
-                    autoscale.cooldown_left_ms(scaling, self.at.wall_ms)
+                cooldown_left: scaling.map_or(Duration::ZERO, |scaling| {
+                    autoscale.cooldown_left(scaling, self.at.wall)
                 }),
             })
         };

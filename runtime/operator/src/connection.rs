@@ -217,7 +217,7 @@ impl Connection {
         };
         let now = SystemClock.now();
         Now {
-            wall_ms: now.wall_ms.saturating_add_signed(ahead_ms),
+            wall: now.wall.with_skew(ahead_ms),
             ..now
         }
     }

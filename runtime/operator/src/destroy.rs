@@ -233,7 +233,7 @@ impl Operator {
     ) -> Result<usize, OperatorError> {
         let mut attempts = RetryTracker::default();
         // A resource that is still in use is deleted again after a pause.
-        let pause = Duration::from_millis(self.connection.policy().backoff_ms);
+        let pause = self.connection.policy().backoff;
         let mut requested_at: BTreeMap<Address, Instant> = BTreeMap::new();
         let mut deadline = Instant::now() + TIME_LIMIT;
         let mut ended = BTreeSet::new();
@@ -322,7 +322,7 @@ impl Operator {
         for listing in 0..CONFIRMING_LISTINGS {
             if listing > 0 {
                 progress.waits_for("a second check that no manager runs");
-                sleep(Duration::from_millis(self.connection.policy().absence_ms)).await;
+                sleep(self.connection.policy().absence_interval).await;
             }
             let inventory = self.list(uid, Some(spec)).await?;
             managers.extend(managers_of(spec, &inventory).map(|machine| machine.id.clone()));
@@ -358,7 +358,7 @@ impl Operator {
         if changed.now.value.lease == LeaseState::Open {
             let policy = self.connection.policy();
             progress.waits_for("the controller's lease to expire");
-            sleep(Duration::from_millis(policy.takeover_ms)).await;
+            sleep(policy.takeover_wait).await;
         }
         Ok(0)
     }
@@ -390,11 +390,11 @@ impl Operator {
             none_since = managers
                 .is_empty()
                 .then(|| none_since.unwrap_or_else(Instant::now));
-            let absence = Duration::from_millis(if inventory.strong {
-                0
+            let absence = if inventory.strong {
+                Duration::ZERO
             } else {
-                self.connection.policy().absence_ms
-            });
+                self.connection.policy().absence_interval
+            };
             if none_since.is_some_and(|since| since.elapsed() >= absence) {
                 return Ok(terminated.len());
             }

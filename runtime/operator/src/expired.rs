@@ -91,7 +91,7 @@ impl Operator {
         if silent.is_some() && since.elapsed() < SILENT_TIMEOUT {
             return Ok(ElectionAbility::Unknown(silent));
         }
-        let now_s = self.connection.clock_now().wall_ms / 1000;
+        let now_s = self.connection.clock_now().wall.since_epoch().as_secs();
         let count = u32::try_from(voters.len()).unwrap_or(u32::MAX);
         let newest = match kit_planner::force_new_cluster(count, &states, now_s) {
             ForceNewCluster::TooFewAnswer => return Ok(ElectionAbility::Unknown(silent)),
@@ -219,5 +219,5 @@ fn wrong_clocks(
 /// Formats seconds as whole days or hours.
 fn shown(seconds: u64) -> String {
     let unit_s = if seconds < DAY_S { HOUR_S } else { DAY_S };
-    format_duration(seconds / unit_s * unit_s * 1000)
+    format_duration(Duration::from_secs(seconds / unit_s * unit_s))
 }

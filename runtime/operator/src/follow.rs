@@ -27,7 +27,7 @@ const REFUSAL_PATIENCE: Duration = Duration::from_secs(30);
 struct Refusals {
     first_seen: Instant,
     /// Time until the leader's next attempt, as last seen. It grows only with another refusal.
-    left_ms: u64,
+    left: Duration,
 }
 
 impl Operator {
@@ -183,7 +183,7 @@ impl Operator {
             .iter()
             .flat_map(|controller| &controller.status.blocked)
         {
-            let (Some(address), Condition::Backoff { why, left_ms }) =
+            let (Some(address), Condition::Backoff { why, left }) =
                 (&blocked.address, &blocked.reason)
             else {
                 continue;
@@ -196,9 +196,9 @@ impl Operator {
             };
             let seen = refusals.entry(address.clone()).or_insert(Refusals {
                 first_seen: Instant::now(),
-                left_ms: *left_ms,
+                left: *left,
             });
-            let is_new = std::mem::replace(&mut seen.left_ms, *left_ms) < *left_ms;
+            let is_new = std::mem::replace(&mut seen.left, *left) < *left;
             if is_new && seen.first_seen.elapsed() >= REFUSAL_PATIENCE {
                 return Err(OperatorError::new(
                     codes::NOT_CONVERGED,

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use kit_model::{
-    Availability, NodeRole, NodeState, OperationKind, ServiceShortage, short_duration,
+    Availability, NodeRole, NodeState, OperationKind, ServiceShortage, Timestamp, short_duration,
 };
 use kit_planner::Next;
 use serde::Serialize;
@@ -278,7 +278,7 @@ impl Report {
         let Some(commit) = &self.commit else {
             return Some(format!("Revision {revision}"));
         };
-        let age = short_duration(self.observed_wall_ms.saturating_sub(commit.at_wall_ms));
+        let age = short_duration(self.observed_at - commit.at);
         Some(format!(
             "Revision {revision}, committed {age} ago by {}",
             commit.by
@@ -456,7 +456,7 @@ impl Report {
         {
             true => members
                 .into_iter()
-                .map(|member| member.row(self.observed_wall_ms))
+                .map(|member| member.row(self.observed_at))
                 .collect(),
             false => vec![summary(group, &members)],
         };
@@ -621,7 +621,7 @@ impl MemberReport {
         status
     }
 
-    fn row(&self, now_ms: u64) -> Row {
+    fn row(&self, now: Timestamp) -> Row {
         let ids: Vec<&str> = self
             .machines
             .iter()
@@ -637,7 +637,7 @@ impl MemberReport {
                     Some(size) => format!("{} {size}", volume.id),
                     None => volume.id.clone(),
                 });
-        let created = newest.and_then(|machine| machine.created_wall_ms);
+        let created = newest.and_then(|machine| machine.created_at);
         Row {
             name: self.address.to_string(),
             role: self.role().to_owned(),
@@ -651,7 +651,7 @@ impl MemberReport {
                 ids.join(", ")
             },
             volume: or_none(volumes.reduce(|all, next| format!("{all}, {next}"))),
-            age: or_none(created.map(|created| short_duration(now_ms.saturating_sub(created)))),
+            age: or_none(created.map(|created| short_duration(now - created))),
             ready: self.state == MemberState::Ready,
         }
     }

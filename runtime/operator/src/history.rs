@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use kit_controller::spec_of;
 use kit_graph::Graph;
-use kit_model::{RevisionId, Spec};
+use kit_model::{RevisionId, Spec, Timestamp};
 use kit_system::OperatorError;
 use serde::Serialize;
 
@@ -21,7 +21,8 @@ pub struct HistoryEntry {
     /// Author of the last commit, as `user@host`. None for the cluster's first revision.
     pub by: Option<String>,
     /// Time of the commit, in milliseconds since 1970.
-    pub at_wall_ms: Option<u64>,
+    #[serde(rename = "at_wall_ms")]
+    pub at: Option<Timestamp>,
     /// Groups that were completely updated to it.
     pub good_for: Vec<String>,
     /// Number of machines by group, or the minimum of a range. Empty if the revision cannot be
@@ -63,7 +64,7 @@ impl Operator {
                 revision: revision.clone(),
                 current: *revision == cluster_state.revision,
                 by: commit.map(|commit| commit.by.clone()),
-                at_wall_ms: commit.map(|commit| commit.at_wall_ms),
+                at: commit.map(|commit| commit.at),
                 good_for: (spec.iter().flat_map(|spec| spec.groups.keys()))
                     .filter(|group| cluster_state.last_good.get(group) == Some(revision))
                     .cloned()

@@ -137,11 +137,11 @@ impl Operator {
         };
         if left.len() >= needed || recovery.force_new_cluster.is_none() {
             let restarted = self.restart_hosts(uid, managers, inventory, progress).await;
-            let boot_ms = self.connection.policy().host_boot_ms;
-            let boot_ms = spec
-                .manager_group()
-                .map_or(boot_ms, |group| group.at_least_start_timeout(boot_ms));
-            let deadline = Instant::now() + Duration::from_millis(boot_ms);
+            let boot_timeout = self.connection.policy().host_boot_timeout;
+            let boot_timeout = spec.manager_group().map_or(boot_timeout, |group| {
+                group.at_least_start_timeout(boot_timeout)
+            });
+            let deadline = Instant::now() + boot_timeout;
             while left.len() < needed
                 && left.len() + restarted >= needed
                 && Instant::now() < deadline

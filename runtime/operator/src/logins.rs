@@ -222,7 +222,7 @@ pub(crate) fn running_managers(inventory: &Inventory) -> Vec<&Machine> {
         inventory
             .details
             .get(machine.id.as_str())
-            .and_then(|it| it.created_wall_ms)
+            .and_then(|it| it.created_at)
     });
     managers
 }

@@ -1,7 +1,9 @@
 //! A cluster that loses its quorum while an operator follows its first minutes. The managers that
 //! are left may never have read the cluster's state, and cannot repair it then.
 
-use kit_model::{Address, Inventory, Spec};
+use std::time::Duration;
+
+use kit_model::{Address, BootInstant, Inventory, Spec};
 use kit_system::OperatorError;
 
 use crate::{Operator, Progress, Recovery};
@@ -9,7 +11,7 @@ use crate::{Operator, Progress, Recovery};
 /// Since when each complete listing showed too few running managers, on the clock of leases.
 #[derive(Debug, Default)]
 pub(crate) struct Lost {
-    since_ms: Option<u64>,
+    since: Option<BootInstant>,
 }
 
 impl Operator {
@@ -30,19 +32,18 @@ impl Operator {
         }
         let (joined, running) = joined(spec, &inventory);
         if joined == 0 || running > joined / 2 {
-            lost.since_ms = None;
+            lost.since = None;
             return Ok(());
         }
         let policy = self.connection.policy();
         // A manager that runs and knows the cluster does the same, a little earlier.
-        let others_ms = if running == 0 {
-            0
+        let wait_for_others = if running == 0 {
+            Duration::ZERO
         } else {
-            2 * policy.recovery_stagger_ms
+            2 * policy.recovery_stagger
         };
         let now = self.connection.clock_now();
-        if now.since(*lost.since_ms.get_or_insert(now.boot_ms))
-            < policy.recovery_after_ms + others_ms
+        if now.since(*lost.since.get_or_insert(now.boot)) < policy.recovery_after + wait_for_others
         {
             return Ok(());
         }
@@ -50,7 +51,7 @@ impl Operator {
             "{running} of {joined} managers have a machine; creating new ones for the others, with their volumes"
         ));
         self.recover(spec, &Recovery::default(), progress).await?;
-        lost.since_ms = None;
+        lost.since = None;
         Ok(())
     }
 }

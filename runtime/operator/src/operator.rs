@@ -52,7 +52,7 @@ impl Operator {
     }
 
     pub(crate) fn time_limit(&self) -> Duration {
-        Duration::from_millis(self.connection.policy().call_timeout_ms)
+        self.connection.policy().call_timeout
     }
 
     /// Returns the cluster's claim on its name, if it exists.

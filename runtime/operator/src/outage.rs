@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use kit_model::{Address, Approval, ClusterState, Spec};
+use kit_model::{Address, Approval, BootInstant, ClusterState, Spec};
 use kit_planner::{Resume, RetryTracker};
 use kit_system::{OperatorError, codes};
 use tokio::time::{Instant, sleep};
@@ -42,7 +42,7 @@ impl Operator {
         let cluster_claim = self.existing_claim().await?;
         let deadline = Instant::now() + time_limit;
         let mut attempts = RetryTracker::default();
-        let mut first_absent: BTreeMap<Address, u64> = BTreeMap::new();
+        let mut first_absent: BTreeMap<Address, BootInstant> = BTreeMap::new();
         let mut last: Option<ClusterState> = None;
         let mut waits_for = "an answer from the manager".to_owned();
         let mut boots = BootWatch::default();

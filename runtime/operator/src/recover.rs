@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use kit_model::{
-    Action, Address, ClusterUid, Inventory, Leadership, MachineState, Outcome, Plan, Spec, Volume,
-    short_duration,
+    Action, Address, BootInstant, ClusterUid, Inventory, Leadership, MachineState, Outcome, Plan,
+    Spec, Volume, short_duration,
 };
 use kit_planner::{RetryTracker, host_problem};
 use kit_system::{OperatorError, codes};
@@ -20,7 +20,7 @@ use crate::reach::candidates;
 use crate::{Operator, Progress, Route, is_simulated};
 
 /// Timeout of a recovery: slow machines boot, and elect a leader. It grows with `start_timeout`.
-const TIME_LIMIT_MS: u64 = 900_000;
+const TIME_LIMIT: Duration = Duration::from_mins(15);
 
 /// Time in which a new machine starts its SSH server. After it, a recovery no longer waits for
 /// managers that it cannot log in to.
@@ -60,13 +60,13 @@ struct RecoveryRun<'a> {
     progress: &'a dyn Progress,
     /// True if the cluster was destroyed.
     restarts: bool,
-    boot_ms: u64,
-    election_ms: u64,
+    boot_timeout: Duration,
+    election_timeout: Duration,
     attempts: RetryTracker,
     boots: BootWatch,
     /// Boot time since which enough managers run without interruption and none answers.
-    enough_since_ms: Option<u64>,
-    first_absent: BTreeMap<Address, u64>,
+    enough_since: Option<BootInstant>,
+    first_absent: BTreeMap<Address, BootInstant>,
     /// Members whose machine this recovery created.
     created: BTreeSet<Address>,
     electing: ElectionAbility,
@@ -123,12 +123,10 @@ impl RecoveryRun<'_> {
             return Ok(Round::Done(recovered));
         }
         let now = operator.connection.clock_now();
-        self.enough_since_ms = electors
-            .as_ref()
-            .and(self.enough_since_ms.or(Some(now.boot_ms)));
+        self.enough_since = electors.as_ref().and(self.enough_since.or(Some(now.boot)));
         let is_late = self
-            .enough_since_ms
-            .is_some_and(|since_ms| now.since(since_ms) >= self.election_ms);
+            .enough_since
+            .is_some_and(|since| now.since(since) >= self.election_timeout);
         if is_late
             && matches!(
                 self.electing,
@@ -141,7 +139,7 @@ impl RecoveryRun<'_> {
         let plan = if electors.is_some() {
             Plan::default()
         } else {
-            self.election_ms = self.boot_ms;
+            self.election_timeout = self.boot_timeout;
             let plan = if self.restarts {
                 kit_planner::restart
             } else {
@@ -166,7 +164,7 @@ impl RecoveryRun<'_> {
     async fn try_managers(&mut self) -> Option<Recovered> {
         let managers = candidates(Some(self.spec), None);
         let reached = self.operator.reach(&managers).await.ok()?;
-        self.enough_since_ms = None;
+        self.enough_since = None;
         // The first leader commits that the destruction is over.
         let is_over = reached
             .cluster_state
@@ -255,7 +253,7 @@ impl RecoveryRun<'_> {
         } = *self;
         let Some(lost) = lost_volumes(spec, inventory) else {
             return Err(operator
-                .no_election(spec, inventory, recovery, self.election_ms)
+                .no_election(spec, inventory, recovery, self.election_timeout)
                 .await);
         };
         let member = recovery
@@ -467,23 +465,23 @@ impl Operator {
         recovery: &Recovery,
         progress: &dyn Progress,
     ) -> Result<Recovered, OperatorError> {
-        let time_limit = Duration::from_millis(spec.time_for_starts_ms(TIME_LIMIT_MS));
+        let time_limit = spec.time_for_starts(TIME_LIMIT);
         let deadline = Instant::now() + time_limit;
         let policy = self.connection.policy();
         // Time for managers that run to elect a leader. It exceeds the minute that the check of
         // their certificates may take. Machines that this recovery starts must boot first.
-        let boot_ms = if self.has_hosts() {
-            policy.host_boot_ms
+        let boot_timeout = if self.has_hosts() {
+            policy.host_boot_timeout
         } else {
-            policy.join_ms
+            policy.join_timeout
         };
-        let boot_ms = spec
-            .manager_group()
-            .map_or(boot_ms, |group| group.at_least_start_timeout(boot_ms));
-        let election_ms = if start == Start::AsFound {
-            2 * policy.after_election_ms
+        let boot_timeout = spec.manager_group().map_or(boot_timeout, |group| {
+            group.at_least_start_timeout(boot_timeout)
+        });
+        let election_timeout = if start == Start::AsFound {
+            2 * policy.after_election
         } else {
-            boot_ms
+            boot_timeout
         };
         let mut run = RecoveryRun {
             operator: self,
@@ -492,11 +490,11 @@ impl Operator {
             recovery,
             progress,
             restarts: start == Start::Destroyed,
-            boot_ms,
-            election_ms,
+            boot_timeout,
+            election_timeout,
             attempts: RetryTracker::default(),
             boots: BootWatch::default(),
-            enough_since_ms: None,
+            enough_since: None,
             first_absent: BTreeMap::new(),
             created: BTreeSet::new(),
             electing: ElectionAbility::Unknown(None),
@@ -520,14 +518,14 @@ impl Operator {
         }
     }
 
-    /// Returns the error of managers whose machines have run for `waited_ms` without a leader, with
+    /// Returns the error of managers whose machines have run for `waited` without a leader, with
     /// the state of each.
     async fn no_election(
         &self,
         spec: &Spec,
         inventory: &Inventory,
         recovery: &Recovery,
-        waited_ms: u64,
+        waited: Duration,
     ) -> OperatorError {
         let (mut causes, mut failing) = (Vec::new(), Vec::new());
         let managers = present_managers(spec, inventory);
@@ -577,7 +575,7 @@ impl Operator {
         }
         let why = format!(
             "enough managers are running, but they elected no leader within {}",
-            short_duration(waited_ms)
+            short_duration(waited)
         );
         OperatorError::new(codes::NO_MANAGER_ANSWERS, why)
             .with_causes(causes)
@@ -589,7 +587,7 @@ impl Operator {
         &self,
         spec: &Spec,
         inventory: &Inventory,
-        first_absent: &mut BTreeMap<Address, u64>,
+        first_absent: &mut BTreeMap<Address, BootInstant>,
     ) -> BTreeSet<Address> {
         // An incomplete listing proves no absence.
         if !inventory.complete {
@@ -608,14 +606,14 @@ impl Operator {
         first_absent.retain(|address, _| absent.contains(address));
         let now = self.connection.clock_now();
         let distance = if inventory.strong {
-            0
+            Duration::ZERO
         } else {
-            self.connection.policy().absence_ms
+            self.connection.policy().absence_interval
         };
         absent
             .into_iter()
             .filter(|address| {
-                now.since(*first_absent.entry(address.clone()).or_insert(now.boot_ms)) >= distance
+                now.since(*first_absent.entry(address.clone()).or_insert(now.boot)) >= distance
             })
             .collect()
     }

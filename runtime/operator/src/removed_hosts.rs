@@ -57,7 +57,7 @@ impl Operator {
         let emit = |level: Level, message: &str| {
             let report = report(level, "removed-host", message);
             let record = EventRecord::new(
-                self.connection.clock_now().wall_ms,
+                self.connection.clock_now().wall,
                 Some(manager.clone()),
                 report,
             );

@@ -4,11 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::time::Duration;
 
-use kit_controller::{PublishedStatus, STATUS_AT_LEAST_EVERY_MS, status_in};
+use kit_controller::{PublishedStatus, STATUS_AT_LEAST_EVERY, status_in};
 use kit_model::{
     Address, Availability, BlockedCondition, ClusterState, Condition, HostProblem, Inventory,
     LeaseState, LoadBalancer, MachineState, Node, NodeId, NodeRole, NodeState, OperationKind,
-    Reachability, RevisionId, Role, Spec, VolumeState,
+    Reachability, RevisionId, Role, Spec, Timestamp, VolumeState, serde_millis,
 };
 use kit_planner::{ControllerRole, Drift, DriftKind, Next, Outlook, drift, outlook};
 use kit_system::OperatorError;
@@ -113,7 +113,8 @@ pub struct Report {
     #[serde(rename = "replicas")]
     pub controllers: Vec<ControllerReport>,
     /// When the state was collected, in milliseconds since 1970.
-    pub observed_wall_ms: u64,
+    #[serde(rename = "observed_wall_ms")]
+    pub observed_at: Timestamp,
 }
 
 #[allow(clippy::ref_option, reason = "serde passes a reference")]
@@ -179,8 +180,8 @@ pub struct MachineReport {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub public_ip: Option<IpAddr>,
     /// Its creation time in milliseconds since 1970.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub created_wall_ms: Option<u64>,
+    #[serde(rename = "created_wall_ms", skip_serializing_if = "Option::is_none")]
+    pub created_at: Option<Timestamp>,
 }
 
 /// A volume.
@@ -239,7 +240,8 @@ pub struct ControllerReport {
     /// Its role.
     pub role: ControllerRole,
     /// Time of its last report, in milliseconds since 1970.
-    pub wall_ms: u64,
+    #[serde(rename = "wall_ms")]
+    pub at: Timestamp,
 }
 
 impl Operator {
@@ -323,7 +325,7 @@ impl Operator {
             unmanaged: inventory.map(unmanaged_resources).unwrap_or_default(),
             warnings: spec.map(|spec| view.warnings(spec)).unwrap_or_default(),
             controllers: controllers_of(view),
-            observed_wall_ms: view.at.wall_ms,
+            observed_at: view.at.wall,
         };
         self.translate_messages(&mut report);
         report.health = report.health_of();
@@ -459,14 +461,8 @@ fn outlook_of(view: &ClusterView, spec: Option<&Spec>) -> Outlook {
         .filter(|published| is_up(view, published))
         .map(|published| {
             // Earlier versions do not report the time of their plan.
-            let planned_ms = published
-                .status
-                .planned_wall_ms
-                .unwrap_or(published.wall_ms);
-            (
-                &published.status,
-                view.at.wall_ms.saturating_sub(planned_ms),
-            )
+            let planned_at = published.status.planned_at.unwrap_or(published.at);
+            (&published.status, view.at.wall - planned_at)
         });
     outlook(
         view.via.is_ok(),
@@ -600,7 +596,7 @@ fn controllers_of(view: &ClusterView) -> Vec<ControllerReport> {
                 runs(published)
             },
             role: published.status.role,
-            wall_ms: published.wall_ms,
+            at: published.at,
         })
         .collect()
 }
@@ -628,12 +624,12 @@ fn is_rolling(spec: &Spec, inventory: &Inventory) -> bool {
 
 /// Age at which a controller's last report counts as stale: several times the interval between
 /// reports.
-const STALE_MS: u64 = 6 * STATUS_AT_LEAST_EVERY_MS;
+const STALE_AFTER: Duration = STATUS_AT_LEAST_EVERY.saturating_mul(6);
 
 /// Why no controller changes and repairs the cluster, as far as the reports on this machine show.
 /// The text follows "Controller".
 fn controller_down(view: &ClusterView) -> Option<String> {
-    let now_ms = view.at.wall_ms;
+    let now = view.at.wall;
     if !view.inventory.as_ref().is_ok_and(kit_planner::is_formed) {
         return None;
     }
@@ -648,7 +644,7 @@ fn controller_down(view: &ClusterView) -> Option<String> {
     let Some(last) = view
         .controllers
         .values()
-        .map(|controller| controller.wall_ms)
+        .map(|controller| controller.at)
         .max()
     else {
         return Some("never started".to_owned());
@@ -658,7 +654,7 @@ fn controller_down(view: &ClusterView) -> Option<String> {
         .values()
         .any(|controller| is_up(view, controller))
     {
-        let age = kit_model::short_duration(now_ms.saturating_sub(last));
+        let age = kit_model::short_duration(now - last);
         let has_process = |controller: &PublishedStatus| {
             view.seen_elsewhere.contains(&controller.controller) || runs(controller)
         };
@@ -689,11 +685,11 @@ fn conditions_on(view: &ClusterView, members: &[MemberReport]) -> Option<Address
 /// True if a controller reported its state recently. On this machine its process must run, too.
 fn is_up(view: &ClusterView, published: &PublishedStatus) -> bool {
     (view.seen_elsewhere.contains(&published.controller) || runs(published))
-        && is_recent(published, view.at.wall_ms)
+        && is_recent(published, view.at.wall)
 }
 
-fn is_recent(published: &PublishedStatus, now_ms: u64) -> bool {
-    now_ms.saturating_sub(published.wall_ms) < STALE_MS
+fn is_recent(published: &PublishedStatus, now: Timestamp) -> bool {
+    now - published.at < STALE_AFTER
 }
 
 /// State of a controller that runs in this process.
@@ -710,21 +706,22 @@ pub struct ControllerStatus {
     /// True if its manager is the Swarm leader, from its last report.
     pub leads: bool,
     /// Age of its last report in milliseconds.
-    pub age_ms: Option<u64>,
+    #[serde(rename = "age_ms", with = "serde_millis::option")]
+    pub age: Option<Duration>,
 }
 
 impl Operator {
     /// Returns the state of the controller of `member`, or none if another process runs it.
     #[must_use]
     pub fn controller_status(&self, member: &Address) -> Option<ControllerStatus> {
-        let now_ms = self.connection.clock_now().wall_ms;
+        let now = self.connection.clock_now().wall;
         let failed = |error: String| ControllerStatus {
             member: member.clone(),
             running: false,
             error: Some(error),
             role: None,
             leads: false,
-            age_ms: None,
+            age: None,
         };
         let published = match status_in(&self.connection.member_directory(member)) {
             Ok(Some(published)) => published,
@@ -739,15 +736,15 @@ impl Operator {
             return (!runs(&published))
                 .then(|| failed(format!("the controller of {member} is starting")));
         }
-        let age_ms = now_ms.saturating_sub(published.wall_ms);
-        let running = runs(&published) && is_recent(&published, now_ms);
+        let age = now - published.at;
+        let running = runs(&published) && is_recent(&published, now);
         Some(ControllerStatus {
             member: member.clone(),
             running,
             error: (!running).then(|| {
                 format!(
                     "the controller of {member} has not responded since {}",
-                    kit_model::short_duration(age_ms)
+                    kit_model::short_duration(age)
                 )
             }),
             role: Some(published.status.role),
@@ -756,7 +753,7 @@ impl Operator {
                     published.status.role,
                     ControllerRole::LeaseHolder | ControllerRole::Waiting
                 ),
-            age_ms: Some(age_ms),
+            age: Some(age),
         })
     }
 }
@@ -816,7 +813,7 @@ impl<'a> ReportInput<'a> {
                     state: machine.state,
                     type_name: details.type_name,
                     public_ip: details.public_ip,
-                    created_wall_ms: details.created_wall_ms,
+                    created_at: details.created_at,
                 };
                 input.machines.entry(address).or_default().push(report);
                 if let Some(ip) = machine.ip {

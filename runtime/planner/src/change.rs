@@ -300,7 +300,7 @@ fn kept_counts(state: &ClusterState, committed: &Spec, new: &Spec) -> BTreeMap<S
     let unchanged_group = |(name, group): (&String, &GroupSpec)| {
         let fixed = Scaling {
             count: committed.groups.get(name).map_or(0, |it| it.count),
-            changed_wall_ms: None,
+            changed_at: None,
         };
         let before = state.scaling.get(name).copied().unwrap_or(fixed);
         Some((

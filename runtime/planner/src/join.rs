@@ -181,7 +181,7 @@ fn check_creation(
         .intent(address)
         .filter(|it| it.generation == generation && it.kind != OperationKind::Remove);
     let intent = intent.ok_or(JoinDenied::NotIntended)?;
-    let is_valid = now.wall_ms <= intent.begun_wall_ms.saturating_add(policy.ticket_ms);
+    let is_valid = now.wall <= intent.begun_at + policy.ticket_lifetime;
     if is_valid {
         Ok(())
     } else {
@@ -388,7 +388,7 @@ fn is_joining(
 ) -> bool {
     let is_valid = state.intent(address).is_some_and(|intent| {
         intent.generation == redeemed.generation
-            && now.wall_ms <= intent.begun_wall_ms.saturating_add(policy.ticket_ms)
+            && now.wall <= intent.begun_at + policy.ticket_lifetime
     });
     is_valid
         && !nodes
@@ -406,7 +406,7 @@ fn is_node_of(node: &Node, address: &Address, generation: Generation) -> bool {
 mod tests {
     use kit_model::{
         Attachment, Availability, Generation, ManagerStatus, Node, NodeRole, NodeState, Operation,
-        OwnershipTags, Reachability, Token, Volume, VolumeState,
+        OwnershipTags, Reachability, Timestamp, Token, Volume, VolumeState,
     };
 
     use super::*;
@@ -462,7 +462,7 @@ mod tests {
             inventory,
             nodes: SwarmView::default(),
             now: Now {
-                wall_ms: 2000,
+                wall: Timestamp::from_millis(2000),
                 ..Now::default()
             },
         }
@@ -535,7 +535,7 @@ mod tests {
                 Err(JoinDenied::NotIntended),
             ),
             (
-                |it| it.now.wall_ms = 1001 + Policy::default().ticket_ms,
+                |it| it.now.wall = Timestamp::from_millis(1001) + Policy::default().ticket_lifetime,
                 Err(JoinDenied::TooLate),
             ),
             (|it| it.state.destroying = true, Err(JoinDenied::Stopped)),

@@ -1,8 +1,9 @@
 //! Final lease check before a request is sent.
 
 use std::fmt;
+use std::time::Duration;
 
-use kit_model::{Action, Authority, Call, Epoch, Lease, Now, Policy};
+use kit_model::{Action, Authority, BootInstant, Call, Epoch, Lease, Now, Policy, serde_millis};
 use serde::{Deserialize, Serialize};
 
 /// The requests that a process may send now. The driver copies it after each event.
@@ -17,7 +18,7 @@ enum Allowed {
     Nothing,
     Lease(Lease),
     Recovery {
-        not_after_boot_ms: u64,
+        not_after: BootInstant,
     },
     Operator,
 }
@@ -39,9 +40,11 @@ pub enum Refusal {
     /// The lease is about to expire.
     TooLate {
         /// Milliseconds left.
-        left_ms: u64,
+        #[serde(rename = "left_ms", with = "serde_millis")]
+        left: Duration,
         /// Milliseconds needed.
-        needed_ms: u64,
+        #[serde(rename = "needed_ms", with = "serde_millis")]
+        needed: Duration,
     },
     /// Quorum recovery may not send this request.
     #[serde(rename = "not-for-rescue")]
@@ -55,10 +58,12 @@ impl fmt::Display for Refusal {
             Self::OtherEpoch { call, open } => {
                 write!(f, "the lease of epoch {call} was replaced by epoch {open}")
             }
-            Self::TooLate { left_ms, needed_ms } => {
+            Self::TooLate { left, needed } => {
                 write!(
                     f,
-                    "the lease expires in {left_ms} ms; {needed_ms} ms are needed"
+                    "the lease expires in {} ms; {} ms are needed",
+                    left.as_millis(),
+                    needed.as_millis()
                 )
             }
             Self::NotForRecovery => {
@@ -89,9 +94,9 @@ impl LeaseGuard {
 
     /// Allows the requests of a quorum recovery.
     #[must_use]
-    pub const fn recovery(not_after_boot_ms: u64) -> Self {
+    pub const fn recovery(not_after: BootInstant) -> Self {
         Self {
-            allowed: Allowed::Recovery { not_after_boot_ms },
+            allowed: Allowed::Recovery { not_after },
         }
     }
 
@@ -116,13 +121,9 @@ impl LeaseGuard {
                         open: lease.epoch,
                     });
                 }
-                in_time(
-                    lease.not_after_boot_ms.min(call.not_after_boot_ms),
-                    policy,
-                    now,
-                )
+                in_time(lease.not_after.min(call.not_after), policy, now)
             }
-            (Allowed::Recovery { not_after_boot_ms }, Authority::Recovery) => {
+            (Allowed::Recovery { not_after }, Authority::Recovery) => {
                 let is_allowed = matches!(
                     call.action,
                     Action::StartMachine { .. }
@@ -133,21 +134,19 @@ impl LeaseGuard {
                 if !is_allowed {
                     return Err(Refusal::NotForRecovery);
                 }
-                in_time(not_after_boot_ms.min(call.not_after_boot_ms), policy, now)
+                in_time(not_after.min(call.not_after), policy, now)
             }
-            (Allowed::Operator, Authority::Operator) => {
-                in_time(call.not_after_boot_ms, policy, now)
-            }
+            (Allowed::Operator, Authority::Operator) => in_time(call.not_after, policy, now),
             _ => Err(Refusal::NoLease),
         }
     }
 }
 
-fn in_time(not_after_boot_ms: u64, policy: &Policy, now: Now) -> Result<(), Refusal> {
-    let left_ms = not_after_boot_ms.saturating_sub(now.boot_ms);
-    let needed_ms = policy.lease_margin_ms;
-    if left_ms < needed_ms || left_ms == 0 {
-        Err(Refusal::TooLate { left_ms, needed_ms })
+fn in_time(not_after: BootInstant, policy: &Policy, now: Now) -> Result<(), Refusal> {
+    let left = not_after - now.boot;
+    let needed = policy.lease_margin;
+    if left < needed || left.is_zero() {
+        Err(Refusal::TooLate { left, needed })
     } else {
         Ok(())
     }
@@ -155,7 +154,7 @@ fn in_time(not_after_boot_ms: u64, policy: &Policy, now: Now) -> Result<(), Refu
 
 #[cfg(test)]
 mod tests {
-    use kit_model::{Address, CallId, MachineId};
+    use kit_model::{Address, CallId, MachineId, Timestamp};
 
     use super::*;
 
@@ -164,7 +163,7 @@ mod tests {
             id: CallId(1),
             address: Address::from("managers.m1"),
             authority,
-            not_after_boot_ms: 10_000,
+            not_after: BootInstant::from_millis(10_000),
             action,
         }
     }
@@ -177,8 +176,8 @@ mod tests {
 
     fn at(boot_ms: u64) -> Now {
         Now {
-            boot_ms,
-            wall_ms: 0,
+            boot: BootInstant::from_millis(boot_ms),
+            wall: Timestamp::ZERO,
         }
     }
 
@@ -187,15 +186,15 @@ mod tests {
         let policy = Policy::default();
         let guard = LeaseGuard::lease(Lease {
             epoch: Epoch(7),
-            not_after_boot_ms: 10_000,
+            not_after: BootInstant::from_millis(10_000),
         });
         let call = call(Authority::Lease(Epoch(7)), start());
         assert_eq!(guard.admit(&call, &policy, at(9_000)), Ok(()));
         assert_eq!(
             guard.admit(&call, &policy, at(9_001)),
             Err(Refusal::TooLate {
-                left_ms: 999,
-                needed_ms: 1_000
+                left: Duration::from_millis(999),
+                needed: Duration::from_secs(1)
             })
         );
         let other = super::tests::call(Authority::Lease(Epoch(6)), start());
@@ -211,7 +210,7 @@ mod tests {
     #[test]
     fn quorum_recovery_terminates_nothing() {
         let policy = Policy::default();
-        let guard = LeaseGuard::recovery(10_000);
+        let guard = LeaseGuard::recovery(BootInstant::from_millis(10_000));
         assert_eq!(
             guard.admit(&call(Authority::Recovery, start()), &policy, at(0)),
             Ok(())

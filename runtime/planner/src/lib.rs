@@ -45,7 +45,7 @@ pub use operator::{
     ForceNewCluster, TeardownPlan, allow_rejoin, bootstrap, changed_tags, force_new_cluster,
     is_formed, outage, plan_teardown, recover, restart, update_resources,
 };
-pub use outlook::{MAX_REPORT_AGE_MS, Next, Outlook, Promise, outlook};
+pub use outlook::{MAX_REPORT_AGE, Next, Outlook, Promise, outlook};
 pub use plan::{has_labels_of, membership, memberships, plan, service_reports};
 pub use quorum::{Voters, majority};
 pub use rebalance::{RebalanceObstacle, UnevenService, uneven_services};

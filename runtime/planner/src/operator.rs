@@ -411,7 +411,7 @@ fn unless_pending(
 ) -> NextStep {
     retries
         .may_send(address, &action, now)
-        .map_err(|(why, left_ms)| Condition::Backoff { why, left_ms })?;
+        .map_err(|(why, left)| Condition::Backoff { why, left })?;
     Ok(Some((action, why)))
 }
 
@@ -535,10 +535,10 @@ fn recover_after(
                     return Ok(None);
                 }
                 if !is_gone {
-                    let at = inventory.at.boot_ms;
+                    let at = inventory.at.boot;
                     return Err(Condition::ConfirmingAbsence {
-                        seen_boot_ms: at,
-                        until_boot_ms: at,
+                        seen_at: at,
+                        until: at,
                     });
                 }
             }

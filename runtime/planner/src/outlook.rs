@@ -2,9 +2,11 @@
 //! metrics print this, and the simulator checks it (I24).
 
 use std::fmt;
+use std::time::Duration;
 
 use kit_model::{
-    Address, BlockedCondition, Condition, Inventory, MachineState, Spec, short_duration,
+    Address, BlockedCondition, Condition, Inventory, MachineState, Spec, serde_millis,
+    short_duration,
 };
 use serde::Serialize;
 
@@ -12,7 +14,7 @@ use crate::reconciler::{ControllerRole, Status};
 
 /// Age in milliseconds from which a controller's plan says nothing about the present. Without a
 /// leader, one observation can take half of it.
-pub const MAX_REPORT_AGE_MS: u64 = 60_000;
+pub const MAX_REPORT_AGE: Duration = Duration::from_mins(1);
 
 /// Next steps in a cluster, as the plan of a controller has them.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -51,7 +53,8 @@ pub struct Promise {
     /// The member, slot or resource. `None` for the recovery of the quorum.
     pub address: Option<Address>,
     /// Time from the plan to the step, in milliseconds. 0 for a step of the plan itself.
-    pub within_ms: u64,
+    #[serde(rename = "within_ms", with = "serde_millis")]
+    pub within: Duration,
 }
 
 /// Returns what happens next, from the plans of the controllers.
@@ -62,7 +65,7 @@ pub struct Promise {
 #[must_use]
 pub fn outlook(
     has_leader: bool,
-    reports: &[(&Status, u64)],
+    reports: &[(&Status, Duration)],
     cluster: Option<(&Spec, &Inventory)>,
 ) -> Outlook {
     if let Some(why) = cluster
@@ -89,7 +92,7 @@ pub fn outlook(
     };
     let current = reports
         .iter()
-        .filter(|(status, age_ms)| *age_ms < MAX_REPORT_AGE_MS && is_responsible(status));
+        .filter(|(status, age)| *age < MAX_REPORT_AGE && is_responsible(status));
     // Without a leader, each controller plans a recovery. The first one to act decides, and the
     // turns of the others may never come.
     let is_recovering = |status: &Status| status.role == ControllerRole::Recovering;
@@ -132,16 +135,16 @@ impl Outlook {
     fn from_status(status: &Status) -> Self {
         let steps = status.steps.iter().map(|(address, ..)| Promise {
             address: Some(address.clone()),
-            within_ms: 0,
+            within: Duration::ZERO,
         });
         let timers = status.blocked.iter().filter_map(|blocked| {
             Some(Promise {
                 address: blocked.address.clone(),
-                within_ms: time_to_step(&blocked.reason)?,
+                within: time_to_step(&blocked.reason)?,
             })
         });
         let mut candidates: Vec<Promise> = steps.chain(timers).collect();
-        candidates.sort_by_key(|promise| promise.within_ms);
+        candidates.sort_by_key(|promise| promise.within);
         // Members of a group may have to take turns, so only the first one's time is certain.
         let mut promises: Vec<Promise> = Vec::new();
         for candidate in candidates {
@@ -186,21 +189,19 @@ impl Outlook {
 
 /// Returns the milliseconds until the planner ends a condition with a step. Other timers only limit
 /// a wait, and a step need not follow.
-const fn time_to_step(condition: &Condition) -> Option<u64> {
+const fn time_to_step(condition: &Condition) -> Option<Duration> {
     match condition {
-        Condition::NodeDown {
-            grace_left_ms: left_ms,
-        }
+        Condition::NodeDown { grace_left: left }
         | Condition::ServiceDown {
-            grace_left_ms: Some(left_ms),
+            grace_left: Some(left),
             ..
         }
-        | Condition::HostRestarts {
+        | Condition::RecoveryPending { left, .. } => Some(*left),
+        Condition::HostRestarts {
             is_restarted: false,
-            left_ms: left_ms @ 1..,
+            left,
             ..
-        }
-        | Condition::RecoveryPending { left_ms, .. } => Some(*left_ms),
+        } if !left.is_zero() => Some(*left),
         _ => None,
     }
 }
@@ -216,14 +217,19 @@ impl Promise {
 impl Next {
     /// Order of the plans of several controllers. One that waits may be in the middle of a recovery
     /// that the others cannot do, and one that asks for a person may only be cut off.
-    fn rank(&self) -> (u8, u64) {
+    fn rank(&self) -> (u8, Duration) {
         match self {
-            Self::Acts { promises } => (0, promises.first().map_or(0, |promise| promise.within_ms)),
-            Self::Waits => (1, 0),
-            Self::WaitsForElection => (2, 0),
-            Self::NeedsPerson => (3, 0),
-            Self::Nothing => (4, 0),
-            Self::Unknown => (5, 0),
+            Self::Acts { promises } => (
+                0,
+                promises
+                    .first()
+                    .map_or(Duration::ZERO, |promise| promise.within),
+            ),
+            Self::Waits => (1, Duration::ZERO),
+            Self::WaitsForElection => (2, Duration::ZERO),
+            Self::NeedsPerson => (3, Duration::ZERO),
+            Self::Nothing => (4, Duration::ZERO),
+            Self::Unknown => (5, Duration::ZERO),
         }
     }
 }
@@ -252,9 +258,9 @@ impl fmt::Display for Next {
 
 impl fmt::Display for Promise {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let time = short_duration(self.within_ms);
+        let time = short_duration(self.within);
         match &self.address {
-            Some(address) if self.within_ms == 0 => write!(f, "Kit works on {address} now."),
+            Some(address) if self.within.is_zero() => write!(f, "Kit works on {address} now."),
             Some(address) => write!(f, "Kit repairs {address} by itself, starting in {time}."),
             None => {
                 write!(

@@ -43,6 +43,7 @@ use std::cell::{Cell, OnceCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use kit_model::{
     Action, Address, Approval, Availability, BlockedCondition, ClusterState, Condition,
@@ -81,7 +82,7 @@ struct PlanInput<'a> {
     me: &'a Address,
     /// Each comparison with it goes through [`Self::timer`].
     now: Now,
-    next_timer_ms: Cell<Option<u64>>,
+    next_timer: Cell<Option<Duration>>,
     observed: &'a ObservedState<'a>,
     voters: Voters,
     /// IP addresses of all members, once they are needed.
@@ -208,7 +209,7 @@ pub(crate) fn plan_observed(
         policy,
         me: &me.member,
         now,
-        next_timer_ms: Cell::new(None),
+        next_timer: Cell::new(None),
         group_sizes: groups::group_sizes(inventory, reconcile_state, observed),
         observed,
         voters: Voters::of(swarm),
@@ -251,51 +252,44 @@ pub(crate) fn plan_observed(
 }
 
 impl PlanInput<'_> {
-    /// Returns the time that is left of `duration_ms`, and records it for [`Plan::next_timer_ms`].
-    fn timer(&self, duration_ms: u64, elapsed_ms: u64) -> u64 {
-        let left_ms = duration_ms.saturating_sub(elapsed_ms);
-        if left_ms > 0
-            && self
-                .next_timer_ms
-                .get()
-                .is_none_or(|next_ms| left_ms < next_ms)
-        {
-            self.next_timer_ms.set(Some(left_ms));
+    /// Returns the time that is left of `duration`, and records it for [`Plan::next_timer`].
+    fn timer(&self, duration: Duration, elapsed: Duration) -> Duration {
+        let left = duration.saturating_sub(elapsed);
+        if !left.is_zero() && self.next_timer.get().is_none_or(|next| left < next) {
+            self.next_timer.set(Some(left));
         }
-        left_ms
+        left
     }
 
-    /// Returns the time until a member has been healthy for `duration_ms`. All of it is left for
+    /// Returns the time until a member has been healthy for `duration`. All of it is left for
     /// one that is not healthy.
-    fn healthy_left_ms(&self, address: &Address, duration_ms: u64) -> u64 {
-        let healthy_ms = self.reconcile_state.healthy_for(address, self.now);
-        healthy_ms.map_or(duration_ms, |healthy_ms| {
-            self.timer(duration_ms, healthy_ms)
-        })
+    fn healthy_left(&self, address: &Address, duration: Duration) -> Duration {
+        let healthy_for = self.reconcile_state.healthy_for(address, self.now);
+        healthy_for.map_or(duration, |healthy_for| self.timer(duration, healthy_for))
     }
 
     /// Returns the time until the Swarm's node states are reliable after the last election.
-    fn election_left_ms(&self) -> u64 {
+    fn election_left(&self) -> Duration {
         self.timer(
-            self.policy.after_election_ms,
+            self.policy.after_election,
             self.reconcile_state.elected_for(self.now),
         )
     }
 
     /// Returns the time until no request of this leader or an earlier one can arrive without an
     /// answer.
-    fn settle_left_ms(&self) -> u64 {
+    fn settle_left(&self) -> Duration {
         self.timer(
-            self.policy.settle_ms,
+            self.policy.settle_time,
             self.reconcile_state.answered_for(self.now),
         )
     }
 
     /// Checks that a healthy member has been so for long enough to disrupt another one.
     fn check_stable(&self, address: &Address) -> StepResult {
-        match self.healthy_left_ms(address, self.policy.stable_ms) {
-            0 => Ok(()),
-            left_ms => Err(Condition::Stabilizing { left_ms }),
+        match self.healthy_left(address, self.policy.stable_for) {
+            Duration::ZERO => Ok(()),
+            left => Err(Condition::Stabilizing { left }),
         }
     }
 
@@ -359,19 +353,16 @@ impl PlanInput<'_> {
         if self.inventory.strong || absence.is_some_and(|absence| absence.confirmed) {
             return Ok(());
         }
-        let seen_boot_ms = absence.map_or(self.now.boot_ms, |absence| absence.first_ms);
-        let until_boot_ms = seen_boot_ms.saturating_add(self.policy.absence_ms);
-        Err(Condition::ConfirmingAbsence {
-            seen_boot_ms,
-            until_boot_ms,
-        })
+        let seen_at = absence.map_or(self.now.boot, |absence| absence.first_at);
+        let until = seen_at + self.policy.absence_interval;
+        Err(Condition::ConfirmingAbsence { seen_at, until })
     }
 
     /// Checks that the Swarm's node states are reliable after the last election.
     fn check_election(&self) -> StepResult {
-        match self.election_left_ms() {
-            0 => Ok(()),
-            left_ms => Err(Condition::AfterElection { left_ms }),
+        match self.election_left() {
+            Duration::ZERO => Ok(()),
+            left => Err(Condition::AfterElection { left }),
         }
     }
 }
@@ -431,7 +422,7 @@ impl<'s> Planner<'s> {
                 input.state,
                 input.spec.leader.as_deref(),
                 input.inventory,
-                input.now.wall_ms,
+                input.now.wall,
             ),
             steps: Vec::new(),
             blocked: Vec::new(),
@@ -523,20 +514,20 @@ impl<'s> Planner<'s> {
     fn reset_old_failures(&mut self) {
         let input = self.input;
         let policy = input.policy;
-        let needed_ms = if self.next_state.has_many_failures() {
-            policy.stable_ms
+        let needed = if self.next_state.has_many_failures() {
+            policy.stable_for
         } else {
-            policy.reset_failures_ms
+            policy.reset_failures_after
         };
         for address in input.state.failures.keys() {
             let is_removed =
                 input.spec.content_of(address).is_none() && input.state.intent(address).is_none();
-            let needed_ms = if self.is_manager(address) {
-                policy.reset_failures_ms
+            let needed = if self.is_manager(address) {
+                policy.reset_failures_after
             } else {
-                needed_ms
+                needed
             };
-            if is_removed || input.healthy_left_ms(address, needed_ms) == 0 {
+            if is_removed || input.healthy_left(address, needed).is_zero() {
                 self.next_state.reset_failures(address);
             }
         }
@@ -726,7 +717,7 @@ impl<'s> Planner<'s> {
             steps: self.steps,
             blocked: self.blocked,
             transfer_leadership: self.transfer_leadership,
-            next_timer_ms: self.input.next_timer_ms.get(),
+            next_timer: self.input.next_timer.get(),
             reads_tasks: self.input.reads_tasks.get(),
             risk: Risk {
                 voters: voters.entries(),
@@ -767,7 +758,7 @@ impl<'s> Planner<'s> {
                 Some(address),
                 Condition::ServiceDown {
                     why,
-                    grace_left_ms: None,
+                    grace_left: None,
                 },
             );
         }
@@ -791,7 +782,7 @@ impl<'s> Planner<'s> {
         let retries = &input.reconcile_state.retries;
         retries
             .may_send(address, &action, input.now)
-            .map_err(|(why, left_ms)| Condition::Backoff { why, left_ms })?;
+            .map_err(|(why, left)| Condition::Backoff { why, left })?;
         self.steps.push(Step {
             address: address.clone(),
             action,

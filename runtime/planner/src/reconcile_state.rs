@@ -3,9 +3,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
+use std::time::Duration;
 
 use kit_model::{
-    Action, Address, Availability, Batch, BootReport, Call, ClusterState, ContentHash, EffectError,
+    Action, Address, Availability, Batch, BootInstant, BootReport, Call, ClusterState, ContentHash, EffectError,
     ErrorClass, Generation, HostWork, Inventory, Machine, MachineId, MachineState, Node, NodeId,
     Now, Outcome, Policy, RevisionId, Role, Spec, SwarmService, SwarmView, TaskState, Token,
     WaveStage, Workload,
@@ -21,18 +22,19 @@ use crate::observed::{NodeHealth, ObservedMember, ObservedState};
 #[serde(default)]
 pub struct ReconcileState {
     /// Time of the first observation.
-    began_ms: u64,
+    #[serde(rename = "began_ms")]
+    began_at: BootInstant,
     /// Node of the Swarm leader, and the time since it leads.
-    leader: Option<(NodeId, u64)>,
+    leader: Option<(NodeId, BootInstant)>,
     /// True if the Swarm knew the state of the leader's own node at the last observation.
     was_leader_known: bool,
     /// Version of that node at the last observation, if it was ready.
     leader_version: Option<u64>,
     #[serde(rename = "looked_ms")]
-    observed_ms: Option<u64>,
+    observed_at: Option<BootInstant>,
     /// Healthy managers, and healthy members with an open operation or failures.
     #[serde(rename = "whole")]
-    healthy: BTreeMap<Address, u64>,
+    healthy: BTreeMap<Address, BootInstant>,
     /// Machine with which a member was healthy last.
     #[serde(rename = "served")]
     healthy_machines: BTreeMap<Address, MachineId>,
@@ -43,42 +45,43 @@ pub struct ReconcileState {
     /// Members without a volume in the listings.
     absent_volumes: BTreeMap<Address, Absence>,
     /// Nodes that are down although their machine runs.
-    down: BTreeMap<Address, u64>,
+    down: BTreeMap<Address, BootInstant>,
     /// Hosts that do not answer, and whether their nodes are down.
-    unreachable: BTreeMap<Address, (bool, u64)>,
+    unreachable: BTreeMap<Address, (bool, BootInstant)>,
     /// New machines without a node yet.
-    joining: BTreeMap<Address, (MachineId, u64)>,
+    joining: BTreeMap<Address, (MachineId, BootInstant)>,
     /// Open operations.
-    operations: BTreeMap<Address, (Generation, u64)>,
+    operations: BTreeMap<Address, (Generation, BootInstant)>,
     /// Waves by group.
-    waves: BTreeMap<String, (Generation, Option<WaveStage>, u64)>,
+    waves: BTreeMap<String, (Generation, Option<WaveStage>, BootInstant)>,
     /// Paused nodes with an open operation.
-    paused: BTreeMap<NodeId, u64>,
+    paused: BTreeMap<NodeId, BootInstant>,
     /// Drained nodes with an open operation.
-    draining: BTreeMap<NodeId, u64>,
+    draining: BTreeMap<NodeId, BootInstant>,
     /// Those of them without tasks.
-    emptied: BTreeMap<NodeId, u64>,
+    emptied: BTreeMap<NodeId, BootInstant>,
     /// Services of the Swarm with a task that is starting.
-    starting: BTreeMap<String, u64>,
+    starting: BTreeMap<String, BootInstant>,
     /// Services with a task that has no node although one has room for it, and the number of such
     /// nodes.
-    placeable: BTreeMap<String, (usize, u64)>,
+    placeable: BTreeMap<String, (usize, BootInstant)>,
     #[serde(rename = "attempts")]
     pub(crate) retries: RetryTracker,
     /// Creations that may still take effect.
     #[serde(rename = "unknown")]
-    unconfirmed: BTreeMap<Address, u64>,
+    unconfirmed: BTreeMap<Address, BootInstant>,
     /// Last request without an answer.
-    unanswered_ms: u64,
+    #[serde(rename = "unanswered_ms")]
+    unanswered_at: BootInstant,
     /// Reboots of open operations that were sent or may have been, and the time since that is
     /// known.
     #[serde(rename = "reboot_results")]
-    reboots: BTreeMap<Address, (Reboot, u64)>,
+    reboots: BTreeMap<Address, (Reboot, BootInstant)>,
     /// Machine of each member that this leader asked to reboot last.
     rebooted: BTreeMap<Address, MachineId>,
     /// Terminations that this leader requested.
     #[serde(rename = "ends")]
-    terminations: BTreeMap<Address, u64>,
+    terminations: BTreeMap<Address, BootInstant>,
     /// Boot reports of machines.
     findings: BTreeMap<Address, BootReport>,
     /// Refused creations that are not in the cluster state yet.
@@ -111,7 +114,8 @@ pub(crate) struct HookAnswer {
     /// Count of the group when the run began.
     pub(crate) count: u32,
     /// Time of the answer.
-    pub(crate) at_ms: u64,
+    #[serde(rename = "at_ms")]
+    pub(crate) at: BootInstant,
     /// Wanted number of machines, or the error.
     pub(crate) wanted: Result<u32, EffectError>,
 }
@@ -140,29 +144,27 @@ fn machines_in(value: &str) -> Result<u32, EffectError> {
 /// A machine or volume that complete listings do not show.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Absence {
-    pub(crate) first_ms: u64,
+    #[serde(rename = "first_ms")]
+    pub(crate) first_at: BootInstant,
     pub(crate) confirmed: bool,
 }
 
 /// Longest pause between two observations in which no election can have happened unnoticed. A
 /// partitioned leader still reports itself as leader for 11 to 20 s, so none is elected again
 /// sooner.
-const UNSEEN_ELECTION_MS: u64 = 20_000;
+const UNSEEN_ELECTION: Duration = Duration::from_secs(20);
 
 /// Time from a request to reboot a machine until the Swarm shows it. Until then, a ready node
 /// proves nothing.
-const UNSEEN_REBOOT_MS: u64 = 10_000;
+const UNSEEN_REBOOT: Duration = Duration::from_secs(10);
 
 /// Time that a listing usually takes at most.
-const LISTING_MS: u64 = 5_000;
+const LISTING_TIME: Duration = Duration::from_secs(5);
 
 /// Returns the time from which a listing that arrives `now` is evidence of absence: its start,
 /// unless the controller was frozen since.
-pub(crate) fn evidence_ms(inventory: &Inventory, now: Now) -> u64 {
-    inventory
-        .at
-        .boot_ms
-        .max(now.boot_ms.saturating_sub(LISTING_MS))
+pub(crate) fn evidence_time(inventory: &Inventory, now: Now) -> BootInstant {
+    inventory.at.boot.max(now.boot - LISTING_TIME)
 }
 
 /// Input of one [`ReconcileState::observe`], and the timers before it.
@@ -179,7 +181,7 @@ impl ReconcileState {
     #[must_use]
     pub fn new(now: Now) -> Self {
         Self {
-            began_ms: now.boot_ms,
+            began_at: now.boot,
             ..Self::default()
         }
     }
@@ -218,9 +220,9 @@ impl ReconcileState {
         } = *observed;
         self.observe_leader(swarm, now);
         self.observe_reboots(state, now);
-        self.observed_ms = Some(now.boot_ms);
+        self.observed_at = Some(now.boot);
         self.terminations
-            .retain(|_, sent_ms| now.since(*sent_ms) < policy.settle_ms);
+            .retain(|_, sent_at| now.since(*sent_at) < policy.settle_time);
         let before = self.take_timers();
         let seen = Observation {
             before,
@@ -303,7 +305,7 @@ impl ReconcileState {
         for (address, operation) in &seen.state.operations {
             let since = match seen.before.operations.get(address) {
                 Some((generation, since)) if *generation == operation.generation => *since,
-                _ => seen.now.boot_ms,
+                _ => seen.now.boot,
             };
             self.operations
                 .insert(address.clone(), (operation.generation, since));
@@ -322,7 +324,7 @@ impl ReconcileState {
                 .starting
                 .get(&service.name)
                 .copied()
-                .unwrap_or(seen.now.boot_ms);
+                .unwrap_or(seen.now.boot);
             self.starting.insert(service.name.clone(), since);
         }
     }
@@ -356,38 +358,37 @@ impl ReconcileState {
                     .filter(|(before, _)| nodes <= *before);
                 self.placeable.insert(
                     name.clone(),
-                    (nodes, earlier.map_or(seen.now.boot_ms, |(_, since)| *since)),
+                    (nodes, earlier.map_or(seen.now.boot, |(_, since)| *since)),
                 );
             }
         }
     }
 
-    /// Returns the first time after `after_ms` at which a request expires or may be repeated, or an
+    /// Returns the first time after `after` at which a request expires or may be repeated, or an
     /// absence is confirmed.
-    pub(crate) fn next_expiry_ms(&self, after_ms: u64, policy: &Policy) -> Option<u64> {
+    pub(crate) fn next_expiry(&self, after: BootInstant, policy: &Policy) -> Option<BootInstant> {
         let requests = self.terminations.values().chain(self.unconfirmed.values());
-        let requests = requests.map(|sent_ms| sent_ms.saturating_add(policy.settle_ms));
+        let requests = requests.map(|sent_at| *sent_at + policy.settle_time);
         let absences = self
             .absent
             .values()
             .chain(self.absent_volumes.values())
             .filter(|absence| !absence.confirmed);
-        let absences = absences.map(|absence| absence.first_ms.saturating_add(policy.absence_ms));
+        let absences = absences.map(|absence| absence.first_at + policy.absence_interval);
         let retries = self.retries.last.values();
-        let retries =
-            retries.flat_map(|it| [it.next_ms, it.next_ms.saturating_add(policy.backoff_max_ms)]);
-        let throttled = self.retries.throttled.map(|(until_ms, _)| until_ms);
+        let retries = retries.flat_map(|it| [it.next_at, it.next_at + policy.backoff_max]);
+        let throttled = self.retries.throttled.map(|(until, _)| until);
         requests
             .chain(absences)
             .chain(retries)
             .chain(throttled)
-            .filter(|at_ms| *at_ms > after_ms)
+            .filter(|at| *at > after)
             .min()
     }
 
     /// Records that an observation at this time was the same as the last one.
-    pub(crate) fn repeat_observation(&mut self, boot_ms: u64) {
-        self.observed_ms = self.observed_ms.map(|observed_ms| observed_ms.max(boot_ms));
+    pub(crate) fn repeat_observation(&mut self, boot: BootInstant) {
+        self.observed_at = self.observed_at.map(|observed_at| observed_at.max(boot));
     }
 
     /// Restarts the time since the last election. A write stays unanswered if the quorum is lost,
@@ -417,7 +418,7 @@ impl ReconcileState {
             HookAnswer {
                 revision,
                 count,
-                at_ms: now.boot_ms,
+                at: now.boot,
                 wanted,
             },
         );
@@ -436,7 +437,7 @@ impl ReconcileState {
             .waves
             .get(&wave.group)
             .filter(|known| (known.0, known.1) == (wave.generation, wave.stage));
-        let since = known.map_or(seen.now.boot_ms, |(.., since)| *since);
+        let since = known.map_or(seen.now.boot, |(.., since)| *since);
         self.waves
             .insert(wave.group.clone(), (wave.generation, wave.stage, since));
         let role = observed
@@ -461,7 +462,7 @@ impl ReconcileState {
                         .healthy
                         .get(&address)
                         .copied()
-                        .unwrap_or(seen.now.boot_ms);
+                        .unwrap_or(seen.now.boot);
                     self.healthy_machines
                         .insert(address.clone(), successor.id.clone());
                     self.healthy.insert(address, since);
@@ -478,10 +479,11 @@ impl ReconcileState {
         swarm: &SwarmView,
     ) {
         for node in member.nodes.iter() {
-            let keep = |timers: &mut BTreeMap<NodeId, u64>, before: &BTreeMap<NodeId, u64>| {
+            let keep = |timers: &mut BTreeMap<NodeId, BootInstant>,
+                        before: &BTreeMap<NodeId, BootInstant>| {
                 timers.insert(
                     node.id.clone(),
-                    before.get(&node.id).copied().unwrap_or(seen.now.boot_ms),
+                    before.get(&node.id).copied().unwrap_or(seen.now.boot),
                 );
             };
             match node.availability {
@@ -503,8 +505,8 @@ impl ReconcileState {
             .iter()
             .find(|node| node.manager.is_some_and(|status| status.leader));
         let unseen = self
-            .observed_ms
-            .is_some_and(|observed| now.since(observed) >= UNSEEN_ELECTION_MS);
+            .observed_at
+            .is_some_and(|observed| now.since(observed) >= UNSEEN_ELECTION);
         // An election rewrites each ready node. So the same version proves that there was none,
         // however long a slow request has delayed this observation.
         let ready = leader.filter(|node| node.state == kit_model::NodeState::Ready);
@@ -523,7 +525,7 @@ impl ReconcileState {
                     .is_some_and(|(known, _)| *known == node.id)
         };
         if !leader.is_some_and(is_same) {
-            self.leader = leader.map(|node| (node.id.clone(), now.boot_ms));
+            self.leader = leader.map(|node| (node.id.clone(), now.boot));
         }
     }
 
@@ -534,7 +536,7 @@ impl ReconcileState {
                 .get(address)
                 .is_some_and(|operation| operation.rebooted)
         });
-        if self.observed_ms.is_some() {
+        if self.observed_at.is_some() {
             return;
         }
         // These reboots are from an earlier leader.
@@ -548,7 +550,7 @@ impl ReconcileState {
             } else {
                 Reboot::Unconfirmed { sent: 0 }
             };
-            self.reboots.insert(address.clone(), (reboot, now.boot_ms));
+            self.reboots.insert(address.clone(), (reboot, now.boot));
         }
     }
 
@@ -576,7 +578,7 @@ impl ReconcileState {
                 .copied()
                 .filter(|(was_down, _)| *was_down == is_down);
             self.unreachable
-                .insert(address.clone(), known.unwrap_or((is_down, now.boot_ms)));
+                .insert(address.clone(), known.unwrap_or((is_down, now.boot)));
         }
         let is_running = machine.state == MachineState::Running;
         let node = member.assess(role, has_volume).node;
@@ -584,7 +586,7 @@ impl ReconcileState {
             return;
         }
         if is_running && matches!(node, NodeHealth::Down | NodeHealth::NotPromoted) {
-            let since = before.down.get(address).copied().unwrap_or(now.boot_ms);
+            let since = before.down.get(address).copied().unwrap_or(now.boot);
             self.down.insert(address.clone(), since);
         }
         let is_new = node == NodeHealth::Missing || seen.state.intent(address).is_some();
@@ -595,7 +597,7 @@ impl ReconcileState {
                 && !seen.inventory.problems.contains_key(&machine.id);
             let since = match before.joining.get(address) {
                 Some((id, since)) if *id == machine.id && !is_in_setup => *since,
-                _ => now.boot_ms,
+                _ => now.boot,
             };
             self.joining
                 .insert(address.clone(), (machine.id.clone(), since));
@@ -630,13 +632,13 @@ impl ReconcileState {
             .get(address)
             .copied()
             .filter(|_| !has_booted);
-        let rebooted_ms = match self.reboots.get(address) {
-            Some((Reboot::Done, confirmed_ms)) => confirmed_ms.saturating_add(UNSEEN_REBOOT_MS),
-            _ => 0,
+        let rebooted_at = match self.reboots.get(address) {
+            Some((Reboot::Done, confirmed_at)) => *confirmed_at + UNSEEN_REBOOT,
+            _ => BootInstant::ZERO,
         };
         self.healthy.insert(
             address.clone(),
-            since.unwrap_or(seen.now.boot_ms).max(rebooted_ms),
+            since.unwrap_or(seen.now.boot).max(rebooted_at),
         );
         self.healthy_machines
             .insert(address.clone(), machine.id.clone());
@@ -656,7 +658,7 @@ impl ReconcileState {
             let is_listed = machines
                 .iter()
                 .any(|it| generation.is_none_or(|requested| it.ownership.generation >= requested));
-            !is_listed && now.since(*since) < policy.settle_ms
+            !is_listed && now.since(*since) < policy.settle_time
         });
         self.retries
             .note_created(|address, token| observed.created_with(address, token));
@@ -680,11 +682,11 @@ impl ReconcileState {
                 };
                 self.reboots.insert(
                     call.address.clone(),
-                    (Reboot::Unconfirmed { sent }, now.boot_ms),
+                    (Reboot::Unconfirmed { sent }, now.boot),
                 );
             }
             Action::TerminateMachine { .. } => {
-                self.terminations.insert(call.address.clone(), now.boot_ms);
+                self.terminations.insert(call.address.clone(), now.boot);
             }
             _ => {}
         }
@@ -693,7 +695,7 @@ impl ReconcileState {
     /// Records the result of a request.
     pub fn answered(&mut self, call: &Call, outcome: &Outcome, now: Now, policy: &Policy) {
         if matches!(outcome, Outcome::Unknown(_)) {
-            self.unanswered_ms = now.boot_ms;
+            self.unanswered_at = now.boot;
         }
         if matches!(call.action, Action::RebootMachine { .. }) {
             let reboot = match outcome {
@@ -705,7 +707,7 @@ impl ReconcileState {
                 Outcome::Refused(_) | Outcome::NotSent(_) => Reboot::Unsent,
             };
             self.reboots
-                .insert(call.address.clone(), (reboot, now.boot_ms));
+                .insert(call.address.clone(), (reboot, now.boot));
         }
         let creates = matches!(
             call.action,
@@ -720,7 +722,7 @@ impl ReconcileState {
         match outcome {
             // Until a listing shows the result, nothing else is created in its place.
             Outcome::Done | Outcome::Unknown(_) => {
-                self.unconfirmed.insert(call.address.clone(), now.boot_ms);
+                self.unconfirmed.insert(call.address.clone(), now.boot);
             }
             Outcome::Refused(error)
                 if matches!(error.class, ErrorClass::Conflict | ErrorClass::Fatal) =>
@@ -752,7 +754,7 @@ impl ReconcileState {
     }
 
     /// Time since the member is healthy.
-    pub(crate) fn healthy_for(&self, address: &Address, now: Now) -> Option<u64> {
+    pub(crate) fn healthy_for(&self, address: &Address, now: Now) -> Option<Duration> {
         self.healthy.get(address).map(|since| now.since(*since))
     }
 
@@ -761,65 +763,70 @@ impl ReconcileState {
         self.healthy_machines.get(address) == Some(machine)
     }
 
-    pub(crate) fn down_for(&self, address: &Address, now: Now) -> Option<u64> {
+    pub(crate) fn down_for(&self, address: &Address, now: Now) -> Option<Duration> {
         self.down.get(address).map(|since| now.since(*since))
     }
 
     /// Time since a host does not answer and its node is as it is now: down or not.
-    pub(crate) fn unreachable_for(&self, address: &Address, now: Now) -> u64 {
+    pub(crate) fn unreachable_for(&self, address: &Address, now: Now) -> Duration {
         self.unreachable
             .get(address)
-            .map_or(0, |(_, since)| now.since(*since))
+            .map_or(Duration::ZERO, |(_, since)| now.since(*since))
     }
 
     /// Time since this new machine is expected to join.
-    pub(crate) fn joining_for(&self, address: &Address, machine: &MachineId, now: Now) -> u64 {
-        self.joining.get(address).map_or(
-            0,
-            |(id, since)| if id == machine { now.since(*since) } else { 0 },
-        )
+    pub(crate) fn joining_for(&self, address: &Address, machine: &MachineId, now: Now) -> Duration {
+        self.joining
+            .get(address)
+            .map_or(Duration::ZERO, |(id, since)| {
+                if id == machine {
+                    now.since(*since)
+                } else {
+                    Duration::ZERO
+                }
+            })
     }
 
     /// Time since the start of an operation, or of the present stage of its group's wave.
-    pub(crate) fn operation_for(&self, address: &Address, now: Now) -> u64 {
+    pub(crate) fn operation_for(&self, address: &Address, now: Now) -> Duration {
         let of_wave = || self.waves.get(address.group()).map(|(.., since)| *since);
         self.operations
             .get(address)
             .map(|(_, since)| *since)
             .or_else(of_wave)
-            .map_or(0, |since| now.since(since))
+            .map_or(Duration::ZERO, |since| now.since(since))
     }
 
     /// Time in which each request got an answer. For an earlier leader, that is not known.
-    pub(crate) fn answered_for(&self, now: Now) -> u64 {
-        now.since(self.unanswered_ms.max(self.began_ms))
+    pub(crate) fn answered_for(&self, now: Now) -> Duration {
+        now.since(self.unanswered_at.max(self.began_at))
     }
 
-    pub(crate) fn paused_for(&self, node: &Node, now: Now) -> u64 {
+    pub(crate) fn paused_for(&self, node: &Node, now: Now) -> Duration {
         self.paused
             .get(&node.id)
-            .map_or(0, |since| now.since(*since))
+            .map_or(Duration::ZERO, |since| now.since(*since))
     }
 
     /// Time since a node is drained. An operation may begin long before it drains its node.
-    pub(crate) fn draining_for(&self, node: &Node, now: Now) -> u64 {
+    pub(crate) fn draining_for(&self, node: &Node, now: Now) -> Duration {
         self.draining
             .get(&node.id)
-            .map_or(0, |since| now.since(*since))
+            .map_or(Duration::ZERO, |since| now.since(*since))
     }
 
     /// Time since a drained node has no tasks, in a Swarm with services.
-    pub(crate) fn emptied_for(&self, node: &Node, now: Now) -> Option<u64> {
+    pub(crate) fn emptied_for(&self, node: &Node, now: Now) -> Option<Duration> {
         self.emptied.get(&node.id).map(|since| now.since(*since))
     }
 
     /// Time since a service of the Swarm has had a starting task in each observation.
-    pub(crate) fn starting_for(&self, service: &str, now: Now) -> Option<u64> {
+    pub(crate) fn starting_for(&self, service: &str, now: Now) -> Option<Duration> {
         self.starting.get(service).map(|since| now.since(*since))
     }
 
     /// Time since another node has got room for a task of a service that still has no node.
-    pub(crate) fn placeable_for(&self, service: &str, now: Now) -> Option<u64> {
+    pub(crate) fn placeable_for(&self, service: &str, now: Now) -> Option<Duration> {
         self.placeable
             .get(service)
             .map(|(_, since)| now.since(*since))
@@ -830,32 +837,32 @@ impl ReconcileState {
     }
 
     /// Time since the last election.
-    pub(crate) fn elected_for(&self, now: Now) -> u64 {
+    pub(crate) fn elected_for(&self, now: Now) -> Duration {
         now.since(
             self.leader
                 .as_ref()
-                .map_or(now.boot_ms, |(_, since)| *since)
-                .max(self.began_ms),
+                .map_or(now.boot, |(_, since)| *since)
+                .max(self.began_at),
         )
     }
 
     /// Time since the last creation for `address` that may still take effect. For requests of an
     /// earlier leader, it counts from the start of this one.
-    pub(crate) fn unconfirmed_for(&self, address: &Address, now: Now) -> u64 {
+    pub(crate) fn unconfirmed_for(&self, address: &Address, now: Now) -> Duration {
         now.since(
             self.unconfirmed
                 .get(address)
                 .copied()
-                .unwrap_or(self.began_ms)
-                .max(self.began_ms),
+                .unwrap_or(self.began_at)
+                .max(self.began_at),
         )
     }
 
     /// Progress of the reboot in the operation of `address`, and the milliseconds since then.
-    pub(crate) fn reboot(&self, address: &Address, now: Now) -> (&Reboot, u64) {
+    pub(crate) fn reboot(&self, address: &Address, now: Now) -> (&Reboot, Duration) {
         self.reboots
             .get(address)
-            .map_or((&Reboot::Unsent, 0), |(reboot, since)| {
+            .map_or((&Reboot::Unsent, Duration::ZERO), |(reboot, since)| {
                 (reboot, now.since(*since))
             })
     }
@@ -901,16 +908,16 @@ impl Observation<'_> {
         address: &Address,
     ) {
         let known = before.get(address).copied();
-        let listed_ms = self.inventory.at.boot_ms;
-        let first_ms = known.map_or(evidence_ms(self.inventory, self.now), |known| {
-            known.first_ms
+        let listed_at = self.inventory.at.boot;
+        let first_at = known.map_or(evidence_time(self.inventory, self.now), |known| {
+            known.first_at
         });
         let confirmed =
-            self.inventory.strong || listed_ms.saturating_sub(first_ms) >= self.policy.absence_ms;
+            self.inventory.strong || listed_at - first_at >= self.policy.absence_interval;
         // An incomplete listing proves nothing, so an earlier result stays.
         let absence = if self.inventory.complete {
             Some(Absence {
-                first_ms,
+                first_at,
                 confirmed,
             })
         } else {
@@ -922,11 +929,11 @@ impl Observation<'_> {
 
 /// First pause before an answered request without visible effect is repeated. Providers need less
 /// to show an effect.
-const REPEAT_MS: u64 = 30_000;
+const REPEAT_AFTER: Duration = Duration::from_secs(30);
 
 /// Longest time until a listing shows what was created. On EC2 it is a minute, and listings follow
 /// every few seconds.
-const VISIBLE_MS: u64 = 90_000;
+const VISIBLE_AFTER: Duration = Duration::from_secs(90);
 
 /// Maximum number of lost tokens in a row. More machines that disappear before they serve need a
 /// person.
@@ -940,7 +947,7 @@ pub struct RetryTracker {
     /// Last request for each address.
     last: BTreeMap<Address, Attempt>,
     /// End of the provider's rate limit, and the number of refusals in a row.
-    throttled: Option<(u64, u32)>,
+    throttled: Option<(BootInstant, u32)>,
     /// Tokens of created resources that no longer exist.
     #[serde(rename = "in_vain")]
     lost: BTreeSet<Token>,
@@ -951,7 +958,8 @@ pub struct RetryTracker {
 struct Attempt {
     what: String,
     count: u32,
-    next_ms: u64,
+    #[serde(rename = "next_ms")]
+    next_at: BootInstant,
     why: String,
     /// True if the provider reported success.
     done: bool,
@@ -959,7 +967,8 @@ struct Attempt {
     #[serde(default)]
     lacks_capacity: bool,
     /// Earliest time of the next creation, if the created machine is gone again.
-    retry_ms: u64,
+    #[serde(rename = "retry_ms")]
+    retry_at: BootInstant,
     /// The created machine, once a listing showed it.
     #[serde(rename = "shown")]
     created: Option<MachineId>,
@@ -975,20 +984,18 @@ impl RetryTracker {
             }
             _ => 1,
         };
-        let retry_ms = now
-            .boot_ms
-            .saturating_add(growing(REPEAT_MS, count, policy));
+        let retry_at = now.boot + growing(REPEAT_AFTER, count, policy);
         let attempt = Attempt {
             what,
             count,
-            next_ms: retry_ms,
+            next_at: retry_at,
             why: format!(
                 "\"{}\" was sent and shows no effect yet",
                 call.action.verb()
             ),
             done: false,
             lacks_capacity: false,
-            retry_ms,
+            retry_at,
             created: None,
         };
         self.last.insert(call.address.clone(), attempt);
@@ -1008,30 +1015,26 @@ impl RetryTracker {
                     call.action,
                     Action::CreateMachine(_) | Action::CreateVolume { .. }
                 );
-                let pause_ms = if creates {
-                    VISIBLE_MS
+                let pause = if creates {
+                    VISIBLE_AFTER
                 } else {
-                    growing(REPEAT_MS, count, policy)
+                    growing(REPEAT_AFTER, count, policy)
                 };
-                attempt.next_ms = now.boot_ms.saturating_add(pause_ms);
+                attempt.next_at = now.boot + pause;
                 if !call.action.is_for_swarm() {
                     self.throttled = None;
                 }
             }
             Outcome::NotSent(_) => {
                 attempt.count = count.saturating_sub(1);
-                attempt.next_ms = now.boot_ms;
+                attempt.next_at = now.boot;
             }
             Outcome::Unknown(why) => {
-                attempt.next_ms =
-                    now.boot_ms
-                        .saturating_add(growing(policy.backoff_ms, count, policy));
+                attempt.next_at = now.boot + growing(policy.backoff, count, policy);
                 attempt.why = format!("the result of \"{}\" is unknown: {why}", call.action.verb());
             }
             Outcome::Refused(error) => {
-                attempt.next_ms =
-                    now.boot_ms
-                        .saturating_add(growing(policy.backoff_ms, count, policy));
+                attempt.next_at = now.boot + growing(policy.backoff, count, policy);
                 attempt.why = error.to_string();
                 attempt.lacks_capacity = error.class == ErrorClass::Capacity;
                 if error.class == ErrorClass::Throttled {
@@ -1041,14 +1044,9 @@ impl RetryTracker {
                         .map_or(0, |(_, times)| times)
                         .saturating_add(1);
                     // The refusals of one batch count once.
-                    if self
-                        .throttled
-                        .is_none_or(|(until_ms, _)| now.boot_ms >= until_ms)
-                    {
-                        let until_ms =
-                            now.boot_ms
-                                .saturating_add(growing(policy.backoff_ms, times, policy));
-                        self.throttled = Some((until_ms, times));
+                    if self.throttled.is_none_or(|(until, _)| now.boot >= until) {
+                        let until = now.boot + growing(policy.backoff, times, policy);
+                        self.throttled = Some((until, times));
                     }
                 }
             }
@@ -1066,19 +1064,19 @@ impl RetryTracker {
         address: &Address,
         action: &Action,
         now: Now,
-    ) -> Result<(), (String, u64)> {
+    ) -> Result<(), (String, Duration)> {
         if !action.is_for_swarm()
-            && let Some((until_ms, _)) = self.throttled
-            && now.boot_ms < until_ms
+            && let Some((until, _)) = self.throttled
+            && now.boot < until
         {
             return Err((
                 "the provider asks for fewer requests".to_owned(),
-                until_ms - now.boot_ms,
+                until - now.boot,
             ));
         }
         match self.last.get(address) {
-            Some(attempt) if now.boot_ms < attempt.next_ms && attempt.is_repeated_by(action) => {
-                Err((attempt.why.clone(), attempt.next_ms - now.boot_ms))
+            Some(attempt) if now.boot < attempt.next_at && attempt.is_repeated_by(action) => {
+                Err((attempt.why.clone(), attempt.next_at - now.boot))
             }
             _ => Ok(()),
         }
@@ -1095,7 +1093,7 @@ impl RetryTracker {
                 && let Some(token) = attempt.what.strip_prefix(CREATE_MACHINE)
                 && let Some(machine) = machine_of(address, token)
             {
-                attempt.next_ms = attempt.retry_ms;
+                attempt.next_at = attempt.retry_at;
                 attempt.why = format!("machine {} was created only recently", machine.id);
                 attempt.created = Some(machine.id.clone());
             }
@@ -1121,13 +1119,11 @@ impl RetryTracker {
     }
 
     /// True if the provider reported the creation with `token` as done, but the listing of `listed`
-    /// does not show its result after [`VISIBLE_MS`]. Sending it again would return the same lost
+    /// does not show its result after [`VISIBLE_AFTER`]. Sending it again would return the same lost
     /// result.
     pub(crate) fn is_lost(&self, address: &Address, token: &Token, listed: Now) -> bool {
         self.last.get(address).is_some_and(|attempt| {
-            attempt.done
-                && listed.boot_ms >= attempt.next_ms
-                && attempt.what.ends_with(token.as_str())
+            attempt.done && listed.boot >= attempt.next_at && attempt.what.ends_with(token.as_str())
         })
     }
 
@@ -1152,11 +1148,11 @@ impl RetryTracker {
     pub(crate) fn forget(&mut self, is_done: impl Fn(&Address) -> bool, now: Now, policy: &Policy) {
         // A request is kept for a while after its pause, so that a repetition is recognized.
         self.last.retain(|address, attempt| {
-            now.boot_ms < attempt.next_ms.saturating_add(policy.backoff_max_ms) && !is_done(address)
+            now.boot < attempt.next_at + policy.backoff_max && !is_done(address)
         });
         self.throttled = self
             .throttled
-            .filter(|(until_ms, _)| now.boot_ms < until_ms.saturating_add(REPEAT_MS));
+            .filter(|(until, _)| now.boot < *until + REPEAT_AFTER);
     }
 }
 
@@ -1212,9 +1208,9 @@ fn request_key(action: &Action) -> String {
 }
 
 /// Pause after `count` attempts: doubled each time, up to the policy's maximum.
-fn growing(first_ms: u64, count: u32, policy: &Policy) -> u64 {
-    let doubled = first_ms.saturating_mul(1 << count.saturating_sub(1).min(16));
-    doubled.min(policy.backoff_max_ms.max(first_ms))
+fn growing(first: Duration, count: u32, policy: &Policy) -> Duration {
+    let doubled = first.saturating_mul(1 << count.saturating_sub(1).min(16));
+    doubled.min(policy.backoff_max.max(first))
 }
 
 #[cfg(test)]
@@ -1222,15 +1218,16 @@ mod tests {
     use std::sync::Arc;
 
     use kit_model::{
-        Authority, CallId, ClusterUid, Epoch, Generation, MachineState, OwnershipTags,
+        Authority, CallId, ClusterUid, Epoch, Generation, MachineState, OwnershipTags, Timestamp,
+        millis,
     };
 
     use super::*;
 
     fn at(boot_ms: u64) -> Now {
         Now {
-            boot_ms,
-            wall_ms: 0,
+            boot: BootInstant::from_millis(boot_ms),
+            wall: Timestamp::ZERO,
         }
     }
 
@@ -1247,7 +1244,7 @@ mod tests {
             id: CallId(1),
             address: address(),
             authority: Authority::Lease(Epoch(1)),
-            not_after_boot_ms: 0,
+            not_after: BootInstant::ZERO,
             action,
         }
     }
@@ -1312,23 +1309,20 @@ mod tests {
         let mut retries = RetryTracker::default();
         retries.sent(&creation(), at(1_000), &policy);
         retries.answered(&creation(), &Outcome::Done, at(2_000), &policy);
-        let last_ms = 2_000 + VISIBLE_MS - 1;
-        for now_ms in [2_000, 40_000, last_ms] {
+        let last = 2_000 + millis(VISIBLE_AFTER) - 1;
+        for now in [2_000, 40_000, last] {
             assert!(
                 retries
-                    .may_send(&address(), &creation().action, at(now_ms))
+                    .may_send(&address(), &creation().action, at(now))
                     .is_err(),
-                "at {now_ms}"
+                "at {now}"
             );
-            assert!(
-                !retries.is_lost(&address(), &token(), at(now_ms)),
-                "at {now_ms}"
-            );
+            assert!(!retries.is_lost(&address(), &token(), at(now)), "at {now}");
         }
         // From then on the result is lost, and the next token is used.
-        assert!(retries.is_lost(&address(), &token(), at(last_ms + 1)));
+        assert!(retries.is_lost(&address(), &token(), at(last + 1)));
         assert_eq!(
-            retries.token(&address(), token(), at(last_ms + 1)),
+            retries.token(&address(), token(), at(last + 1)),
             token().after()
         );
     }
@@ -1341,19 +1335,19 @@ mod tests {
         // The answer was late, or the process was frozen.
         retries.answered(&creation(), &Outcome::Done, at(400_000), &policy);
         assert!(!retries.is_lost(&address(), &token(), at(390_000)));
-        assert!(retries.is_lost(&address(), &token(), at(400_000 + VISIBLE_MS)));
+        assert!(retries.is_lost(&address(), &token(), at(400_000 + millis(VISIBLE_AFTER))));
     }
 
     #[test]
     fn pause_grows_while_new_machines_disappear() {
         let policy = Policy::default();
         let mut retries = RetryTracker::default();
-        let mut sent_ms = 1_000;
-        for (generation, pause_ms) in [(1, REPEAT_MS), (2, 2 * REPEAT_MS)] {
+        let mut sent_at = 1_000;
+        for (generation, pause) in [(1, REPEAT_AFTER), (2, 2 * REPEAT_AFTER)] {
             let (before, next) = (machine(generation), machine(generation + 1));
             let creation = call(creation_of(&before));
-            retries.sent(&creation, at(sent_ms), &policy);
-            retries.answered(&creation, &Outcome::Done, at(sent_ms + 10), &policy);
+            retries.sent(&creation, at(sent_at), &policy);
+            retries.answered(&creation, &Outcome::Done, at(sent_at + 10), &policy);
             assert_eq!(
                 retries.created_machine(&address(), &before.ownership.token),
                 None
@@ -1366,15 +1360,15 @@ mod tests {
                 Some(&before.id)
             );
             let again = creation_of(&next);
-            let (why, left_ms) = retries
-                .may_send(&address(), &again, at(sent_ms + 20))
+            let (why, left) = retries
+                .may_send(&address(), &again, at(sent_at + 20))
                 .unwrap_err();
             assert!(
-                why.contains("only recently") && left_ms == pause_ms - 20,
-                "{why}, {left_ms} ms"
+                why.contains("only recently") && left == pause - Duration::from_millis(20),
+                "{why}, {left:?}"
             );
-            sent_ms += pause_ms;
-            assert!(retries.may_send(&address(), &again, at(sent_ms)).is_ok());
+            sent_at += millis(pause);
+            assert!(retries.may_send(&address(), &again, at(sent_at)).is_ok());
         }
     }
 
@@ -1389,13 +1383,13 @@ mod tests {
             at(2_000),
             &policy,
         );
-        let again_ms = 2_000 + policy.backoff_ms;
+        let again = 2_000 + millis(policy.backoff);
         assert!(
             retries
-                .may_send(&address(), &creation().action, at(again_ms))
+                .may_send(&address(), &creation().action, at(again))
                 .is_ok()
         );
-        assert!(!retries.is_lost(&address(), &token(), at(2_000 + VISIBLE_MS)));
+        assert!(!retries.is_lost(&address(), &token(), at(2_000 + millis(VISIBLE_AFTER))));
     }
 
     #[test]
@@ -1405,21 +1399,17 @@ mod tests {
         let start = call(Action::StartMachine {
             machine: MachineId::from("i-1"),
         });
-        let mut now_ms = 1_000;
-        for pause_ms in [REPEAT_MS, 2 * REPEAT_MS] {
-            retries.sent(&start, at(now_ms), &policy);
-            retries.answered(&start, &Outcome::Done, at(now_ms), &policy);
+        let mut now = 1_000;
+        for pause in [REPEAT_AFTER, 2 * REPEAT_AFTER] {
+            retries.sent(&start, at(now), &policy);
+            retries.answered(&start, &Outcome::Done, at(now), &policy);
             assert!(
                 retries
-                    .may_send(&address(), &start.action, at(now_ms + pause_ms - 1))
+                    .may_send(&address(), &start.action, at(now + millis(pause) - 1))
                     .is_err()
             );
-            now_ms += pause_ms;
-            assert!(
-                retries
-                    .may_send(&address(), &start.action, at(now_ms))
-                    .is_ok()
-            );
+            now += millis(pause);
+            assert!(retries.may_send(&address(), &start.action, at(now)).is_ok());
         }
     }
 }

@@ -7,10 +7,10 @@ mod status;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use kit_model::{
-    Address, Approval, Authority, BlockedCondition, Call, CallId, ClusterState, CommitResult,
-    Condition, ControllerIdentity, Effect, EffectError, EffectId, Epoch, Event, Inventory,
+    Address, Approval, Authority, BlockedCondition, BootInstant, Call, CallId, ClusterState, CommitResult, Condition, ControllerIdentity, Effect, EffectError, EffectId, Epoch, Event, Inventory,
     Leadership, Lease, LeaseHolder, LeaseState, Level, MAX_STATE_BYTES, Machine, Now, Observation,
     OperationKind, Outcome, Plan, Policy, Report, RevisionId, Spec, StateError, StateVersion, Step,
     StoreError, SwarmView, Versioned, Workload,
@@ -41,7 +41,7 @@ pub struct Reconciler {
     loaded_for: Option<StateVersion>,
     loading: BTreeMap<EffectId, RevisionId>,
     /// A revision that could not be loaded, the error, and the time of the next attempt.
-    unloadable: Option<(RevisionId, String, u64)>,
+    unloadable: Option<(RevisionId, String, BootInstant)>,
     reconcile_state: Option<ReconcileState>,
     observing: Option<Pending>,
     writing: Option<PendingWrite>,
@@ -53,13 +53,13 @@ pub struct Reconciler {
     /// True while the plans need the Swarm's tasks.
     reads_tasks: bool,
     /// End of the time in which an earlier quorum recovery may still send requests.
-    recovery_until_ms: u64,
+    recovery_until: BootInstant,
     quorum_loss: QuorumLoss,
     /// Time of the last write or answer. Earlier observations may lack its effect.
-    settled_ms: u64,
-    next_observation_ms: u64,
+    settled_at: BootInstant,
+    next_observation_at: BootInstant,
     /// Time until which an observation like the last one changes nothing.
-    idle_until_ms: u64,
+    idle_until: BootInstant,
     stopping_engine: Option<Pending>,
     unknown_writes: u32,
     /// Highest epoch of a write without an answer. It is never used again.
@@ -68,7 +68,7 @@ pub struct Reconciler {
     last: LastRun,
     /// Terminated managers, until a new machine is listed. Providers forget them.
     dead: BTreeMap<Address, Machine>,
-    engine_started_ms: Option<u64>,
+    engine_started_at: Option<BootInstant>,
     reported: BTreeSet<(Option<Address>, &'static str)>,
 }
 
@@ -76,14 +76,14 @@ pub struct Reconciler {
 #[derive(Debug, Clone)]
 struct SeenState {
     state: Versioned<ClusterState>,
-    first_ms: u64,
+    first_seen_at: BootInstant,
 }
 
 /// An effect without an answer.
 #[derive(Debug, Clone)]
 struct Pending {
     id: EffectId,
-    started_ms: u64,
+    started_at: BootInstant,
 }
 
 /// A write of the cluster state without an answer.
@@ -108,7 +108,7 @@ struct SentRequests {
     calls: BTreeMap<CallId, Call>,
     /// Groups and results that were reported.
     reported: BTreeSet<(String, String)>,
-    timeout_ms: u64,
+    deadline: BootInstant,
     is_recovery: bool,
     /// True if one of them is for a manager.
     is_urgent: bool,
@@ -148,18 +148,18 @@ impl Reconciler {
             lease_guard: LeaseGuard::closed(),
             leads: false,
             reads_tasks: false,
-            recovery_until_ms: 0,
+            recovery_until: BootInstant::ZERO,
             quorum_loss: QuorumLoss::default(),
-            settled_ms: 0,
-            next_observation_ms: 0,
-            idle_until_ms: 0,
+            settled_at: BootInstant::ZERO,
+            next_observation_at: BootInstant::ZERO,
+            idle_until: BootInstant::ZERO,
             stopping_engine: None,
             unknown_writes: 0,
             tried_epoch: Epoch(0),
             role: ControllerRole::Standby,
             last: LastRun::default(),
             dead: BTreeMap::new(),
-            engine_started_ms: None,
+            engine_started_at: None,
             reported: BTreeSet::new(),
         }
     }
@@ -177,7 +177,7 @@ impl Reconciler {
         self.specs.insert(spec);
         self.last_state.get_or_insert(SeenState {
             state,
-            first_ms: now.boot_ms,
+            first_seen_at: now.boot,
         });
     }
 
@@ -222,22 +222,26 @@ impl Reconciler {
     /// long as each observation is the same as the last one. The simulator skips those
     /// observations.
     #[must_use]
-    pub fn idle_until_ms(&self) -> u64 {
+    pub fn idle_until(&self) -> BootInstant {
         let is_busy = self.observing.is_some()
             || self.writing.is_some()
             || self.requests.is_some()
             || self.stopping_engine.is_some()
             || !self.loading.is_empty()
             || self.unloadable.is_some();
-        if is_busy { 0 } else { self.idle_until_ms }
+        if is_busy {
+            BootInstant::ZERO
+        } else {
+            self.idle_until
+        }
     }
 
-    /// Continues as if the last observation had been repeated until `last_ms`, which is before
-    /// [`Self::idle_until_ms`]. The next one starts at `next_ms`.
-    pub fn skip_observations(&mut self, last_ms: u64, next_ms: u64) {
-        self.next_observation_ms = next_ms;
+    /// Continues as if the last observation had been repeated until `last`, which is before
+    /// [`Self::idle_until`]. The next one starts at `next`.
+    pub fn skip_observations(&mut self, last: BootInstant, next: BootInstant) {
+        self.next_observation_at = next;
         if let Some(reconcile_state) = &mut self.reconcile_state {
-            reconcile_state.repeat_observation(last_ms);
+            reconcile_state.repeat_observation(last);
         }
     }
 
@@ -245,7 +249,7 @@ impl Reconciler {
     #[must_use]
     pub fn handle(&mut self, event: Event, now: Now) -> Vec<Effect> {
         let mut out = Vec::new();
-        self.idle_until_ms = 0;
+        self.idle_until = BootInstant::ZERO;
         match event {
             Event::Tick | Event::EngineStarted(_, Ok(())) => {}
             Event::Observed(id, observation) => {
@@ -281,14 +285,14 @@ impl Reconciler {
     }
 
     /// Time until an effect counts as lost. The driver answers within half of it.
-    const fn timeout_ms(&self) -> u64 {
-        self.policy.call_timeout_ms.saturating_mul(2)
+    const fn timeout(&self) -> Duration {
+        self.policy.call_timeout.saturating_mul(2)
     }
 
     /// Ends effects that were never answered.
     fn expire(&mut self, now: Now, out: &mut Vec<Effect>) {
-        let timeout_ms = self.timeout_ms();
-        let is_lost = |effect: &Pending| now.since(effect.started_ms) >= timeout_ms;
+        let timeout = self.timeout();
+        let is_lost = |effect: &Pending| now.since(effect.started_at) >= timeout;
         self.observing.take_if(|observing| is_lost(observing));
         if let Some(id) = self
             .writing
@@ -301,7 +305,7 @@ impl Reconciler {
         let lost = self
             .requests
             .iter()
-            .filter(|requests| now.boot_ms >= requests.timeout_ms);
+            .filter(|requests| now.boot >= requests.deadline);
         for id in lost
             .flat_map(|requests| requests.calls.keys().copied())
             .collect::<Vec<_>>()
@@ -321,24 +325,24 @@ impl Reconciler {
     /// Starts the next observation when it is due and nothing is pending, and the hooks that are
     /// due.
     fn schedule(&mut self, now: Now, out: &mut Vec<Effect>) {
-        let timeout_ms = self.timeout_ms();
+        let timeout = self.timeout();
         let pending = [
             self.observing
                 .as_ref()
-                .map(|observing| observing.started_ms + timeout_ms),
+                .map(|observing| observing.started_at + timeout),
             self.writing
                 .as_ref()
-                .map(|writing| writing.effect.started_ms + timeout_ms),
-            self.requests.as_ref().map(|requests| requests.timeout_ms),
+                .map(|writing| writing.effect.started_at + timeout),
+            self.requests.as_ref().map(|requests| requests.deadline),
         ];
-        let boot_ms = match pending.into_iter().flatten().min() {
-            Some(boot_ms) => boot_ms,
-            None if now.boot_ms < self.next_observation_ms => self.next_observation_ms,
+        let at = match pending.into_iter().flatten().min() {
+            Some(at) => at,
+            None if now.boot < self.next_observation_at => self.next_observation_at,
             None => {
                 let id = self.effect_id();
                 self.observing = Some(Pending {
                     id,
-                    started_ms: now.boot_ms,
+                    started_at: now.boot,
                 });
                 let full = self.leads
                     || self.role == ControllerRole::Recovering
@@ -348,31 +352,31 @@ impl Reconciler {
                     full,
                     tasks: self.leads && self.reads_tasks,
                 });
-                now.boot_ms + timeout_ms
+                now.boot + timeout
             }
         };
-        let boot_ms = self
+        let at = self
             .start_hooks(now, out)
-            .map_or(boot_ms, |hook_ms| hook_ms.min(boot_ms));
-        out.push(Effect::WakeAt { boot_ms });
+            .map_or(at, |hook_at| hook_at.min(at));
+        out.push(Effect::WakeAt { at });
     }
 
-    fn observe_in(&mut self, wait_ms: u64, now: Now) {
-        self.next_observation_ms = now.boot_ms.saturating_add(wait_ms);
+    fn observe_in(&mut self, wait: Duration, now: Now) {
+        self.next_observation_at = now.boot + wait;
     }
 
     /// Shortest pause between two observations that concern only workers. Listing thousands of
     /// machines takes seconds and many requests.
-    fn listing_pause_ms(&self) -> u64 {
+    fn listing_pause(&self) -> Duration {
         let machines = self
             .last
             .inventory
             .as_ref()
-            .map_or(0, |inventory| inventory.machines.len() as u64);
+            .map_or(0, |inventory| inventory.machines.len() as u32);
         if machines < MANY_MACHINES {
-            0
+            Duration::ZERO
         } else {
-            (machines * PAUSE_PER_MACHINE_MS).min(MAX_PAUSE_MS)
+            (machines * PAUSE_PER_MACHINE).min(MAX_PAUSE)
         }
     }
 
@@ -480,14 +484,14 @@ fn level_of(condition: &Condition) -> Level {
 const MAX_LOADS: usize = 8;
 
 /// Number of listed machines from which observations have a pause, and its length for each machine.
-const MANY_MACHINES: u64 = 100;
-const PAUSE_PER_MACHINE_MS: u64 = 2;
+const MANY_MACHINES: u32 = 100;
+const PAUSE_PER_MACHINE: Duration = Duration::from_millis(2);
 
 /// Longest such pause. The leader notices the loss of another manager that much later.
-const MAX_PAUSE_MS: u64 = 20_000;
+const MAX_PAUSE: Duration = Duration::from_secs(20);
 
 /// Interval between the starts of observations without a leader: a new leader acts at once.
-const ELECTION_POLL_MS: u64 = 500;
+const ELECTION_POLL: Duration = Duration::from_millis(500);
 
 /// Handles observations: checks the leadership, loads missing revisions, waits for the previous
 /// lease, and plans.
@@ -501,7 +505,7 @@ impl Reconciler {
                 &self.identity.member,
             ))));
         }
-        self.observe_in(self.policy.standby_every_ms, now);
+        self.observe_in(self.policy.standby_every, now);
         let former = self.note_state(&seen, now);
         // Only the controller on the leader logs the changes of operators.
         if let (Some(former), Some(seen), Leadership::Leader) =
@@ -526,12 +530,12 @@ impl Reconciler {
         let led = std::mem::replace(&mut self.leads, leads);
         if leads {
             if !led {
-                let other_recovery_deadline_ms = self.quorum_loss.other_recovery_deadline_ms(
+                let other_recovery_deadline = self.quorum_loss.other_recovery_deadline(
                     self.was_last_holder(&seen),
                     &self.policy,
                     now,
                 );
-                self.recovery_until_ms = self.recovery_until_ms.max(other_recovery_deadline_ms);
+                self.recovery_until = self.recovery_until.max(other_recovery_deadline);
                 self.reconcile_state = Some(ReconcileState::new(now));
                 self.lease_guard = LeaseGuard::closed();
                 self.role = ControllerRole::Waiting;
@@ -543,7 +547,7 @@ impl Reconciler {
                 ));
             }
             self.quorum_loss.reset(now);
-            self.observe_in(self.policy.observe_every_ms, now);
+            self.observe_in(self.policy.observe_every, now);
             if let Err(condition) = self.reconcile(&seen, now, out) {
                 self.wait(condition, now, out);
             }
@@ -562,7 +566,7 @@ impl Reconciler {
         }
         if !matches!(seen.leadership, Leadership::Follower(_)) {
             self.observe_in(
-                ELECTION_POLL_MS.saturating_sub(now.since(seen.begun.boot_ms)),
+                ELECTION_POLL.saturating_sub(now.since(seen.begun.boot)),
                 now,
             );
         }
@@ -570,7 +574,7 @@ impl Reconciler {
         self.load_missing(now, out);
         self.consider_recovery(&seen, now, out);
         if self.role == ControllerRole::Standby {
-            self.idle_until_ms = self.quorum_loss.idle_until_ms(&self.policy, now);
+            self.idle_until = self.quorum_loss.idle_until(&self.policy, now);
         }
     }
 
@@ -634,10 +638,10 @@ impl Reconciler {
             .last_state
             .as_ref()
             .filter(|known| known.state.value.differs_only_in_tickets(&state.value));
-        let first_ms = same.map_or(now.boot_ms, |known| known.first_ms);
+        let first_seen_at = same.map_or(now.boot, |known| known.first_seen_at);
         self.last_state.replace(SeenState {
             state: state.clone().map(Arc::unwrap_or_clone),
-            first_ms,
+            first_seen_at,
         })
     }
 
@@ -696,14 +700,14 @@ impl Reconciler {
                 .map(|(revision, why, _)| format!("{revision}: {why}"));
             return unloadable.map_or(Ok(()), |why| Err(Condition::RevisionUnreadable { why }));
         }
-        let fresh_ms = self.check_previous_lease(&state.value, now)?;
+        let fresh_from = self.check_previous_lease(&state.value, now)?;
         let (Some(inventory), Some(swarm)) = (&seen.inventory, &seen.swarm) else {
-            self.observe_in(0, now);
+            self.observe_in(Duration::ZERO, now);
             return Ok(());
         };
         // An earlier listing may lack changes under the previous cluster state.
-        if seen.begun.boot_ms < fresh_ms {
-            self.observe_in(0, now);
+        if seen.begun.boot < fresh_from {
+            self.observe_in(Duration::ZERO, now);
             return Ok(());
         }
         let inventory = inventory.as_ref().map_err(|why| Condition::ListingFailed {
@@ -729,36 +733,39 @@ impl Reconciler {
 
     /// Waits until no earlier leader and no quorum recovery can send requests. Returns the earliest
     /// start of a usable observation.
-    fn check_previous_lease(&mut self, state: &ClusterState, now: Now) -> Result<u64, Condition> {
-        let first_ms = self
+    fn check_previous_lease(
+        &mut self,
+        state: &ClusterState,
+        now: Now,
+    ) -> Result<BootInstant, Condition> {
+        let first_seen_at = self
             .last_state
             .as_ref()
-            .map_or(now.boot_ms, |seen| seen.first_ms);
+            .map_or(now.boot, |seen| seen.first_seen_at);
         let is_mine = state
             .holder
             .as_ref()
             .is_none_or(|holder| *holder == self.me());
         let is_open = !is_mine && state.lease == LeaseState::Open;
-        let lease_ms = if is_open {
-            first_ms.saturating_add(self.policy.takeover_ms)
+        let lease_duration = if is_open {
+            first_seen_at + self.policy.takeover_wait
         } else {
-            0
+            BootInstant::ZERO
         };
-        let until_boot_ms = if now.boot_ms < self.recovery_until_ms {
-            self.recovery_until_ms
+        let until = if now.boot < self.recovery_until {
+            self.recovery_until
         } else {
-            lease_ms
+            lease_duration
         };
-        if now.boot_ms < until_boot_ms {
+        if now.boot < until {
             self.role = ControllerRole::Waiting;
-            self.next_observation_ms =
-                until_boot_ms.min(now.boot_ms + self.policy.observe_every_ms);
-            return Err(Condition::PreviousLease { until_boot_ms });
+            self.next_observation_at = until.min(now.boot + self.policy.observe_every);
+            return Err(Condition::PreviousLease { until });
         }
-        Ok(first_ms
-            .max(self.settled_ms)
-            .max(self.recovery_until_ms)
-            .max(lease_ms))
+        Ok(first_seen_at
+            .max(self.settled_at)
+            .max(self.recovery_until)
+            .max(lease_duration))
     }
 
     fn plan(
@@ -789,15 +796,13 @@ impl Reconciler {
             me,
             now,
         );
-        let timer_ms = planned
-            .next_timer_ms
-            .map(|left_ms| now.boot_ms.saturating_add(left_ms));
-        let expiry_ms = timers.next_expiry_ms(seen.begun.boot_ms, &self.policy);
-        self.idle_until_ms = timer_ms
+        let timer_at = planned.next_timer.map(|left| now.boot + left);
+        let expiry = timers.next_expiry(seen.begun.boot, &self.policy);
+        self.idle_until = timer_at
             .into_iter()
-            .chain(expiry_ms)
+            .chain(expiry)
             .min()
-            .unwrap_or(u64::MAX);
+            .unwrap_or(BootInstant::MAX);
         let is_updating = state
             .value
             .operations
@@ -806,7 +811,7 @@ impl Reconciler {
             || state.value.waves().next().is_some();
         self.reads_tasks = planned.reads_tasks || (self.reads_tasks && is_updating);
         if self.reads_tasks && swarm.workload == Workload::NotRead {
-            self.idle_until_ms = 0;
+            self.idle_until = BootInstant::ZERO;
         }
         self.report_conditions(planned.blocked.clone(), now, out);
         self.commit_and_lease(state, planned, now, out);
@@ -858,7 +863,7 @@ impl Reconciler {
                 });
             }
             None => {
-                self.observe_in(0, now);
+                self.observe_in(Duration::ZERO, now);
                 return Ok(());
             }
         };
@@ -882,7 +887,7 @@ impl Reconciler {
         };
         let effect = Pending {
             id: self.effect_id(),
-            started_ms: now.boot_ms,
+            started_at: now.boot,
         };
         let state = Box::new(ClusterState::first(uid, revision.clone()));
         out.push(Effect::CreateState {
@@ -920,7 +925,7 @@ impl Reconciler {
         if self
             .unloadable
             .as_ref()
-            .is_some_and(|(_, _, retry_ms)| now.boot_ms < *retry_ms)
+            .is_some_and(|(_, _, retry_at)| now.boot < *retry_at)
         {
             return true;
         }
@@ -953,7 +958,7 @@ impl Reconciler {
                 self.specs.insert(spec);
                 self.unloadable = None;
                 if self.loading.is_empty() && self.leads {
-                    self.observe_in(0, now);
+                    self.observe_in(Duration::ZERO, now);
                 }
             }
             answer => {
@@ -966,11 +971,7 @@ impl Reconciler {
                     None,
                     format!("cannot read revision {revision}: {why}"),
                 ));
-                self.unloadable = Some((
-                    revision,
-                    why,
-                    now.boot_ms.saturating_add(self.policy.backoff_ms),
-                ));
+                self.unloadable = Some((revision, why, now.boot + self.policy.backoff));
             }
         }
     }
@@ -1080,15 +1081,15 @@ impl Reconciler {
         };
         let changed_state = plan.cluster_state.clone();
         self.last.plan = plan;
-        let closing_ms = self.lease_closing_ms(&state, is_busy);
+        let closing_at = self.lease_closing_at(&state, is_busy);
         if then == AfterCommit::Nothing
             && !changes
-            && closing_ms.is_none_or(|closing_ms| now.boot_ms < closing_ms)
+            && closing_at.is_none_or(|closing_at| now.boot < closing_at)
         {
-            self.schedule_observation(&state, is_idle, closing_ms, now);
+            self.schedule_observation(&state, is_idle, closing_at, now);
             return;
         }
-        self.idle_until_ms = 0;
+        self.idle_until = BootInstant::ZERO;
         let mut next = changed_state.unwrap_or_else(|| Box::new(ClusterState::clone(&state)));
         self.take_lease(&mut next, state.epoch, matches!(then, AfterCommit::Send(_)));
         if let Err(error) = next.to_bytes() {
@@ -1106,7 +1107,7 @@ impl Reconciler {
         self.lease_guard = LeaseGuard::closed();
         let effect = Pending {
             id: self.effect_id(),
-            started_ms: now.boot_ms,
+            started_at: now.boot,
         };
         out.push(Effect::CommitState {
             id: effect.id,
@@ -1125,27 +1126,27 @@ impl Reconciler {
         &mut self,
         state: &ClusterState,
         is_idle: bool,
-        closing_ms: Option<u64>,
+        closing_at: Option<BootInstant>,
         now: Now,
     ) {
         let is_urgent = state
             .operations
             .keys()
             .any(|address| address.group() == self.identity.member.group());
-        let every_ms = if is_idle {
-            self.policy.idle_every_ms
+        let every = if is_idle {
+            self.policy.idle_every
         } else {
-            self.policy.observe_every_ms
+            self.policy.observe_every
         };
         self.observe_in(
             if is_urgent {
-                every_ms
+                every
             } else {
-                every_ms.max(self.listing_pause_ms())
+                every.max(self.listing_pause())
             },
             now,
         );
-        self.idle_until_ms = self.idle_until_ms.min(closing_ms.unwrap_or(u64::MAX));
+        self.idle_until = self.idle_until.min(closing_at.unwrap_or(BootInstant::MAX));
     }
 
     /// Makes this controller the holder in `next`. The lease is open only if it `sends` requests.
@@ -1171,12 +1172,15 @@ impl Reconciler {
 
     /// Returns the time from which the lease of this controller is no longer needed, if it is open
     /// in the cluster state. With a closed lease, a successor does not have to wait.
-    fn lease_closing_ms(&self, state: &ClusterState, is_busy: bool) -> Option<u64> {
+    fn lease_closing_at(&self, state: &ClusterState, is_busy: bool) -> Option<BootInstant> {
         let is_halted = state.destroying || state.paused.is_some();
         let is_open = state.lease == LeaseState::Open && state.holder.as_ref() == Some(&self.me());
         let needed = self.last_state.as_ref().filter(|_| is_busy);
-        (is_open && !is_halted)
-            .then(|| needed.map_or(0, |seen| seen.first_ms.saturating_add(self.policy.lease_ms)))
+        (is_open && !is_halted).then(|| {
+            needed.map_or(BootInstant::ZERO, |seen| {
+                seen.first_seen_at + self.policy.lease_duration
+            })
+        })
     }
 
     fn on_write_result(
@@ -1189,8 +1193,8 @@ impl Reconciler {
         let Some(writing) = self.writing.take_if(|writing| writing.effect.id == id) else {
             return;
         };
-        self.settled_ms = now.boot_ms;
-        self.observe_in(0, now);
+        self.settled_at = now.boot;
+        self.observe_in(Duration::ZERO, now);
         let version = match result {
             CommitResult::Committed(version) => version,
             CommitResult::Stale => {
@@ -1206,11 +1210,11 @@ impl Reconciler {
                 if let Some(reconcile_state) = &mut self.reconcile_state {
                     reconcile_state.suspect_election();
                 }
-                let wait_ms = self
+                let wait = self
                     .policy
-                    .observe_every_ms
-                    .saturating_mul(u64::from(self.unknown_writes.min(8)));
-                self.observe_in(wait_ms, now);
+                    .observe_every
+                    .saturating_mul(self.unknown_writes.min(8));
+                self.observe_in(wait, now);
                 let text = format!(
                     "cannot tell if the cluster state was written ({why}); reading it again"
                 );
@@ -1231,7 +1235,7 @@ impl Reconciler {
         );
         self.last_state = Some(SeenState {
             state,
-            first_ms: now.boot_ms,
+            first_seen_at: now.boot,
         });
         if let Some(reconcile_state) = &mut self.reconcile_state {
             reconcile_state.forget_refused();
@@ -1239,16 +1243,13 @@ impl Reconciler {
         // The lease lasts from the start of the write.
         let lease = Lease {
             epoch,
-            not_after_boot_ms: writing
-                .effect
-                .started_ms
-                .saturating_add(self.policy.lease_ms),
+            not_after: writing.effect.started_at + self.policy.lease_duration,
         };
         match writing.then {
             AfterCommit::Nothing => {}
             AfterCommit::TransferLeadership(address) => {
                 // After a longer write, the quorum may have changed.
-                if now.boot_ms < lease.not_after_boot_ms {
+                if now.boot < lease.not_after {
                     self.stop_engine(address, now, out);
                 } else {
                     let text = "writing the cluster state took too long; checking the quorum again"
@@ -1257,22 +1258,14 @@ impl Reconciler {
                 }
             }
             AfterCommit::Send(steps) => {
-                if now.boot_ms.saturating_add(self.policy.lease_margin_ms)
-                    >= lease.not_after_boot_ms
-                {
+                if now.boot + self.policy.lease_margin >= lease.not_after {
                     let text = "writing the cluster state took longer than the lease; trying again"
                         .to_owned();
                     out.push(report(Level::Warn, "late", None, text));
                     return;
                 }
                 self.lease_guard = LeaseGuard::lease(lease);
-                self.send(
-                    steps,
-                    Authority::Lease(epoch),
-                    lease.not_after_boot_ms,
-                    now,
-                    out,
-                );
+                self.send(steps, Authority::Lease(epoch), lease.not_after, now, out);
             }
         }
     }
@@ -1281,7 +1274,7 @@ impl Reconciler {
         let id = self.effect_id();
         self.stopping_engine = Some(Pending {
             id,
-            started_ms: now.boot_ms,
+            started_at: now.boot,
         });
         let text =
             "stopping its Docker Engine, so that another manager becomes leader and replaces it"
@@ -1295,7 +1288,7 @@ impl Reconciler {
         &mut self,
         steps: Vec<Step>,
         authority: Authority,
-        not_after_boot_ms: u64,
+        not_after: BootInstant,
         now: Now,
         out: &mut Vec<Effect>,
     ) {
@@ -1314,7 +1307,7 @@ impl Reconciler {
                 id,
                 address: step.address,
                 authority,
-                not_after_boot_ms,
+                not_after,
                 action: step.action,
             };
             if authority == Authority::Recovery {
@@ -1326,7 +1319,7 @@ impl Reconciler {
             calls.insert(id, call);
         }
         if !calls.is_empty() {
-            let timeout_ms = not_after_boot_ms.saturating_add(self.timeout_ms());
+            let deadline = not_after + self.timeout();
             let is_recovery = authority == Authority::Recovery;
             let is_urgent = calls
                 .values()
@@ -1334,7 +1327,7 @@ impl Reconciler {
             self.requests = Some(SentRequests {
                 calls,
                 reported: BTreeSet::new(),
-                timeout_ms,
+                deadline,
                 is_recovery,
                 is_urgent,
             });
@@ -1372,20 +1365,20 @@ impl Reconciler {
         }
         if requests.calls.is_empty() {
             // The time that the requests took counts as a pause.
-            let sent_ms = self
+            let elapsed = self
                 .last
                 .planned
-                .map_or(0, |planned| now.since(planned.boot_ms));
+                .map_or(Duration::ZERO, |planned| now.since(planned.boot));
             let has_more = self.last.plan.steps.len() >= self.policy.max_requests;
-            let pause_ms = if requests.is_urgent || has_more {
-                0
+            let pause = if requests.is_urgent || has_more {
+                Duration::ZERO
             } else {
-                self.listing_pause_ms().saturating_sub(sent_ms)
+                self.listing_pause().saturating_sub(elapsed)
             };
             self.requests = None;
             self.lease_guard = LeaseGuard::closed();
-            self.settled_ms = now.boot_ms;
-            self.observe_in(pause_ms, now);
+            self.settled_at = now.boot;
+            self.observe_in(pause, now);
         }
     }
 
@@ -1406,7 +1399,7 @@ impl Reconciler {
         let (level, text) = match answer {
             Ok(()) => (Level::Info, "stopped the local Docker Engine".to_owned()),
             Err(why) => {
-                self.observe_in(self.policy.backoff_ms, now);
+                self.observe_in(self.policy.backoff, now);
                 (
                     Level::Warn,
                     format!("cannot stop the local Docker Engine: {why}"),

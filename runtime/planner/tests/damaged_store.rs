@@ -1,8 +1,8 @@
 //! Errors of the store.
 
 use kit_model::{
-    Address, BootId, Condition, ControllerIdentity, Effect, EffectId, Event, Leadership, Level,
-    Now, Observation, Policy, StoreError,
+    Address, BootId, BootInstant, Condition, ControllerIdentity, Effect, EffectId, Event,
+    Leadership, Level, Now, Observation, Policy, StoreError, Timestamp,
 };
 use kit_planner::Reconciler;
 
@@ -14,8 +14,8 @@ fn condition_for(cluster_state: StoreError) -> (Level, Condition) {
     };
     let mut reconciler = Reconciler::new(me, Policy::default());
     let now = Now {
-        boot_ms: 1_000_000,
-        wall_ms: 1_000_000,
+        boot: BootInstant::from_millis(1_000_000),
+        wall: Timestamp::from_millis(1_000_000),
     };
     let begun = reconciler.handle(Event::Tick, now);
     let id: EffectId = begun

@@ -6,13 +6,14 @@ mod cluster;
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use cluster::{TestCluster, UID, ownership, spec};
 use kit_model::{
-    Attachment, Availability, Batch, ClusterState, ControllerIdentity, Effect, Event, Generation,
-    Inventory, Leadership, LeaseHolder, LeaseState, MAX_STATE_BYTES, Machine, MachineState, Node,
-    NodeRole, NodeState, Nonce, Now, Observation, Operation, Policy, Spec, StateVersion, SwarmView,
-    Versioned, Volume, VolumeState,
+    Attachment, Availability, Batch, BootInstant, ClusterState, ControllerIdentity, Effect, Event,
+    Generation, Inventory, Leadership, LeaseHolder, LeaseState, MAX_STATE_BYTES, Machine,
+    MachineState, Node, NodeRole, NodeState, Nonce, Now, Observation, Operation, Policy, Spec,
+    StateVersion, SwarmView, Timestamp, Versioned, Volume, VolumeState,
 };
 use kit_planner::{
     JoinDenied, JoinPurpose, JoinRequest, MAX_JOINING, Reconciler, TicketRejected, precheck,
@@ -104,8 +105,8 @@ fn cluster() -> Cluster {
         nodes: SwarmView::default(),
         request,
         now: Now {
-            boot_ms: 0,
-            wall_ms: 2000,
+            boot: BootInstant::ZERO,
+            wall: Timestamp::from_millis(2000),
         },
     }
 }
@@ -144,19 +145,19 @@ impl Cluster {
 #[test]
 fn only_the_created_machine_can_redeem_its_ticket() {
     type Change = fn(&mut Cluster);
-    let ticket_ms = Policy::default().ticket_ms;
-    assert_eq!(ticket_ms, 15 * 60 * 1000);
+    let ticket_lifetime = Policy::default().ticket_lifetime;
+    assert_eq!(ticket_lifetime, Duration::from_mins(15));
     let denied = |why: JoinDenied| Err(TicketRejected::Denied(why));
     let table: [(&str, Change, Result<(), TicketRejected>); 23] = [
         ("valid", |_| {}, Ok(())),
         (
             "at the last moment",
-            |it| it.now.wall_ms = 1000 + Policy::default().ticket_ms,
+            |it| it.now.wall = Timestamp::from_millis(1000) + Policy::default().ticket_lifetime,
             Ok(()),
         ),
         (
             "too late",
-            |it| it.now.wall_ms = 1001 + Policy::default().ticket_ms,
+            |it| it.now.wall = Timestamp::from_millis(1001) + Policy::default().ticket_lifetime,
             denied(JoinDenied::TooLate),
         ),
         (
@@ -343,7 +344,7 @@ fn slot_joins_only_from_its_listed_address() {
         revision: "sha256:1".into(),
         request: "r".into(),
         request_slot: 1,
-        begun_wall_ms: 1000,
+        begun_at: Timestamp::from_millis(1000),
     });
     let address = "workers.2".into();
     let ownership = ownership(&address, 7, "a");
@@ -439,7 +440,7 @@ fn used_token_is_rotated_after_the_last_join() {
         ["workers.1"]
     );
     // A machine that never joins blocks the rotation only while its ticket is valid.
-    it.now.wall_ms = 1001 + Policy::default().ticket_ms;
+    it.now.wall = Timestamp::from_millis(1001) + Policy::default().ticket_lifetime;
     assert_eq!(it.to_rotate(), [NodeRole::Worker]);
 }
 
@@ -520,8 +521,8 @@ fn acts(
     let mut acts = false;
     for boot_ms in (from_ms..=until_ms).step_by(500) {
         let now = Now {
-            boot_ms,
-            wall_ms: 1_000_000 + boot_ms,
+            boot: BootInstant::from_millis(boot_ms),
+            wall: Timestamp::from_millis(1_000_000 + boot_ms),
         };
         let mut events = vec![Event::Tick];
         while let Some(event) = events.pop() {
@@ -573,7 +574,7 @@ fn redemption_does_not_delay_a_new_leader() {
         boot_id: "other".into(),
     });
     it.state.lease = LeaseState::Open;
-    assert_eq!(Policy::default().takeover_ms, 15_000);
+    assert_eq!(Policy::default().takeover_wait, Duration::from_secs(15));
     assert!(
         !acts(&mut controller, &it, 1, 0, 10_000),
         "the previous lease is open"

@@ -4,12 +4,14 @@
 mod cluster;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use cluster::{TestCluster, UID};
 use kit_model::{
-    Action, Address, Authority, BlockedCondition, BootId, Call, CommitResult, Condition,
-    ControllerIdentity, Effect, EffectId, Event, Generation, Leadership, LeaseState, MachineState,
-    Now, Observation, Outcome, StateVersion, StoreError, Versioned, VolumeState,
+    Action, Address, Authority, BlockedCondition, BootId, BootInstant, Call, CommitResult,
+    Condition, ControllerIdentity, Effect, EffectId, Event, Generation, Leadership, LeaseState,
+    MachineState, Now, Observation, Outcome, StateVersion, StoreError, Timestamp, Versioned,
+    VolumeState,
 };
 use kit_planner::{Next, Outlook, Reconciler, outlook};
 
@@ -18,8 +20,8 @@ const M3: &str = "managers.m3";
 
 fn at(seconds: u64) -> Now {
     Now {
-        boot_ms: seconds * 1_000,
-        wall_ms: seconds * 1_000,
+        boot: BootInstant::from_millis(seconds * 1_000),
+        wall: Timestamp::from_millis(seconds * 1_000),
     }
 }
 
@@ -152,9 +154,9 @@ impl Recovery {
     }
 
     /// Returns what `kitc status` says without a leader, if the last plan has this age.
-    fn outlook(&self, age_ms: u64) -> Outlook {
+    fn outlook(&self, age: Duration) -> Outlook {
         let cluster = (&*self.cluster.specs["A"], &self.cluster.inventory);
-        outlook(false, &[(&self.controller.status(), age_ms)], Some(cluster))
+        outlook(false, &[(&self.controller.status(), age)], Some(cluster))
     }
 
     fn created(&self) -> Vec<&str> {
@@ -240,7 +242,7 @@ fn weak_listings_need_a_minute_to_prove_absence() {
             && matches!(
                 blocked.reason,
                 Condition::ConfirmingAbsence {
-                    until_boot_ms: 151_000..154_000,
+                    until: 151_000..BootInstant::from_millis(154_000),
                     ..
                 }
             )
@@ -473,13 +475,13 @@ fn stopped_manager_starts_when_another_host_does_not_answer() {
     }
     it.observe(1, 23, &no_leader());
     assert!(
-        it.outlook(0)
+        it.outlook(Duration::ZERO)
             .next
             .to_string()
             .starts_with("Kit restores the quorum by itself, starting in 4")
     );
     assert_eq!(
-        it.outlook(60_000).next,
+        it.outlook(Duration::from_mins(1)).next,
         Next::Unknown,
         "an old plan promises nothing"
     );
@@ -505,7 +507,7 @@ fn too_few_answering_hosts_need_a_person() {
     it.observe(1, 200, &no_leader());
     assert_eq!(it.calls, []);
     assert_needs_recovery(
-        &it.outlook(0),
+        &it.outlook(Duration::ZERO),
         "reaches the hosts of 1 of 3 managers, and the Swarm needs 2",
     );
 }
@@ -519,7 +521,7 @@ fn paused_cluster_without_quorum_needs_a_person() {
     it.lose_two();
     it.observe(3, 200, &no_leader());
     assert_eq!((it.calls.len(), it.started), (0, 0));
-    assert_needs_recovery(&it.outlook(0), "the cluster is paused");
+    assert_needs_recovery(&it.outlook(Duration::ZERO), "the cluster is paused");
 }
 
 /// All managers run, but have lost their Swarm state.
@@ -527,9 +529,9 @@ fn paused_cluster_without_quorum_needs_a_person() {
 fn election_is_never_promised_and_ends_with_a_command() {
     let mut it = Recovery::begin();
     it.observe(1, 290, &no_leader());
-    assert_eq!(it.outlook(0).next, Next::WaitsForElection);
+    assert_eq!(it.outlook(Duration::ZERO).next, Next::WaitsForElection);
     it.observe(291, 20, &no_leader());
-    assert_needs_recovery(&it.outlook(0), "has seen no leader for");
+    assert_needs_recovery(&it.outlook(Duration::ZERO), "has seen no leader for");
 }
 
 #[test]
@@ -538,5 +540,5 @@ fn stopped_managers_need_a_person_whatever_they_reported_last() {
     it.lose_two();
     it.observe(1, 20, &no_leader());
     it.cluster.apply("machine managers.m1 stopped");
-    assert_needs_recovery(&it.outlook(0), "no manager is running");
+    assert_needs_recovery(&it.outlook(Duration::ZERO), "no manager is running");
 }

@@ -3,21 +3,23 @@
 mod cluster;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use cluster::{TestCluster, UID};
 use kit_model::{
-    Action, Address, Authority, BootId, Call, CallId, ClusterState, ControllerIdentity, Effect,
-    Epoch, Event, Inventory, Leadership, LeaseHolder, LeaseState, MachineId, MachineState, Now,
-    Observation, Outcome, Policy, StateVersion, SwarmView, Versioned, VolumeState,
+    Action, Address, Authority, BootId, BootInstant, Call, CallId, ClusterState,
+    ControllerIdentity, Effect, Epoch, Event, Inventory, Leadership, LeaseHolder, LeaseState,
+    MachineId, MachineState, Now, Observation, Outcome, Policy, StateVersion, SwarmView, Timestamp,
+    Versioned, VolumeState,
 };
 use kit_planner::{ControllerRole, Reconciler, RetryTracker, bootstrap};
 
 /// Returns true if a follower that becomes the leader acts on its first observation, which starts
-/// at `observed_ms`. It read the last cluster state of the previous leader at `read_ms`.
-fn acts(lease: LeaseState, observed_ms: u64, read_ms: u64) -> bool {
+/// at `observed_at`. It read the last cluster state of the previous leader at `read_at`.
+fn acts(lease: LeaseState, observed_at: Duration, read_at: Duration) -> bool {
     let spec = Arc::clone(&TestCluster::new().specs["A"]);
     let policy = Policy::default();
-    let start_ms = 2 * policy.takeover_ms;
+    let start = 2 * policy.takeover_wait;
     let (member, previous) = (Address::from("managers.m2"), Address::from("managers.m1"));
     let identity = ControllerIdentity {
         member,
@@ -25,9 +27,9 @@ fn acts(lease: LeaseState, observed_ms: u64, read_ms: u64) -> bool {
         uid: Some(UID.into()),
     };
     let mut controller = Reconciler::new(identity, policy);
-    let at = |boot_ms| Now {
-        boot_ms,
-        wall_ms: boot_ms,
+    let at = |time: Duration| Now {
+        boot: BootInstant::ZERO + time,
+        wall: Timestamp::ZERO + time,
     };
     let mut state = ClusterState::first(UID.into(), spec.revision.clone());
     state.holder = Some(LeaseHolder {
@@ -43,18 +45,18 @@ fn acts(lease: LeaseState, observed_ms: u64, read_ms: u64) -> bool {
         version: StateVersion(2),
         value: state,
     };
-    controller.restore(before.clone(), spec, at(0));
+    controller.restore(before.clone(), spec, at(Duration::ZERO));
     let mut observe = |leadership: &Leadership,
                        state: &Versioned<ClusterState>,
-                       begun_ms: u64,
-                       answered_ms: u64| {
-        let effects = controller.handle(Event::Tick, at(begun_ms));
+                       begun_at: Duration,
+                       answered_at: Duration| {
+        let effects = controller.handle(Event::Tick, at(begun_at));
         let id = effects.iter().find_map(|effect| match effect {
             Effect::Observe { id, .. } => Some(*id),
             _ => None,
         });
         let observation = Observation {
-            begun: at(begun_ms),
+            begun: at(begun_at),
             leadership: leadership.clone(),
             cluster_state: Ok(Some(state.clone().map(Arc::new))),
             state_unreadable: None,
@@ -68,34 +70,46 @@ fn acts(lease: LeaseState, observed_ms: u64, read_ms: u64) -> bool {
             cluster_claim: None,
         };
         let event = Event::Observed(id.expect("an observation"), Box::new(observation));
-        let _effects = controller.handle(event, at(answered_ms));
+        let _effects = controller.handle(event, at(answered_at));
         controller.status().role == ControllerRole::LeaseHolder
     };
     let follower = Leadership::Follower(Some(previous));
-    for boot_ms in (0..=start_ms).step_by(5_000) {
-        observe(&follower, &before, boot_ms, boot_ms);
+    for time in (0..=start.as_secs()).step_by(5).map(Duration::from_secs) {
+        observe(&follower, &before, time, time);
     }
-    let (observed_ms, read_ms) = (start_ms + observed_ms, start_ms + read_ms);
-    if read_ms < observed_ms {
-        observe(&follower, &last, read_ms, read_ms);
+    let (observed_at, read_at) = (start + observed_at, start + read_at);
+    if read_at < observed_at {
+        observe(&follower, &last, read_at, read_at);
     }
     observe(
         &Leadership::Leader,
         &last,
-        observed_ms,
-        observed_ms.max(read_ms),
+        observed_at,
+        observed_at.max(read_at),
     )
 }
 
 #[test]
 fn new_leader_waits_for_the_previous_lease() {
-    assert!(!acts(LeaseState::Open, 4_000, 2_000));
-    assert!(acts(LeaseState::Closed, 4_000, 2_000));
+    assert!(!acts(
+        LeaseState::Open,
+        Duration::from_secs(4),
+        Duration::from_secs(2)
+    ));
+    assert!(acts(
+        LeaseState::Closed,
+        Duration::from_secs(4),
+        Duration::from_secs(2)
+    ));
 }
 
 #[test]
 fn new_leader_ignores_an_earlier_observation() {
-    assert!(!acts(LeaseState::Closed, 2_000, 4_000));
+    assert!(!acts(
+        LeaseState::Closed,
+        Duration::from_secs(2),
+        Duration::from_secs(4)
+    ));
 }
 
 #[test]
@@ -166,8 +180,8 @@ fn failing_first_manager_is_recreated_with_backoff() {
         (Policy::default(), RetryTracker::default(), Vec::new());
     for second in 0..300 {
         let now = Now {
-            boot_ms: second * 1_000,
-            wall_ms: 0,
+            boot: BootInstant::from_millis(second * 1_000),
+            wall: Timestamp::ZERO,
         };
         let plan = bootstrap(
             &cluster.specs["A"],
@@ -190,7 +204,7 @@ fn failing_first_manager_is_recreated_with_backoff() {
             id: CallId(second),
             address: step.address.clone(),
             authority: Authority::Operator,
-            not_after_boot_ms: u64::MAX,
+            not_after: BootInstant::MAX,
             action: step.action.clone(),
         };
         retries.sent(&call, now, &policy);

@@ -14,6 +14,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use kit_model::Policy;
 use kit_simulator::{
@@ -57,7 +58,12 @@ fn main() {
                         break;
                     }
                     let simulator = shape_of(seed, &simulators).expect("a cluster");
-                    let run = simulator.run(seed, &simulator.schedule(seed, &kinds), 0, false);
+                    let run = simulator.run(
+                        seed,
+                        &simulator.schedule(seed, &kinds),
+                        Duration::ZERO,
+                        false,
+                    );
                     if run.violation.is_some() {
                         broken.lock().expect("no panic").insert(seed, run);
                     }
@@ -75,22 +81,28 @@ fn main() {
         let count = counts.entry(kind_of(violation)).or_default();
         *count += 1;
         if *count <= MAX_SHOWN {
-            let shortest = simulator_of(*seed).shortest(run, 0);
+            let shortest = simulator_of(*seed).shortest(run, Duration::ZERO);
             let flags: Vec<String> = shortest.iter().map(ToString::to_string).collect();
             println!(
                 "seed {seed} at {} ms: {violation}\n    {}",
-                violation.at_ms,
+                violation.at.as_millis(),
                 flags.join(" ")
             );
             if runs == 1 {
-                for line in simulator_of(*seed).run(*seed, &shortest, 0, true).lines {
+                for line in simulator_of(*seed)
+                    .run(*seed, &shortest, Duration::ZERO, true)
+                    .lines
+                {
                     let address = line
                         .address
                         .map(|address| format!("{address}: "))
                         .unwrap_or_default();
                     println!(
                         "{:>8} {} {}: {address}{}",
-                        line.at_ms, line.who, line.kind, line.what
+                        line.at.as_millis(),
+                        line.who,
+                        line.kind,
+                        line.what
                     );
                 }
             }

@@ -2,12 +2,13 @@
 
 use std::fmt;
 use std::str::FromStr;
+use std::time::Duration;
 
-use kit_graph::{format_duration, parse_duration_ms};
+use kit_graph::{format_duration, parse_duration};
 use kit_model::Address;
 
 /// Maximum time in a schedule, in milliseconds of virtual time.
-pub const MAX_FAULT_MS: u64 = 24 * 60 * 60 * 1000;
+pub const MAX_FAULT_TIME: Duration = Duration::from_hours(24);
 
 /// Kind of a fault, or of a change by an operator.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -86,14 +87,14 @@ pub struct FaultInfo {
     /// Effect, for the help.
     pub about: &'static str,
     /// Default duration in milliseconds.
-    pub usual_ms: u64,
+    pub usual_duration: Duration,
 }
 
 macro_rules! faults {
     ($($kind:ident $name:literal $shape:ident $usual:literal $about:literal;)*) => {
         /// Every kind, in the order of help.
         pub const FAULTS: &[FaultInfo] = &[
-            $(FaultInfo { kind: FaultKind::$kind, name: $name, shape: Shape::$shape, about: $about, usual_ms: $usual },)*
+            $(FaultInfo { kind: FaultKind::$kind, name: $name, shape: Shape::$shape, about: $about, usual_duration: Duration::from_secs($usual) },)*
         ];
     };
 }
@@ -101,35 +102,35 @@ macro_rules! faults {
 faults! {
     Kill "kill" At 0 "terminates the machine; its volume stays";
     Stop "stop" At 0 "stops the machine";
-    FreezeMachine "freeze-machine" For 30_000 "freezes the whole machine, Docker and kitc";
-    Freeze "freeze" For 30_000 "freezes kitc (SIGSTOP); Docker continues";
-    FreezeOnSend "freeze-on-send" For 60_000 "freezes kitc between the lease check and the send of its next request";
+    FreezeMachine "freeze-machine" For 30 "freezes the whole machine, Docker and kitc";
+    Freeze "freeze" For 30 "freezes kitc (SIGSTOP); Docker continues";
+    FreezeOnSend "freeze-on-send" For 60 "freezes kitc between the lease check and the send of its next request";
     Crash "crash" At 0 "kills kitc; its supervisor restarts it";
     CrashOnCommit "crash-on-commit" At 0 "kills kitc after its next write of the cluster state, before it sends anything";
     CrashOnSend "crash-on-send" At 0 "kills kitc right after it sent its next request";
-    Cut "cut" For 30_000 "cuts the machine off from the others, but not from the provider";
-    Isolate "isolate" For 30_000 "cuts the machine off from the others and from the provider";
+    Cut "cut" For 30 "cuts the machine off from the others, but not from the provider";
+    Isolate "isolate" For 30 "cuts the machine off from the others and from the provider";
     LoseReply "lose-reply" At 0 "loses the answer to the next request";
     LoseCommit "lose-commit" At 0 "loses the answer to the next write of the cluster state";
     LoseCall "lose-call" At 0 "loses the next request";
-    DelayCall "delay-call" For 120_000 "delays the next request, and loses its answer";
-    Throttle "throttle" Everywhere 30_000 "lets the provider refuse requests because of its rate limit";
-    Capacity "capacity" Everywhere 60_000 "lets the provider have no capacity for new machines";
-    Lag "lag" Everywhere 120_000 "delays the provider's listings";
-    PartialListing "partial-listing" Everywhere 60_000 "makes the provider's listings incomplete";
-    UnknownState "unknown-state" For 60_000 "hides the machine's state in the provider's listings";
+    DelayCall "delay-call" For 120 "delays the next request, and loses its answer";
+    Throttle "throttle" Everywhere 30 "lets the provider refuse requests because of its rate limit";
+    Capacity "capacity" Everywhere 60 "lets the provider have no capacity for new machines";
+    Lag "lag" Everywhere 120 "delays the provider's listings";
+    PartialListing "partial-listing" Everywhere 60 "makes the provider's listings incomplete";
+    UnknownState "unknown-state" For 60 "hides the machine's state in the provider's listings";
     LoseVolume "lose-volume" At 0 "deletes the member's volume";
     Wipe "wipe" At 0 "erases the member's disk and reboots its machine";
     Expire "expire" At 0 "lets the node's certificate expire";
     RotateCa "rotate-ca" Operator 0 "rotates the Swarm's CA; disconnected nodes keep the old one";
     StaleVoter "stale-voter" At 0 "wipes the manager and joins it manually, which leaves a stale voter";
     Impersonate "impersonate" At 0 "lets a worker's Docker Engine claim to be this member";
-    FalseReport "false-report" For 120_000 "lets the machine report that it removed other members of its service, or that its boot failed";
-    UnmanagedResource "unmanaged-resource" For 120_000 "assigns the member's IP address to an unmanaged resource once it is free";
+    FalseReport "false-report" For 120 "lets the machine report that it removed other members of its service, or that its boot failed";
+    UnmanagedResource "unmanaged-resource" For 120 "assigns the member's IP address to an unmanaged resource once it is free";
     ClockJump "clock-jump" At 0 "moves the machine's wall clock by an hour";
-    FailDocker "fail-docker" For 120_000 "stops Docker on the member's machine, and on new ones";
-    FailWorkers "fail-workers" Everywhere 600_000 "terminates all workers, and stops Docker on new ones";
-    SlowStart "slow-start" Everywhere 360_000 "lets each boot in this time take that much longer";
+    FailDocker "fail-docker" For 120 "stops Docker on the member's machine, and on new ones";
+    FailWorkers "fail-workers" Everywhere 600 "terminates all workers, and stops Docker on new ones";
+    SlowStart "slow-start" Everywhere 360 "lets each boot in this time take that much longer";
     Promote "promote" At 0 "makes the worker a manager, with `docker node promote`";
     Demote "demote" At 0 "makes the manager a worker, with `docker node demote`";
     Leave "leave" At 0 "runs `docker swarm leave --force` on the machine";
@@ -143,7 +144,7 @@ faults! {
     Rollback "rollback" Operator 0 "commits the previous revision again";
     Replace "replace" At 0 "orders a new machine for the member, with `kitc replace`";
     Restore "restore" At 0 "restores the member's volume from a snapshot of this moment, with `kitc restore`";
-    Pause "pause" Everywhere 60_000 "pauses the cluster, then resumes it";
+    Pause "pause" Everywhere 60 "pauses the cluster, then resumes it";
     Deploy "deploy" Operator 0 "deploys six services of different kinds, unless --stack has deployed others";
 }
 
@@ -177,9 +178,9 @@ pub struct Fault {
     /// Start of the time.
     pub from: Origin,
     /// Time in milliseconds.
-    pub at_ms: u64,
+    pub at: Duration,
     /// Duration in milliseconds, if the kind has one.
-    pub for_ms: u64,
+    pub duration: Duration,
 }
 
 /// Invalid notation of a fault.
@@ -297,9 +298,9 @@ impl Fault {
             kind,
             target,
             from,
-            at_ms: parse_time(at).map_err(&error)?,
-            for_ms: duration
-                .map_or(Ok(info.usual_ms), parse_time)
+            at: parse_time(at).map_err(&error)?,
+            duration: duration
+                .map_or(Ok(info.usual_duration), parse_time)
                 .map_err(&error)?,
         })
     }
@@ -313,7 +314,7 @@ impl Fault {
             .map(|target| format!("{target}@"))
             .unwrap_or_default();
         let duration = match self.kind.info().shape {
-            Shape::For | Shape::Everywhere => format!("+{}", format_duration(self.for_ms)),
+            Shape::For | Shape::Everywhere => format!("+{}", format_duration(self.duration)),
             Shape::At | Shape::Operator => String::new(),
         };
         let from = if self.from == Origin::Boot {
@@ -321,7 +322,7 @@ impl Fault {
         } else {
             ""
         };
-        format!("{target}{from}{}{duration}", format_duration(self.at_ms))
+        format!("{target}{from}{}{duration}", format_duration(self.at))
     }
 }
 
@@ -372,14 +373,14 @@ impl fmt::Display for Target {
 /// Parses a time.
 ///
 /// # Errors
-/// When it is not a duration, or longer than [`MAX_FAULT_MS`].
-pub fn parse_time(text: &str) -> Result<u64, String> {
-    let milliseconds = parse_duration_ms(text)
+/// When it is not a duration, or longer than [`MAX_FAULT_TIME`].
+pub fn parse_time(text: &str) -> Result<Duration, String> {
+    let time = parse_duration(text)
         .map_err(|_| format!("\"{text}\" is not a time, such as 500ms, 60s or 2min"))?;
-    if milliseconds > MAX_FAULT_MS {
+    if time > MAX_FAULT_TIME {
         return Err(format!("\"{text}\" is longer than a day"));
     }
-    Ok(milliseconds)
+    Ok(time)
 }
 
 #[cfg(test)]
@@ -416,12 +417,19 @@ mod tests {
     fn target_and_times_are_parsed() {
         let fault = Fault::parse(FaultKind::Cut, "managers.m1@90s+2min").expect("a fault");
         assert_eq!(fault.target, Some(Target::Address("managers.m1".into())));
-        assert_eq!((fault.at_ms, fault.for_ms), (90_000, 120_000));
+        assert_eq!(
+            (fault.at, fault.duration),
+            (Duration::from_secs(90), Duration::from_mins(2))
+        );
         assert_eq!(fault.to_string(), "--cut managers.m1@90s+2min");
         let fault = Fault::parse(FaultKind::Cut, "leader@boot+20s+30s").expect("a fault");
         assert_eq!(
-            (fault.from, fault.at_ms, fault.for_ms),
-            (Origin::Boot, 20_000, 30_000)
+            (fault.from, fault.at, fault.duration),
+            (
+                Origin::Boot,
+                Duration::from_secs(20),
+                Duration::from_secs(30)
+            )
         );
         assert_eq!(fault.to_string(), "--cut leader@boot+20s+30s");
     }

@@ -3,10 +3,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use kit_model::{
-    Address, Approval, BlockedCondition, Call, ClusterState, Epoch, Generation, Inventory,
-    MachineId, NodeId, Outcome, Policy, RevisionId, Spec, SwarmView, Token, VolumeId,
+    Address, Approval, BlockedCondition, BootInstant, Call, ClusterState, Epoch, Generation,
+    Inventory, MachineId, NodeId, Outcome, Policy, RevisionId, Spec, SwarmView, Timestamp, Token,
+    VolumeId,
 };
 
 /// Maximum number of cluster states and writes that are kept. Requests arrive at most 5 minutes
@@ -31,25 +33,25 @@ pub(crate) struct History {
     pub(crate) tokens: BTreeMap<Token, String>,
     /// Managers that Kit stopped.
     pub(crate) disruptions: BTreeMap<Address, Disruption>,
-    pub(crate) voter_since: BTreeMap<NodeId, u64>,
-    pub(crate) voter_down_since: BTreeMap<NodeId, u64>,
+    pub(crate) voter_since: BTreeMap<NodeId, Timestamp>,
+    pub(crate) voter_down_since: BTreeMap<NodeId, Timestamp>,
     /// Last time when the voter of a member answered again.
-    pub(crate) voter_back_ms: BTreeMap<Address, u64>,
-    pub(crate) worker_down_since: BTreeMap<Address, u64>,
+    pub(crate) voter_back_at: BTreeMap<Address, Timestamp>,
+    pub(crate) worker_down_since: BTreeMap<Address, Timestamp>,
     /// The last time with too few running managers for a quorum.
     pub(crate) no_quorum: Option<Span>,
     /// The last time with too few managers that answer, whether or not their machines run.
     pub(crate) no_answers: Option<Span>,
     /// Last time at which so many voters had no machine that the others were no majority.
-    pub(crate) majority_terminated_ms: Option<u64>,
+    pub(crate) majority_terminated_at: Option<Timestamp>,
     /// Time since a volume has the tag of a formed Swarm.
-    pub(crate) formed_since: Option<u64>,
+    pub(crate) formed_since: Option<Timestamp>,
     /// Members and slots for which a machine was requested.
     pub(crate) created: BTreeSet<Address>,
     /// Token of each generation.
     pub(crate) generations: BTreeMap<(Address, Generation), Token>,
     /// Time of the last election.
-    pub(crate) elected_ms: u64,
+    pub(crate) elected_at: Timestamp,
     pub(crate) leader: Option<Address>,
     /// Machines created since the member was healthy, or since an operator resumed it.
     pub(crate) creations: BTreeMap<Address, Vec<Creation>>,
@@ -60,7 +62,7 @@ pub(crate) struct History {
     /// Workers that a person promoted.
     pub(crate) promoted: BTreeSet<Address>,
     /// Last time when a person changed who votes.
-    pub(crate) voters_changed_ms: Option<u64>,
+    pub(crate) voters_changed_at: Option<Timestamp>,
     /// Members that an operator allowed to join as a new node.
     pub(crate) may_rejoin: BTreeSet<Address>,
     /// Members and generations for which a request to reboot was sent. A recovery keeps the
@@ -71,20 +73,20 @@ pub(crate) struct History {
 }
 
 /// Start of a condition, and its end if it is over.
-pub(crate) type Span = (u64, Option<u64>);
+pub(crate) type Span = (Timestamp, Option<Timestamp>);
 
 /// Committed cluster state.
 #[derive(Debug, Clone)]
 pub(crate) struct Committed {
     pub(crate) state: Arc<ClusterState>,
     /// Epoch and time of the first later commit by another controller.
-    pub(crate) replaced: Option<(Epoch, u64)>,
+    pub(crate) replaced: Option<(Epoch, Timestamp)>,
 }
 
 /// Write of the cluster state.
 #[derive(Debug, Clone)]
 pub(crate) struct Write {
-    pub(crate) started_ms: u64,
+    pub(crate) started_at: Timestamp,
     /// Observation that the write is based on.
     pub(crate) view: View,
     pub(crate) committed: bool,
@@ -98,7 +100,7 @@ pub(crate) struct View {
     /// True if the last listing failed.
     pub(crate) listing_failed: bool,
     /// First complete listing without a machine of the member, on the observer's boot clock.
-    pub(crate) absent_since: BTreeMap<Address, u64>,
+    pub(crate) absent_since: BTreeMap<Address, BootInstant>,
     /// Members and slots with only terminated machines in the last listing that showed any.
     pub(crate) seen_dead: BTreeSet<Address>,
 }
@@ -110,7 +112,7 @@ pub(crate) struct Disruption {
     /// True once it stopped answering. The request takes effect later than the lease check.
     pub(crate) was_down: bool,
     /// Time when it was healthy again, or removed as intended.
-    pub(crate) ended_ms: Option<u64>,
+    pub(crate) ended_at: Option<Timestamp>,
 }
 
 /// Requested machine.
@@ -151,7 +153,7 @@ pub(crate) enum Purpose {
 /// Request after the lease check.
 #[derive(Debug, Clone)]
 pub(crate) struct SentCall {
-    pub(crate) at_ms: u64,
+    pub(crate) at: Timestamp,
     pub(crate) by: Actor,
     pub(crate) call: Call,
     pub(crate) step: kit_sim::CallStep,
@@ -173,7 +175,7 @@ pub(crate) enum Event<'a> {
     Executed {
         sent: &'a SentCall,
         outcome: &'a Outcome,
-        late_ms: u64,
+        late: Duration,
         /// True if the node of the named machine was ready before.
         was_ready: bool,
     },
@@ -205,21 +207,21 @@ impl History {
             disruptions: BTreeMap::new(),
             voter_since: BTreeMap::new(),
             voter_down_since: BTreeMap::new(),
-            voter_back_ms: BTreeMap::new(),
+            voter_back_at: BTreeMap::new(),
             worker_down_since: BTreeMap::new(),
             no_quorum: None,
             no_answers: None,
-            majority_terminated_ms: None,
+            majority_terminated_at: None,
             formed_since: None,
             created: BTreeSet::new(),
             generations: BTreeMap::new(),
-            elected_ms: 0,
+            elected_at: Timestamp::ZERO,
             leader: None,
             creations: BTreeMap::new(),
             released_volumes: BTreeSet::new(),
             repeats: BTreeMap::new(),
             promoted: BTreeSet::new(),
-            voters_changed_ms: None,
+            voters_changed_at: None,
             may_rejoin: BTreeSet::new(),
             rebooted: BTreeSet::new(),
         }
@@ -263,12 +265,12 @@ impl History {
     }
 
     /// Records a committed cluster state.
-    pub(crate) fn note_committed(&mut self, state: Arc<ClusterState>, at_ms: u64) {
+    pub(crate) fn note_committed(&mut self, state: Arc<ClusterState>, at: Timestamp) {
         for committed in self.epochs.values_mut() {
             let is_replaced =
                 state.holder != committed.state.holder && state.epoch > committed.state.epoch;
             if committed.replaced.is_none() && is_replaced {
-                committed.replaced = Some((state.epoch, at_ms));
+                committed.replaced = Some((state.epoch, at));
             }
         }
         self.epochs.entry(state.epoch).or_insert_with(|| Committed {

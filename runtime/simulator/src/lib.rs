@@ -13,9 +13,9 @@ mod stack;
 
 pub use cluster::{MAX_MACHINES, SimulatedCluster, SimulatedClusterError, shape_of};
 pub use fault::{
-    FAULTS, Fault, FaultError, FaultInfo, FaultKind, MAX_FAULT_MS, Origin, Shape, Target,
+    FAULTS, Fault, FaultError, FaultInfo, FaultKind, MAX_FAULT_TIME, Origin, Shape, Target,
     parse_time,
 };
 pub use invariants::{INVARIANTS, Invariant, InvariantViolation};
-pub use run::{CONVERGENCE_BOUND_MS, Line, Recovery, Run, Simulator, TimelineActor, Totals};
+pub use run::{CONVERGENCE_BOUND, Line, Recovery, Run, Simulator, TimelineActor, Totals};
 pub use stack::{ServiceOutage, StackService};

@@ -1,6 +1,10 @@
 //! Random numbers of a run. Each purpose has its own stream, so that removing a fault from a
 //! schedule changes nothing else.
 
+use std::time::Duration;
+
+use kit_model::millis;
+
 /// Purpose of random numbers.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Stream {
@@ -36,16 +40,27 @@ impl Random {
         low + self.below(high.saturating_sub(low) + 1)
     }
 
+    /// Returns a time below `end`, in whole milliseconds.
+    pub(crate) const fn time_below(&mut self, end: Duration) -> Duration {
+        Duration::from_millis(self.below(millis(end)))
+    }
+
+    /// Returns a time from `low_ms` to `high_ms` milliseconds, both included.
+    pub(crate) const fn time_within(&mut self, low_ms: u64, high_ms: u64) -> Duration {
+        Duration::from_millis(self.within(low_ms, high_ms))
+    }
+
     /// Returns true with this probability.
     pub(crate) const fn percent(&mut self, share: u64) -> bool {
         self.below(100) < share
     }
 
     /// Returns a network latency: mostly near `usual`, rarely up to ten times longer.
-    pub(crate) const fn latency(&mut self, usual: u64) -> u64 {
-        let base = self.within(usual / 2, usual + usual / 2);
+    pub(crate) fn latency(&mut self, usual: Duration) -> Duration {
+        let usual = millis(usual);
+        let base = self.time_within(usual / 2, usual + usual / 2);
         if self.percent(3) {
-            base + self.within(usual, usual * 10)
+            base + self.time_within(usual, usual * 10)
         } else {
             base
         }
@@ -53,9 +68,9 @@ impl Random {
 
     /// Returns a latency that is rarely as long as `longest`, for example because of expired
     /// credentials or a busy disk.
-    pub(crate) const fn slow_latency(&mut self, usual: u64, longest: u64) -> u64 {
+    pub(crate) fn slow_latency(&mut self, usual: Duration, longest: Duration) -> Duration {
         if self.percent(3) {
-            self.within(usual, longest)
+            self.time_within(millis(usual), millis(longest))
         } else {
             self.latency(usual)
         }

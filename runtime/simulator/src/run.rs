@@ -2,8 +2,9 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
-use kit_model::{Address, Level, MachineId, Policy};
+use kit_model::{Address, Level, MachineId, Policy, Timestamp};
 
 use crate::cluster::SimulatedCluster;
 use crate::fault::{Fault, FaultKind, Origin};
@@ -18,7 +19,7 @@ const BOOTSTRAP_SEED: u64 = 0;
 /// Maximum time from the last fault until the cluster is healthy, in milliseconds. An update of
 /// seven managers takes a quarter of an hour, three failed creations take as long, and an operator
 /// needs a few minutes.
-pub const CONVERGENCE_BOUND_MS: u64 = 60 * 60 * 1000;
+pub const CONVERGENCE_BOUND: Duration = Duration::from_hours(1);
 
 /// Maximum number of lines in a timeline.
 const MAX_LINES: usize = 10_000;
@@ -48,11 +49,11 @@ pub struct Run {
     /// Other invariants that the same event broke.
     pub also_broken: Vec<InvariantViolation>,
     /// Time when the cluster was ready for the first time.
-    pub ready_ms: Option<u64>,
+    pub ready_at: Option<Timestamp>,
     /// End of the run.
-    pub ended_ms: u64,
+    pub ended_at: Timestamp,
     /// End of the last fault.
-    pub faults_over_ms: u64,
+    pub faults_over_at: Timestamp,
     /// Members with faults.
     pub recoveries: Vec<Recovery>,
     /// Timeline, if requested.
@@ -86,9 +87,9 @@ pub struct Recovery {
     /// The member.
     pub address: Address,
     /// Time of its first fault.
-    pub faulted_ms: u64,
+    pub faulted_at: Timestamp,
     /// Time since it is healthy again.
-    pub healthy_ms: Option<u64>,
+    pub healthy_at: Option<Timestamp>,
     /// True if it has another machine.
     pub other_machine: bool,
     /// Its machine.
@@ -120,7 +121,7 @@ pub enum TimelineActor {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Line {
     /// Time in milliseconds.
-    pub at_ms: u64,
+    pub at: Timestamp,
     /// Actor.
     pub who: TimelineActor,
     /// Kind of the event, such as `fault`, `leader` or `step`.
@@ -182,9 +183,9 @@ impl Simulator {
         random_schedule(seed, &self.cluster, kinds)
     }
 
-    /// Runs the cluster with `faults` until it is healthy again, and for at least `at_least_ms`.
+    /// Runs the cluster with `faults` until it is healthy again, and for at least `at_least`.
     #[must_use]
-    pub fn run(&self, seed: u64, faults: &[Fault], at_least_ms: u64, timeline: bool) -> Run {
+    pub fn run(&self, seed: u64, faults: &[Fault], at_least: Duration, timeline: bool) -> Run {
         let mut lines = Vec::new();
         let mut simulation;
         if faults.iter().any(|fault| fault.from == Origin::Boot) {
@@ -214,7 +215,7 @@ impl Simulator {
         }
         if simulation.violation.is_none() {
             simulation.schedule_faults(Origin::Ready, faults);
-            simulation.continue_until(simulation.at_ms + at_least_ms);
+            simulation.continue_until(simulation.at + at_least);
             simulation.run_until_converged();
         }
         let mut run = simulation.into_run(seed, faults);
@@ -224,14 +225,14 @@ impl Simulator {
     }
 
     /// Returns the shortest schedule that breaks the same invariant as `run`, which lasted
-    /// `at_least_ms`.
+    /// `at_least`.
     #[must_use]
-    pub fn shortest(&self, run: &Run, at_least_ms: u64) -> Vec<Fault> {
+    pub fn shortest(&self, run: &Run, at_least: Duration) -> Vec<Fault> {
         let Some(violation) = &run.violation else {
             return run.faults.clone();
         };
         shrink(&run.faults, |faults| {
-            let again = self.run(run.seed, faults, at_least_ms, false).violation;
+            let again = self.run(run.seed, faults, at_least, false).violation;
             again.is_some_and(|again| again.invariant == violation.invariant)
         })
     }
@@ -244,7 +245,7 @@ impl Timeline {
 
     pub(crate) fn add(
         &mut self,
-        at_ms: u64,
+        at: Timestamp,
         who: TimelineActor,
         kind: &str,
         level: Level,
@@ -253,7 +254,7 @@ impl Timeline {
     ) {
         if let Some(lines) = self.0.as_mut().filter(|lines| lines.len() < MAX_LINES) {
             lines.push(Line {
-                at_ms,
+                at,
                 who,
                 kind: kind.to_owned(),
                 level,

@@ -4,8 +4,9 @@
 //! the loss of two managers, or a failure during an update.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
-use kit_model::Address;
+use kit_model::{Address, millis};
 
 use crate::cluster::SimulatedCluster;
 use crate::fault::{Fault, FaultKind, Origin, Shape, Target};
@@ -22,10 +23,10 @@ const MAX_REDRAWS: u32 = 32;
 
 /// Time of the faults in a schedule that starts with the creation of the cluster. Three managers
 /// need two minutes.
-const BOOTSTRAP_WINDOW_MS: u64 = 3 * 60 * 1000;
+const BOOTSTRAP_WINDOW: Duration = Duration::from_mins(3);
 
 /// Time of the faults in other schedules: as long as an update of three managers.
-const WINDOW_MS: u64 = 8 * 60 * 1000;
+const WINDOW: Duration = Duration::from_mins(8);
 
 /// Returns the schedule of `seed` with faults of these kinds.
 #[must_use]
@@ -39,17 +40,17 @@ pub(crate) fn random_schedule(
     }
     let mut random = Random::new(seed, Stream::Schedule);
     // One schedule in eight starts with the creation of the cluster.
-    let (from, window_ms) = if random.percent(12) {
-        (Origin::Boot, BOOTSTRAP_WINDOW_MS)
+    let (from, window) = if random.percent(12) {
+        (Origin::Boot, BOOTSTRAP_WINDOW)
     } else {
-        (Origin::Ready, WINDOW_MS)
+        (Origin::Ready, WINDOW)
     };
     let mut draw = ScheduleGenerator {
         random,
         cluster,
         kinds,
         from,
-        window_ms,
+        window,
         faults: Vec::new(),
         lost: BTreeSet::new(),
     };
@@ -80,10 +81,10 @@ pub(crate) fn random_schedule(
     }
     // Services matter only once the cluster is ready.
     if from == Origin::Ready && Random::new(seed, Stream::Services).percent(SERVICES_PERCENT) {
-        draw.add(FaultKind::Deploy, None, 0, 0);
+        draw.add(FaultKind::Deploy, None, Duration::ZERO, Duration::ZERO);
     }
     let mut faults = draw.faults;
-    faults.sort_by_key(|fault| fault.at_ms);
+    faults.sort_by_key(|fault| fault.at);
     faults
 }
 
@@ -92,27 +93,27 @@ struct ScheduleGenerator<'a> {
     cluster: &'a SimulatedCluster,
     kinds: &'a BTreeSet<FaultKind>,
     from: Origin,
-    window_ms: u64,
+    window: Duration,
     faults: Vec<Fault>,
     /// Managers that lose their state. A majority always keeps it.
     lost: BTreeSet<Address>,
 }
 
 impl ScheduleGenerator<'_> {
-    fn add(&mut self, kind: FaultKind, target: Option<Target>, at_ms: u64, for_ms: u64) {
+    fn add(&mut self, kind: FaultKind, target: Option<Target>, at: Duration, duration: Duration) {
         if self.kinds.contains(&kind) && self.cluster.can_have(kind) {
             self.faults.push(Fault {
                 kind,
                 target,
                 from: self.from,
-                at_ms,
-                for_ms,
+                at,
+                duration,
             });
         }
     }
 
-    fn time(&mut self) -> u64 {
-        self.random.below(self.window_ms)
+    fn time(&mut self) -> Duration {
+        self.random.time_below(self.window)
     }
 
     fn manager(&mut self) -> Target {
@@ -182,8 +183,8 @@ impl ScheduleGenerator<'_> {
         Some(Target::Address(address))
     }
 
-    fn duration(&mut self, kind: FaultKind) -> u64 {
-        let (low, high) = match kind {
+    fn duration(&mut self, kind: FaultKind) -> Duration {
+        let (low_ms, high_ms) = match kind {
             FaultKind::Cut | FaultKind::Isolate => (3_000, 120_000),
             FaultKind::Freeze | FaultKind::FreezeMachine => (1_000, 150_000),
             FaultKind::FreezeOnSend => (2_000, 200_000),
@@ -196,7 +197,7 @@ impl ScheduleGenerator<'_> {
             FaultKind::FailDocker | FaultKind::FailWorkers => (30_000, 400_000),
             _ => (10_000, 200_000),
         };
-        self.random.within(low, high)
+        self.random.time_within(low_ms, high_ms)
     }
 
     fn any(&mut self) {
@@ -209,14 +210,14 @@ impl ScheduleGenerator<'_> {
         let Some(kind) = self.random.pick(&kinds).copied() else {
             return;
         };
-        let at_ms = self.time();
-        self.one(kind, at_ms);
+        let at = self.time();
+        self.one(kind, at);
     }
 
-    fn one(&mut self, kind: FaultKind, at_ms: u64) {
-        let for_ms = match kind.info().shape {
+    fn one(&mut self, kind: FaultKind, at: Duration) {
+        let duration = match kind.info().shape {
             Shape::For | Shape::Everywhere => self.duration(kind),
-            Shape::At | Shape::Operator => 0,
+            Shape::At | Shape::Operator => Duration::ZERO,
         };
         let target = match kind {
             // A cluster with only one or two managers does not survive the loss of one.
@@ -246,7 +247,7 @@ impl ScheduleGenerator<'_> {
                 Shape::Everywhere | Shape::Operator => None,
             },
         };
-        self.add(kind, target, at_ms, for_ms);
+        self.add(kind, target, at, duration);
     }
 
     /// A majority of the managers, or all, fail within seconds.
@@ -258,24 +259,29 @@ impl ScheduleGenerator<'_> {
             managers.len() / 2 + 1
         };
         let skip = usize::try_from(self.random.below(managers.len() as u64)).unwrap_or(0);
-        let at_ms = self.time();
+        let at = self.time();
         for address in managers.iter().cycle().skip(skip).take(many) {
-            let at_ms = at_ms + self.random.below(25_000);
+            let at = at + self.random.time_below(Duration::from_secs(25));
             let kind = if self.random.percent(75) {
                 FaultKind::Kill
             } else {
                 FaultKind::Stop
             };
-            self.add(kind, Some(Target::Address(address.clone())), at_ms, 0);
+            self.add(
+                kind,
+                Some(Target::Address(address.clone())),
+                at,
+                Duration::ZERO,
+            );
         }
     }
 
     /// Faults during an update.
     fn faults_during_update(&mut self) {
-        let at_ms = self.random.below(self.window_ms / 4);
-        self.add(FaultKind::Update, None, at_ms, 0);
+        let at = self.random.time_below(self.window / 4);
+        self.add(FaultKind::Update, None, at, Duration::ZERO);
         for _ in 0..self.random.within(0, 2) {
-            let at_ms = at_ms + self.random.below(180_000);
+            let at = at + self.random.time_below(Duration::from_mins(3));
             self.any_of(
                 &[
                     FaultKind::Kill,
@@ -284,17 +290,17 @@ impl ScheduleGenerator<'_> {
                     FaultKind::Freeze,
                     FaultKind::Rollback,
                 ],
-                at_ms,
+                at,
             );
         }
     }
 
     /// Removes managers and adds them again, with a fault in between.
     fn shrink_and_grow(&mut self) {
-        let mut at_ms = self.random.below(self.window_ms / 4);
-        self.add(FaultKind::Resize, None, at_ms, 0);
+        let mut at = self.random.time_below(self.window / 4);
+        self.add(FaultKind::Resize, None, at, Duration::ZERO);
         for _ in 0..self.random.within(0, 2) {
-            let at_ms = at_ms + self.random.below(180_000);
+            let at = at + self.random.time_below(Duration::from_mins(3));
             self.any_of(
                 &[
                     FaultKind::Kill,
@@ -302,55 +308,55 @@ impl ScheduleGenerator<'_> {
                     FaultKind::Crash,
                     FaultKind::LoseReply,
                 ],
-                at_ms,
+                at,
             );
         }
-        at_ms += self.random.below(300_000);
+        at += self.random.time_below(Duration::from_mins(5));
         let back = if self.random.percent(50) {
             FaultKind::Resize
         } else {
             FaultKind::Rollback
         };
-        self.add(back, None, at_ms, 0);
+        self.add(back, None, at, Duration::ZERO);
     }
 
     /// A person changes a node, and then Kit has to replace machines.
     fn change_by_hand_before_replacement(&mut self) {
-        let at_ms = self.random.below(self.window_ms / 4);
+        let at = self.random.time_below(self.window / 4);
         let kinds = [
             FaultKind::Promote,
             FaultKind::RewriteDaemonJson,
             FaultKind::Leave,
             FaultKind::RemoveNode,
         ];
-        self.any_of(&kinds, at_ms);
+        self.any_of(&kinds, at);
         let target = self
             .faults
             .last()
             .and_then(|fault| fault.target.clone())
             .unwrap_or(Target::Leader);
-        let at_ms = at_ms + self.random.below(60_000);
+        let at = at + self.random.time_below(Duration::from_mins(1));
         match self.random.below(3) {
-            0 => self.add(FaultKind::Update, None, at_ms, 0),
-            1 => self.add(FaultKind::Kill, Some(target), at_ms, 0),
+            0 => self.add(FaultKind::Update, None, at, Duration::ZERO),
+            1 => self.add(FaultKind::Kill, Some(target), at, Duration::ZERO),
             _ => {
-                self.add(FaultKind::Replace, Some(target), at_ms, 0);
-                self.one(FaultKind::Replace, at_ms);
+                self.add(FaultKind::Replace, Some(target), at, Duration::ZERO);
+                self.one(FaultKind::Replace, at);
             }
         }
     }
 
     /// The first manager fails while the others join, or an operator commits a change.
     fn fault_during_creation(&mut self) {
-        let at_ms = self.random.below(self.window_ms);
+        let at = self.random.time_below(self.window);
         if self.random.percent(70) {
-            self.add(FaultKind::Kill, Some(Target::Leader), at_ms, 0);
+            self.add(FaultKind::Kill, Some(Target::Leader), at, Duration::ZERO);
         }
         if self.random.percent(50) {
-            let at_ms = self.random.below(self.window_ms);
+            let at = self.random.time_below(self.window);
             self.any_of(
                 &[FaultKind::Update, FaultKind::Scale, FaultKind::Resize],
-                at_ms,
+                at,
             );
         }
     }
@@ -358,29 +364,34 @@ impl ScheduleGenerator<'_> {
     /// One member fails several times.
     fn repeated_failure(&mut self) {
         let target = self.named_manager();
-        let mut at_ms = self.random.below(60_000);
+        let mut at = self.random.time_below(Duration::from_mins(1));
         if self.random.percent(50) {
-            self.add(FaultKind::FailDocker, Some(target), at_ms, 2_400_000);
+            self.add(
+                FaultKind::FailDocker,
+                Some(target),
+                at,
+                Duration::from_mins(40),
+            );
             return;
         }
         for _ in 0..self.random.within(2, 4) {
-            self.add(FaultKind::Kill, Some(target.clone()), at_ms, 0);
-            at_ms += self.random.within(5_000, 120_000);
+            self.add(FaultKind::Kill, Some(target.clone()), at, Duration::ZERO);
+            at += self.random.time_within(5_000, 120_000);
         }
     }
 
     /// Requests and answers are lost while a member is repaired.
     fn lost_answers_during_repair(&mut self) {
-        let at_ms = self.time();
+        let at = self.time();
         let target = self.any_member();
         let kind = if self.random.percent(70) {
             FaultKind::Kill
         } else {
             FaultKind::Stop
         };
-        self.add(kind, Some(target), at_ms, 0);
+        self.add(kind, Some(target), at, Duration::ZERO);
         for _ in 0..self.random.within(1, 3) {
-            let at_ms = at_ms + self.random.below(60_000);
+            let at = at + self.random.time_below(Duration::from_mins(1));
             self.any_of(
                 &[
                     FaultKind::LoseReply,
@@ -393,17 +404,17 @@ impl ScheduleGenerator<'_> {
                     FaultKind::Lag,
                     FaultKind::PartialListing,
                 ],
-                at_ms,
+                at,
             );
         }
     }
 
     /// The leader is frozen or partitioned during a repair, so that another one takes over.
     fn partitioned_leader(&mut self) {
-        let at_ms = self.time();
+        let at = self.time();
         let target = self.any_member();
-        self.add(FaultKind::Kill, Some(target), at_ms, 0);
-        let at_ms = at_ms + self.random.below(40_000);
+        self.add(FaultKind::Kill, Some(target), at, Duration::ZERO);
+        let at = at + self.random.time_below(Duration::from_secs(40));
         let kinds = [
             FaultKind::Cut,
             FaultKind::Freeze,
@@ -411,18 +422,18 @@ impl ScheduleGenerator<'_> {
             FaultKind::FreezeOnSend,
         ];
         if let Some(kind) = self.random.pick(&kinds).copied() {
-            let for_ms = self.duration(kind);
-            self.add(kind, Some(Target::Leader), at_ms, for_ms);
+            let duration = self.duration(kind);
+            self.add(kind, Some(Target::Leader), at, duration);
             if self.random.percent(50) {
-                let at_ms = at_ms + self.random.below(30_000);
-                self.add(FaultKind::Cut, Some(Target::Leader), at_ms, for_ms);
+                let at = at + self.random.time_below(Duration::from_secs(30));
+                self.add(FaultKind::Cut, Some(Target::Leader), at, duration);
             }
         }
     }
 
-    fn any_of(&mut self, kinds: &[FaultKind], at_ms: u64) {
+    fn any_of(&mut self, kinds: &[FaultKind], at: Duration) {
         if let Some(kind) = self.random.pick(kinds).copied() {
-            self.one(kind, at_ms);
+            self.one(kind, at);
         }
     }
 }
@@ -432,7 +443,11 @@ const MAX_TRIALS: usize = 400;
 
 /// Times are rounded to the first of these that still breaks the invariant: `--kill leader@1min`,
 /// not `--kill leader@61237ms`.
-const ROUNDINGS_MS: [u64; 3] = [60_000, 10_000, 1_000];
+const ROUNDINGS: [Duration; 3] = [
+    Duration::from_mins(1),
+    Duration::from_secs(10),
+    Duration::from_secs(1),
+];
 
 /// Removes faults from `schedule`, then shortens and rounds their times, as long as `breaks`
 /// returns true.
@@ -478,8 +493,8 @@ fn shorten(best: &mut [Fault], holds: &mut impl FnMut(&[Fault]) -> bool) {
         // 17 steps reduce a day to a second.
         for _ in 0..17 {
             let mut candidate = best.to_vec();
-            candidate[index].for_ms /= 2;
-            if candidate[index].for_ms < 1_000 || !holds(&candidate) {
+            candidate[index].duration = Duration::from_millis(millis(best[index].duration) / 2);
+            if candidate[index].duration < Duration::from_secs(1) || !holds(&candidate) {
                 break;
             }
             best.clone_from_slice(&candidate);
@@ -489,16 +504,17 @@ fn shorten(best: &mut [Fault], holds: &mut impl FnMut(&[Fault]) -> bool) {
 
 fn round(best: &mut [Fault], holds: &mut impl FnMut(&[Fault]) -> bool) {
     for index in 0..best.len() {
-        for field in [at_ms, for_ms] {
-            for rounding in ROUNDINGS_MS {
+        for field in [at, duration] {
+            for rounding in ROUNDINGS {
                 let mut candidate = best.to_vec();
                 let time = field(&mut candidate[index]);
-                let rounded = *time / rounding * rounding;
+                let rounded =
+                    Duration::from_millis(millis(*time) / millis(rounding) * millis(rounding));
                 if *time == rounded {
                     break;
                 }
                 *time = rounded;
-                if rounded > 0 && holds(&candidate) {
+                if !rounded.is_zero() && holds(&candidate) {
                     best.clone_from_slice(&candidate);
                     break;
                 }
@@ -507,16 +523,18 @@ fn round(best: &mut [Fault], holds: &mut impl FnMut(&[Fault]) -> bool) {
     }
 }
 
-const fn at_ms(fault: &mut Fault) -> &mut u64 {
-    &mut fault.at_ms
+const fn at(fault: &mut Fault) -> &mut Duration {
+    &mut fault.at
 }
 
-const fn for_ms(fault: &mut Fault) -> &mut u64 {
-    &mut fault.for_ms
+const fn duration(fault: &mut Fault) -> &mut Duration {
+    &mut fault.duration
 }
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use std::collections::BTreeSet;
 
     use super::{MAX_TRIALS, random_schedule, shrink};
@@ -565,13 +583,13 @@ mod tests {
         assert!(random_schedule(1, &cluster, &BTreeSet::new()).is_empty());
     }
 
-    fn fault(kind: FaultKind, at_ms: u64, for_ms: u64) -> Fault {
+    fn fault(kind: FaultKind, at: Duration, duration: Duration) -> Fault {
         Fault {
             kind,
             target: None,
             from: Origin::Ready,
-            at_ms,
-            for_ms,
+            at,
+            duration,
         }
     }
 
@@ -585,7 +603,7 @@ mod tests {
                     } else {
                         FaultKind::Lag
                     },
-                    10_123 + n * 7_001,
+                    Duration::from_millis(10_123 + n * 7_001),
                     90_777,
                 )
             })
@@ -593,15 +611,16 @@ mod tests {
         let short = shrink(&schedule, |candidate| {
             candidate
                 .iter()
-                .filter(|fault| fault.kind == FaultKind::Throttle && fault.for_ms > 20_000)
+                .filter(|fault| {
+                    fault.kind == FaultKind::Throttle && fault.duration > Duration::from_secs(20)
+                })
                 .count()
                 >= 2
         });
         assert_eq!(short.len(), 2);
         assert!(
-            short
-                .iter()
-                .all(|fault| fault.at_ms % 10_000 == 0 && fault.for_ms < 46_000),
+            short.iter().all(|fault| fault.at.as_millis() % 10_000 == 0
+                && fault.duration < Duration::from_secs(46)),
             "{short:?}"
         );
     }

@@ -1,6 +1,8 @@
 //! Services of a simulated Swarm.
 
-use kit_model::{Address, DrainHazard, START_FIRST, ServiceMode};
+use std::time::Duration;
+
+use kit_model::{Address, DrainHazard, START_FIRST, ServiceMode, serde_millis};
 
 /// Service that runs in the simulated Swarm. Times are milliseconds.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -21,9 +23,9 @@ pub struct StackService {
     /// Its restart policy, if a drain can end it. The simulated Swarm counts no attempts.
     pub hazard: Option<DrainHazard>,
     /// Time from the scheduling of a task until it is healthy.
-    pub start_ms: u64,
+    pub start_time: Duration,
     /// Time in which a task ends after Docker has told it to.
-    pub stop_ms: u64,
+    pub stop_time: Duration,
     /// True if its tasks fail on each machine with another configuration than the first revision's.
     pub fails_on_new_machines: bool,
 }
@@ -40,8 +42,8 @@ impl StackService {
             budget_label: None,
             order_label: None,
             hazard: None,
-            start_ms: 2_000,
-            stop_ms: 2_000,
+            start_time: Duration::from_secs(2),
+            stop_time: Duration::from_secs(2),
             fails_on_new_machines: false,
         }
     }
@@ -58,7 +60,7 @@ pub(crate) fn sample_stack(managers: &[Address]) -> Vec<StackService> {
     vec![
         StackService::new("agent", ServiceMode::Global),
         StackService {
-            start_ms: 10_000,
+            start_time: Duration::from_secs(10),
             ..replicated("api", 8)
         },
         StackService {
@@ -66,7 +68,7 @@ pub(crate) fn sample_stack(managers: &[Address]) -> Vec<StackService> {
             ..replicated("db", 1)
         },
         StackService {
-            start_ms: 20_000,
+            start_time: Duration::from_secs(20),
             order_label: Some(START_FIRST.to_owned()),
             ..replicated("proxy", 1)
         },
@@ -76,7 +78,7 @@ pub(crate) fn sample_stack(managers: &[Address]) -> Vec<StackService> {
             ..replicated("queue", 2)
         },
         StackService {
-            start_ms: 40_000,
+            start_time: Duration::from_secs(40),
             ..replicated("web", 2)
         },
     ]
@@ -88,7 +90,8 @@ pub struct ServiceOutage {
     /// Its name.
     pub service: String,
     /// Longest time without any healthy task, in milliseconds.
-    pub longest_ms: u64,
+    #[serde(rename = "longest_ms", with = "serde_millis")]
+    pub longest: Duration,
     /// Smallest number of healthy tasks.
     pub fewest_tasks: u32,
     /// Number of healthy tasks at the start.

@@ -10,6 +10,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::Duration;
 
 use kit_graph::{Member, Population, Properties};
 use kit_model::{Policy, ServiceMode};
@@ -292,7 +293,7 @@ fn run(mutation: &Mutation, clusters: &[Simulator], seed: u64) -> Run {
         Some(schedule) => scheduled(schedule).1,
         None => cluster.schedule(seed, &FAULTS.iter().map(|info| info.kind).collect()),
     };
-    cluster.run(seed, &faults, 0, false)
+    cluster.run(seed, &faults, Duration::ZERO, false)
 }
 
 fn of_size(managers: u32, workers: u32) -> SimulatedCluster {
@@ -321,7 +322,7 @@ fn scheduled(text: &str) -> (SimulatedCluster, Vec<Fault>) {
         false if workers.ends_with("with a stack") => {
             let web = StackService::new("web", ServiceMode::Replicated(number(workers)));
             let web = StackService {
-                start_ms: 40_000,
+                start_time: Duration::from_secs(40),
                 budget_label: Some("1".to_owned()),
                 ..web
             };

@@ -1,5 +1,7 @@
 //! Schedules that broke an invariant in the past.
 
+use std::time::Duration;
+
 use kit_model::Policy;
 use kit_simulator::{Fault, FaultKind, SimulatedCluster, Simulator, shape_of};
 
@@ -46,7 +48,12 @@ fn fixed_schedules_break_nothing() {
             }
             _ => panic!("expected one or four numbers: {line}"),
         };
-        let run = Simulator::new(cluster, Policy::default()).run(seed.into(), &faults, 0, false);
+        let run = Simulator::new(cluster, Policy::default()).run(
+            seed.into(),
+            &faults,
+            Duration::ZERO,
+            false,
+        );
         assert_eq!(run.violation, None, "{line}");
     }
 }
@@ -79,7 +86,7 @@ fn unlisted_creation_is_not_repeated() {
                 fault(FaultKind::Kill, "workers.4@6min"),
                 fault(FaultKind::Update, &format!("{update}s")),
             ];
-            let run = simulator.run(seed, &faults, 0, false);
+            let run = simulator.run(seed, &faults, Duration::ZERO, false);
             assert_eq!(run.violation, None, "seed {seed}, --update {update}s");
         }
     }
@@ -92,7 +99,12 @@ fn cloud_without_tokens_breaks_nothing() {
     for seed in 1..=200 {
         let cluster = shape_of(seed, &shapes).expect("a cluster").clone();
         let simulator = Simulator::new(cluster, Policy::default());
-        let run = simulator.run(seed, &simulator.schedule(seed, &kinds), 0, false);
+        let run = simulator.run(
+            seed,
+            &simulator.schedule(seed, &kinds),
+            Duration::ZERO,
+            false,
+        );
         assert_eq!(run.violation, None, "seed {seed}");
     }
 }
@@ -107,8 +119,8 @@ fn same_seed_gives_the_same_run() {
     for seed in 1..20 {
         let faults = simulator.schedule(seed, &kinds);
         assert_eq!(
-            simulator.run(seed, &faults, 0, true),
-            simulator.run(seed, &faults, 0, true),
+            simulator.run(seed, &faults, Duration::ZERO, true),
+            simulator.run(seed, &faults, Duration::ZERO, true),
             "seed {seed}"
         );
     }
@@ -125,7 +137,12 @@ fn first_hundred_seeds_break_nothing() {
         .map(|it| Simulator::new(it, Policy::default()));
     for seed in 1..=100_usize {
         let (simulator, seed) = (&shapes[seed % shapes.len()], seed as u64);
-        let run = simulator.run(seed, &simulator.schedule(seed, &kinds), 0, false);
+        let run = simulator.run(
+            seed,
+            &simulator.schedule(seed, &kinds),
+            Duration::ZERO,
+            false,
+        );
         let flags: Vec<String> = run.faults.iter().map(ToString::to_string).collect();
         assert_eq!(run.violation, None, "seed {seed}: {}", flags.join(" "));
     }
@@ -141,7 +158,7 @@ fn on_hosts(faults: &[(FaultKind, &str)]) -> Vec<String> {
         .iter()
         .map(|(kind, text)| Fault::parse(*kind, text).expect("a fault"))
         .collect();
-    let run = simulator.run(0, &faults, 0, true);
+    let run = simulator.run(0, &faults, Duration::ZERO, true);
     assert_eq!(run.violation, None);
     run.lines
         .into_iter()
@@ -235,7 +252,7 @@ fn manager_is_replaced_while_all_workers_fail() {
         fault(FaultKind::FailWorkers, "30s+10min"),
         fault(FaultKind::Kill, "managers.m2@7min"),
     ];
-    let run = with_groups(4, 24).run(0, &faults, 0, false);
+    let run = with_groups(4, 24).run(0, &faults, Duration::ZERO, false);
     assert_eq!(run.violation, None);
     let manager = run
         .recoveries
@@ -244,8 +261,8 @@ fn manager_is_replaced_while_all_workers_fail() {
         .expect("its recovery");
     assert!(
         manager
-            .healthy_ms
-            .is_some_and(|healthy_ms| healthy_ms < manager.faulted_ms + 60_000),
+            .healthy_at
+            .is_some_and(|healthy_at| healthy_at < manager.faulted_at + Duration::from_mins(1)),
         "{manager:?}"
     );
 }
@@ -265,5 +282,8 @@ fn managers_without_tasks_converge() {
         Policy::default(),
     );
     let update = Fault::parse(FaultKind::Update, "10s").expect("a fault");
-    assert_eq!(simulator.run(1, &[update], 0, false).violation, None);
+    assert_eq!(
+        simulator.run(1, &[update], Duration::ZERO, false).violation,
+        None
+    );
 }

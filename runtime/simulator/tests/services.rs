@@ -1,6 +1,7 @@
 //! Updates of a Swarm with services.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use kit_model::{Policy, ServiceMode};
 use kit_simulator::{
@@ -13,7 +14,7 @@ fn stack() -> [StackService; 3] {
     let pinned = vec!["node.hostname == m2".to_owned()];
     [
         StackService {
-            start_ms: 40_000,
+            start_time: Duration::from_secs(40),
             ..StackService::new("web", ServiceMode::Replicated(2))
         },
         StackService::new("agent", ServiceMode::Global),
@@ -29,7 +30,7 @@ fn update(stack: &[StackService]) -> Run {
         .expect("a cluster")
         .with_stack(stack);
     let faults = [Fault::parse(FaultKind::Update, "10s").expect("a fault")];
-    let run = Simulator::new(cluster, Policy::default()).run(0, &faults, 0, true);
+    let run = Simulator::new(cluster, Policy::default()).run(0, &faults, Duration::ZERO, true);
     assert_eq!(run.violation, None);
     run
 }
@@ -37,7 +38,10 @@ fn update(stack: &[StackService]) -> Run {
 #[test]
 fn update_stops_only_the_pinned_service() {
     let run = update(&stack());
-    let stopped = run.outages.iter().filter(|outage| outage.longest_ms > 0);
+    let stopped = run
+        .outages
+        .iter()
+        .filter(|outage| !outage.longest.is_zero());
     assert_eq!(
         Vec::from_iter(stopped.map(|outage| outage.service.as_str())),
         ["db"]
@@ -68,7 +72,7 @@ fn image_on_which_tasks_fail_stops_the_update_after_one_node() {
         1
     );
     assert!(
-        run.outages.iter().all(|outage| outage.longest_ms == 0),
+        run.outages.iter().all(|outage| outage.longest.is_zero()),
         "{:?}",
         run.outages
     );
@@ -88,7 +92,12 @@ fn random_schedules_keep_the_budgets() {
         let simulator = shape_of(seed, &simulators).expect("a cluster");
         assert_eq!(
             simulator
-                .run(seed, &simulator.schedule(seed, &kinds), 0, false)
+                .run(
+                    seed,
+                    &simulator.schedule(seed, &kinds),
+                    Duration::ZERO,
+                    false
+                )
                 .violation,
             None,
             "seed {seed}"

@@ -212,7 +212,7 @@ fn refused(class: ErrorClass, code: &str, message: &str) -> Outcome {
 
 #[cfg(test)]
 mod tests {
-    use kit_model::{Authority, CallId, Epoch};
+    use kit_model::{Authority, BootInstant, CallId, Epoch};
 
     use super::*;
     use crate::engine::tests::{FakeEngine, Reply, error_reply, reply};
@@ -222,7 +222,7 @@ mod tests {
             id: CallId(1),
             address: "workers.1".into(),
             authority: Authority::Lease(Epoch(1)),
-            not_after_boot_ms: u64::MAX,
+            not_after: BootInstant::MAX,
             action,
         }
     }

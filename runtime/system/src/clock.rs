@@ -1,8 +1,8 @@
 //! Clock of this machine.
 
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use kit_model::{BootId, Now};
+use kit_model::{BootId, BootInstant, Now, Timestamp};
 use rustix::time::{ClockId, clock_gettime};
 
 /// The clock that also advances while the machine sleeps, so that leases expire.
@@ -23,16 +23,11 @@ pub struct SystemClock;
 
 impl Clock for SystemClock {
     fn now(&self) -> Now {
-        let boot = clock_gettime(SINCE_BOOT);
-        let seconds = u64::try_from(boot.tv_sec).unwrap_or(0);
-        let milliseconds = u64::try_from(boot.tv_nsec).unwrap_or(0) / 1_000_000;
-        let wall = SystemTime::now()
-            .duration_since(UNIX_EPOCH)
-            .unwrap_or_default()
-            .as_millis();
+        let boot = Duration::try_from(clock_gettime(SINCE_BOOT));
+        let wall = SystemTime::now().duration_since(UNIX_EPOCH);
         Now {
-            boot_ms: seconds.saturating_mul(1000).saturating_add(milliseconds),
-            wall_ms: u64::try_from(wall).unwrap_or(u64::MAX),
+            boot: BootInstant::ZERO + boot.unwrap_or_default(),
+            wall: Timestamp::ZERO + wall.unwrap_or_default(),
         }
     }
 }
@@ -53,10 +48,10 @@ mod tests {
     #[test]
     fn clocks_advance_and_boot_id_is_constant() {
         let first = SystemClock.now();
-        std::thread::sleep(std::time::Duration::from_millis(5));
+        std::thread::sleep(Duration::from_millis(5));
         let second = SystemClock.now();
-        assert!(second.boot_ms >= first.boot_ms + 4);
-        assert!(first.wall_ms > 1_600_000_000_000);
+        assert!(second.boot >= first.boot + Duration::from_millis(4));
+        assert!(first.wall > Timestamp::from_millis(1_600_000_000_000));
         assert_eq!(boot_id().unwrap(), boot_id().unwrap());
     }
 }

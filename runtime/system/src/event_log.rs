@@ -5,7 +5,7 @@ use std::fs::{self, OpenOptions};
 use std::io::{Read as _, Seek as _, SeekFrom, Write as _};
 use std::path::{Path, PathBuf};
 
-use kit_model::{Address, Level, Report};
+use kit_model::{Address, Level, Report, Timestamp};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
@@ -30,7 +30,8 @@ const NEWEST_BYTES: u64 = 128 << 10;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EventRecord {
     /// Time in milliseconds since 1970, by the clock of the controller's machine.
-    pub wall_ms: u64,
+    #[serde(rename = "wall_ms")]
+    pub at: Timestamp,
     /// Member of the controller. None for the operator's process.
     #[serde(rename = "replica", default, skip_serializing_if = "Option::is_none")]
     pub controller: Option<Address>,
@@ -45,13 +46,13 @@ pub struct EventRecord {
 impl EventRecord {
     /// Creates the record of a report.
     #[must_use]
-    pub fn new(wall_ms: u64, controller: Option<Address>, report: Report) -> Self {
+    pub fn new(at: Timestamp, controller: Option<Address>, report: Report) -> Self {
         let code = report
             .reason
             .as_ref()
             .map(|reason| reason.code().to_owned());
         Self {
-            wall_ms,
+            at,
             controller,
             code,
             report,
@@ -226,7 +227,7 @@ impl EventReader {
                 );
             }
         }
-        events.sort_by_key(|event: &EventRecord| event.wall_ms);
+        events.sort_by_key(|event: &EventRecord| event.at);
         Ok(events)
     }
 }
@@ -262,11 +263,13 @@ fn read_from(path: &Path, offset: u64) -> std::io::Result<Vec<u8>> {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use super::*;
 
     fn event(number: u64, message: &str) -> EventRecord {
         EventRecord::new(
-            number,
+            Timestamp::from_millis(number),
             Some(Address::from("managers.m1")),
             report(Level::Info, "step", message),
         )
@@ -289,17 +292,17 @@ mod tests {
             log.event(&event(number, &message));
             if number % 100 == 99 {
                 for read in keeps_up.new_events().unwrap() {
-                    assert_eq!(read.wall_ms, seen);
+                    assert_eq!(read.at.as_millis(), seen);
                     seen += 1;
                 }
             }
         }
         assert_eq!(seen, 3000);
         let late = reader(members.path()).new_events().unwrap();
-        assert_eq!(late.last().unwrap().wall_ms, 2999);
+        assert_eq!(late.last().unwrap().at, Timestamp::from_millis(2999));
         assert!(
             late.windows(2)
-                .all(|pair| pair[0].wall_ms + 1 == pair[1].wall_ms)
+                .all(|pair| pair[0].at + Duration::from_millis(1) == pair[1].at)
         );
         let size: u64 = fs::read_dir(&directory)
             .unwrap()

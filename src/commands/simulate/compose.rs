@@ -4,6 +4,7 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::path::Path;
+use std::time::Duration;
 
 use kit_model::{BUDGET_LABEL, Constraint, DrainHazard, ORDER_LABEL, ServiceMode, SwarmService};
 use kit_simulator::StackService;
@@ -14,7 +15,7 @@ use crate::codes;
 use crate::failure::Failure;
 
 /// Docker's default interval of health checks. The first one runs after it.
-const HEALTH_INTERVAL_MS: u64 = 30_000;
+const HEALTH_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Maximum number of replicas of one service. The simulated scheduler is quadratic in it.
 const MAX_REPLICAS: u32 = 1_000;
@@ -172,9 +173,9 @@ fn convert(
     let constraints = deploy.placement.checked_constraints()?;
     let hazard = deploy.restart_policy.drain_hazard()?;
     let defaults = StackService::new(name, mode);
-    let start_ms = match healthcheck.filter(|check| !check.disable && check.test[0] != "NONE") {
-        Some(check) => check.start_ms()?,
-        None => defaults.start_ms,
+    let start_time = match healthcheck.filter(|check| !check.disable && check.test[0] != "NONE") {
+        Some(check) => check.start_time()?,
+        None => defaults.start_time,
     };
     let read_label = |name| {
         label(&deploy.labels, name)
@@ -208,7 +209,7 @@ fn convert(
         budget_label: labelled.budget_label,
         order_label: labelled.order_label,
         hazard,
-        start_ms,
+        start_time,
         ..defaults
     })
 }
@@ -258,17 +259,17 @@ impl RestartPolicy {
 
 impl Healthcheck {
     /// Returns the time until a new task is healthy.
-    fn start_ms(&self) -> Result<u64, ServiceError> {
+    fn start_time(&self) -> Result<Duration, ServiceError> {
         let read = |field, text: &Option<String>| {
             text.as_ref()
-                .map_or(Ok(0), |text| milliseconds(field, text))
+                .map_or(Ok(Duration::ZERO), |text| duration(field, text))
         };
         let times = [
             read("start_period", &self.start_period)?,
             read("interval", &self.interval)?,
         ];
-        let first = times.into_iter().find(|time| *time > 0);
-        Ok(first.unwrap_or(HEALTH_INTERVAL_MS))
+        let first = times.into_iter().find(|time| !time.is_zero());
+        Ok(first.unwrap_or(HEALTH_INTERVAL))
     }
 }
 
@@ -300,14 +301,16 @@ fn number(field: &'static str, value: Option<&Value>) -> Result<Option<u32>, Ser
 }
 
 /// Parses a duration such as `1m30s`.
-fn milliseconds(field: &'static str, text: &str) -> Result<u64, ServiceError> {
+fn duration(field: &'static str, text: &str) -> Result<Duration, ServiceError> {
     let text = interpolate(text)?;
     let duration = text
         .parse::<jiff::SignedDuration>()
         .ok()
         .filter(|duration| duration.as_hours() < 24);
     let milliseconds = duration.and_then(|duration| u64::try_from(duration.as_millis()).ok());
-    milliseconds.ok_or_else(|| wrong(field, &text, "a duration such as 1m30s, below 24h"))
+    milliseconds
+        .map(Duration::from_millis)
+        .ok_or_else(|| wrong(field, &text, "a duration such as 1m30s, below 24h"))
 }
 
 /// Returns a label from a map, or from a list of `NAME=VALUE`.
@@ -363,8 +366,8 @@ services:
         );
         assert_eq!(db.order_label.as_deref(), Some("start-first"));
         assert_eq!(
-            (web.mode, web.start_ms),
-            (ServiceMode::Replicated(4), 90_000)
+            (web.mode, web.start_time),
+            (ServiceMode::Replicated(4), Duration::from_secs(90))
         );
         assert_eq!(web.budget_label.as_deref(), Some("2"));
     }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use std::{fs, io};
 
 use kit_graph::Value;
-use kit_model::{BootDocument, HostProblem, HostWork, NodeId};
+use kit_model::{BootDocument, HostProblem, HostWork, NodeId, Timestamp};
 use kit_planner::{FoundRecord, FoundSwarm, VolumeRecord};
 use kit_swarm::{CommandError, Engine, EngineServiceError, node_on_disk, run_command};
 use kit_system::event_log::EVENTS;
@@ -100,10 +100,10 @@ impl Installation<'_> {
     /// Moves the Swarm state aside, so that the host can join as a new node. Images, containers and
     /// volumes stay. So does the state of a Docker that a person has started again, or has joined
     /// to a Swarm, since Kit stopped it.
-    pub async fn retire_data(&self, now_ms: u64) -> Result<(), InstallationError> {
+    pub async fn retire_data(&self, now: Timestamp) -> Result<(), InstallationError> {
         let swarm = self.paths.state.join("swarm");
         if swarm.exists() && self.record_of_other_node()?.is_none() && !self.engine_runs().await {
-            let aside = swarm.with_extension(format!("retired-{now_ms}"));
+            let aside = swarm.with_extension(format!("retired-{}", now.as_millis()));
             fs::rename(&swarm, aside).map_err(PathError::at(&swarm))?;
         }
         Ok(atomic_file::remove(&self.paths.state.join(RECORD))?)

@@ -11,7 +11,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kit_graph::Secrets;
-use kit_model::{Address, BootDocument, Generation, ServiceOrders, ServiceReport, ServiceScripts};
+use kit_model::{
+    Address, BootDocument, BootInstant, Generation, ServiceOrders, ServiceReport, ServiceScripts,
+};
 use kit_system::clock::{Clock as _, SystemClock};
 use kit_system::event_log::{EventRecord, EventSink};
 use kit_system::mounts::is_mounted;
@@ -52,7 +54,7 @@ const SCRIPT_TIMEOUT: Duration = Duration::from_secs(60);
 const ENDED_RECENTLY: Duration = Duration::from_secs(60);
 
 /// Age at which orders are too old to remove a member: it may have joined again since.
-const ORDERS_VALID_MS: u64 = 10_000;
+const ORDERS_VALID_FOR: Duration = Duration::from_secs(10);
 
 /// Time without an answer from a manager after which a former member starts with its last orders.
 /// An election takes at most half a minute.
@@ -450,7 +452,7 @@ impl Member<'_> {
             last: Mutex::default(),
         });
         let mut removed = None;
-        let mut received_ms = 0;
+        let mut received_at = BootInstant::ZERO;
         loop {
             let failure = self
                 .next_step(&mut progress, running, &ends)
@@ -458,7 +460,7 @@ impl Member<'_> {
                 .err()
                 .map(|error| error.to_string());
             if let Some((address, member)) = progress.orders.membership.remove.clone() {
-                let is_new = SystemClock.now().since(received_ms) < ORDERS_VALID_MS;
+                let is_new = SystemClock.now().since(received_at) < ORDERS_VALID_FOR;
                 let order = Some((address.clone(), member.since));
                 if is_new && removed != order {
                     match self.remove(&progress.orders, &address, member.ip).await {
@@ -476,9 +478,9 @@ impl Member<'_> {
                 failure,
                 removed: removed.clone(),
             };
-            let sent_ms = SystemClock.now().boot_ms;
+            let sent_at = SystemClock.now().boot;
             if let Some(orders) = join_attempts.report_service(&report).await {
-                received_ms = sent_ms;
+                received_at = sent_at;
                 join_attempts.follow(&orders);
                 let next = Progress {
                     generation: self.document.generation,

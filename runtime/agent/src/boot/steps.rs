@@ -60,11 +60,8 @@ impl<'a> Steps<'a> {
     }
 
     fn emit(&self, report: Report, code: Option<&str>) {
-        let mut record = EventRecord::new(
-            SystemClock.now().wall_ms,
-            Some(self.address.clone()),
-            report,
-        );
+        let mut record =
+            EventRecord::new(SystemClock.now().wall, Some(self.address.clone()), report);
         record.code = code.map(str::to_owned);
         self.events.event(&record);
     }

@@ -40,7 +40,7 @@ impl ServiceEvents {
     pub(crate) fn warn(&self, kind: &str, what: String) {
         let report = report(Level::Warn, kind, what);
         self.events.event(&EventRecord::new(
-            SystemClock.now().wall_ms,
+            SystemClock.now().wall,
             self.address.clone(),
             report,
         ));

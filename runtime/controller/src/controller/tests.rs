@@ -2,13 +2,11 @@
 
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::time::Duration;
 
 use async_trait::async_trait;
 use kit_model::{
-    Action, Address, Admission, Authority, BootDocument, BootReport, CaDigest, CallId,
-    ClusterClaim, ContentHash, EffectError, Epoch, Generation, JoinCredentials, LeaderDetector,
-    Lease, MachineId, Provider, ProviderError, SwarmControl, SwarmPin, Ticket, TicketKey, Token,
-    VolumeId,
+    Action, Address, Admission, Authority, BootDocument, BootInstant, BootReport, CaDigest, CallId, ClusterClaim, ContentHash, EffectError, Epoch, Generation, JoinCredentials, LeaderDetector, Lease, MachineId, Provider, ProviderError, SwarmControl, SwarmPin, Ticket, TicketKey, Timestamp, Token, VolumeId,
 };
 
 use super::*;
@@ -41,8 +39,8 @@ impl Clock for World {
     fn now(&self) -> Now {
         // The time advances with each reading, so that a controller that only waits continues.
         Now {
-            boot_ms: self.now_ms.fetch_add(self.tick_ms, Ordering::SeqCst),
-            wall_ms: 0,
+            boot: BootInstant::from_millis(self.now_ms.fetch_add(self.tick_ms, Ordering::SeqCst)),
+            wall: Timestamp::ZERO,
         }
     }
 }
@@ -191,7 +189,7 @@ fn call(number: u64) -> Call {
         id: CallId(number),
         address: Address::from("managers.m1"),
         authority: Authority::Lease(Epoch(1)),
-        not_after_boot_ms: 10_000,
+        not_after: BootInstant::from_millis(10_000),
         action: Action::StartMachine {
             machine: MachineId::from("i-1"),
         },
@@ -201,7 +199,7 @@ fn call(number: u64) -> Call {
 fn open() -> LeaseGuard {
     LeaseGuard::lease(Lease {
         epoch: Epoch(1),
-        not_after_boot_ms: 10_000,
+        not_after: BootInstant::from_millis(10_000),
     })
 }
 
@@ -415,7 +413,7 @@ async fn new_machine_gets_ticket_except_during_recovery() {
         ..request.boot.clone()
     };
     assert_eq!(world.told.lock().take(), Some(expected));
-    executor.publish(LeaseGuard::recovery(10_000));
+    executor.publish(LeaseGuard::recovery(BootInstant::from_millis(10_000)));
     assert_eq!(
         outcome(executor.send(create_machine(Authority::Recovery)).await),
         Outcome::Done

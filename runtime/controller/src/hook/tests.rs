@@ -1,4 +1,5 @@
 use std::sync::Arc;
+use std::time::Duration;
 
 use kit_model::Autoscale;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -11,8 +12,8 @@ async fn answer_of(hook: Hook, limit_s: u64) -> Result<String, String> {
         min: 2,
         max: 9,
         hook,
-        interval_ms: 0,
-        cooldown_ms: 0,
+        interval: Duration::ZERO,
+        cooldown: Duration::ZERO,
     });
     run(
         &HookRun {

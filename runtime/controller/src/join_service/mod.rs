@@ -231,9 +231,9 @@ pub(crate) struct JoinQueue {
 #[async_trait]
 impl JoinHandler for JoinQueue {
     async fn answer(&self, request: Request, from: IpAddr) -> Answer {
-        if let Some((peers, after_wall_ms)) = self.peers.as_ref().zip(request.events_after) {
+        if let Some((peers, after)) = self.peers.as_ref().zip(request.events_after) {
             let spec = Arc::clone(&self.spec.borrow());
-            return peers.answer(&request, after_wall_ms, from, &spec).await;
+            return peers.answer(&request, after, from, &spec).await;
         }
         let (answer, answered) = oneshot::channel();
         let busy = || Answer::Refused {
@@ -303,8 +303,7 @@ impl EventReporter {
     ) {
         let mut report = report(level, kind, what);
         report.address = address.cloned();
-        let mut record =
-            EventRecord::new(self.clock.now().wall_ms, Some(self.member.clone()), report);
+        let mut record = EventRecord::new(self.clock.now().wall, Some(self.member.clone()), report);
         record.code = code.map(str::to_owned);
         self.log.event(&record);
         self.events.event(&record);

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kit_join::{Answer, PORT, Request, ask};
-use kit_model::{BootDocument, MemberSpec, Nonce, Spec, SwarmPin, Ticket, TicketKey};
+use kit_model::{BootDocument, MemberSpec, Nonce, Spec, SwarmPin, Ticket, TicketKey, Timestamp};
 use kit_system::event_log::{EventLog, EventSink as _};
 use tokio::sync::{OnceCell, watch};
 use tokio::time::sleep;
@@ -19,7 +19,7 @@ const COPY_EVERY: Duration = Duration::from_secs(5);
 
 /// Age in milliseconds from which an event is sent. The next request continues after its time, so
 /// all events of that time must be written.
-const COMPLETE_AFTER_MS: u64 = 1_000;
+const COMPLETE_AFTER: Duration = Duration::from_secs(1);
 
 /// Both sides of the exchange. A manager proves who it is with the join ticket of its member, and
 /// with its IP address.
@@ -62,7 +62,7 @@ impl PeerEvents {
     pub(super) async fn answer(
         &self,
         request: &Request,
-        after_wall_ms: u64,
+        after: Timestamp,
         from: IpAddr,
         spec: &Spec,
     ) -> Answer {
@@ -84,21 +84,16 @@ impl PeerEvents {
                 passes: true,
             };
         }
-        let until_wall_ms = self
-            .reporter
-            .clock
-            .now()
-            .wall_ms
-            .saturating_sub(COMPLETE_AFTER_MS);
+        let until = self.reporter.clock.now().wall - COMPLETE_AFTER;
         let mut events = self.reporter.log.newest();
-        events.retain(|event| after_wall_ms < event.wall_ms && event.wall_ms <= until_wall_ms);
+        events.retain(|event| after < event.at && event.at <= until);
         Answer::Events(events)
     }
 
     /// Copies the new events of all other managers, until it is dropped. One that does not answer
     /// is asked again in the next round.
     pub(super) async fn copy(&self, own: IpAddr, spec: watch::Receiver<Arc<Spec>>) {
-        let mut copies: BTreeMap<IpAddr, (EventLog, u64)> = BTreeMap::new();
+        let mut copies: BTreeMap<IpAddr, (EventLog, Timestamp)> = BTreeMap::new();
         let mut pin: Option<SwarmPin> = None;
         loop {
             sleep(COPY_EVERY).await;
@@ -131,18 +126,21 @@ impl PeerEvents {
                 let Some(ip) = peer.ip.filter(|ip| *ip != own) else {
                     continue;
                 };
-                let (copy, last_wall_ms) = copies.entry(ip).or_insert_with(|| {
+                let (copy, last) = copies.entry(ip).or_insert_with(|| {
                     let copy = self.reporter.log.copy_of(&peer.address);
-                    let last_wall_ms = copy.newest().last().map_or(0, |event| event.wall_ms);
-                    (copy, last_wall_ms)
+                    let last = copy
+                        .newest()
+                        .last()
+                        .map_or(Timestamp::ZERO, |event| event.at);
+                    (copy, last)
                 });
-                let request = request.clone().for_events(*last_wall_ms);
+                let request = request.clone().for_events(*last);
                 match ask(SocketAddr::new(ip, PORT), Some(own), &trusted, &request).await {
                     Ok(Answer::Events(events)) => {
-                        *last_wall_ms = events
+                        *last = events
                             .iter()
-                            .map(|event| event.wall_ms)
-                            .fold(*last_wall_ms, u64::max);
+                            .map(|event| event.at)
+                            .fold(*last, Timestamp::max);
                         events.iter().for_each(|event| copy.event(event));
                     }
                     // The Swarm's CA may have been rotated.

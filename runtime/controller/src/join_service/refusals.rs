@@ -3,15 +3,16 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
-use kit_model::{Address, Level};
+use kit_model::{Address, BootInstant, Level};
 use kit_system::codes;
 use parking_lot::Mutex;
 
 use super::EventReporter;
 
 /// Interval after which the same refusal is logged again.
-const LOG_INTERVAL_MS: u64 = 60_000;
+const LOG_INTERVAL: Duration = Duration::from_mins(1);
 
 /// Maximum number of different refusals during this interval. More are not logged.
 const MAX_LOGGED: usize = 256;
@@ -22,7 +23,7 @@ type Refusal = (IpAddr, Option<Address>, String);
 /// Recently logged refusals.
 pub(crate) struct Refusals {
     reporter: Arc<EventReporter>,
-    reported: Mutex<BTreeMap<Refusal, u64>>,
+    reported: Mutex<BTreeMap<Refusal, BootInstant>>,
 }
 
 impl Refusals {
@@ -36,15 +37,15 @@ impl Refusals {
     /// Logs the refusal of a request from `from`. `address` is the member if the request had a
     /// valid ticket.
     pub(crate) fn emit(&self, address: Option<&Address>, from: IpAddr, code: &str, why: &str) {
-        let now_ms = self.reporter.clock.now().boot_ms;
+        let now = self.reporter.clock.now().boot;
         {
             let mut reported = self.reported.lock();
-            reported.retain(|_, told_ms| now_ms.saturating_sub(*told_ms) < LOG_INTERVAL_MS);
+            reported.retain(|_, reported_at| now - *reported_at < LOG_INTERVAL);
             let key = (from, address.cloned(), code.to_owned());
             if reported.contains_key(&key) || reported.len() >= MAX_LOGGED {
                 return;
             }
-            reported.insert(key, now_ms);
+            reported.insert(key, now);
         }
         let what = format!("refused the join request from {from}: {why} ({code})");
         self.reporter.report_with_code(

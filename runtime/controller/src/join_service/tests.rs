@@ -5,17 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
 
 use kit_graph::{
     Cluster, FORMAT_VERSION, Graph, Group, Instance, Member, Population, Properties, Script, Value,
 };
 use kit_model::{
-    Admission, Attachment, Availability, BootDocument, BootReport, Call, Claim, ClusterClaim,
-    ClusterState, ClusterUid, CommitResult, EffectError, Generation, Host, HostState, Inventory,
-    LeaderDetector, Leadership, Machine, MachineState, Node, NodeState, Nonce, Now, Operation,
-    Outcome, OwnershipTags, Provider, ProviderError, RevisionId, StateStore, StateVersion,
-    StoreError, SwarmControl, SwarmPin, SwarmView, Ticket, Token, Versioned, Volume, VolumeId,
-    VolumeState,
+    Admission, Attachment, Availability, BootDocument, BootInstant, BootReport, Call, Claim, ClusterClaim, ClusterState, ClusterUid, CommitResult, EffectError, Generation, Host, HostState, Inventory, LeaderDetector, Leadership, Machine, MachineState, Node, NodeState, Nonce, Now, Operation, Outcome, OwnershipTags, Provider, ProviderError, RevisionId, StateStore, StateVersion, StoreError, SwarmControl, SwarmPin, SwarmView, Ticket, Timestamp, Token, Versioned, Volume, VolumeId, VolumeState, millis,
 };
 use kit_system::clock::Clock;
 use tokio::task::JoinHandle;
@@ -31,7 +27,7 @@ const FINGERPRINT: &str = "986f49dc60257a338f4e3ca5b7db58a1";
 
 /// State of the simulated cluster.
 struct World {
-    wall_ms: AtomicU64,
+    wall: AtomicU64,
     leadership: Mutex<Leadership>,
     inventory: Mutex<Inventory>,
     nodes: Mutex<SwarmView>,
@@ -48,10 +44,10 @@ struct World {
 
 impl Clock for World {
     fn now(&self) -> Now {
-        let wall_ms = self.wall_ms.load(Ordering::SeqCst);
+        let wall = self.wall.load(Ordering::SeqCst);
         Now {
-            boot_ms: wall_ms,
-            wall_ms,
+            boot: BootInstant::from_millis(wall),
+            wall: Timestamp::from_millis(wall),
         }
     }
 }
@@ -353,7 +349,7 @@ impl TestService {
             formed: false,
         };
         let world = Arc::new(World {
-            wall_ms: AtomicU64::new(2000),
+            wall: AtomicU64::new(2000),
             leadership: Mutex::new(Leadership::Leader),
             inventory: Mutex::new(Inventory {
                 machines: vec![machine("managers.m2", 102), machine("workers.1", 7)],
@@ -626,10 +622,10 @@ async fn invalid_tickets_are_refused_and_logged() {
         "{reported:?}"
     );
     // An expired ticket is refused without listing the machines.
-    service
-        .world
-        .wall_ms
-        .store(1001 + Policy::default().ticket_ms, Ordering::SeqCst);
+    service.world.wall.store(
+        1001 + millis(Policy::default().ticket_lifetime),
+        Ordering::SeqCst,
+    );
     let listed = service.world.listed.load(Ordering::SeqCst);
     assert_eq!(
         service.refused(102, &request("managers.m2", M2, 1)).await,
@@ -842,10 +838,10 @@ async fn boot_report_is_stored_and_changes_nothing() {
     let refused = BootReport::Refused(format!("the disk \u{1b}[2Jvol1 {}", "x".repeat(2000)));
     let journal = service.cluster_state().await;
     // A ticket proves the identity of the machine even after it has expired.
-    service
-        .world
-        .wall_ms
-        .store(1001 + Policy::default().ticket_ms, Ordering::SeqCst);
+    service.world.wall.store(
+        1001 + millis(Policy::default().ticket_lifetime),
+        Ordering::SeqCst,
+    );
     let report = |found: &BootReport| request("managers.m2", M2, 1).reporting(found.clone());
     assert_eq!(service.ask(102, &report(&lost)).await, Answer::Stored);
     assert_eq!(
@@ -913,7 +909,7 @@ async fn boot_report_is_stored_and_changes_nothing() {
     );
     // The report is deleted once the machine joins.
     *service.world.leadership.lock().unwrap() = Leadership::Leader;
-    service.world.wall_ms.store(2000, Ordering::SeqCst);
+    service.world.wall.store(2000, Ordering::SeqCst);
     assert!(matches!(
         service.ask(102, &request("managers.m2", M2, 1)).await,
         Answer::Granted(_)
@@ -1013,13 +1009,13 @@ async fn ticket_lasts_ten_minutes_longer_than_the_start_timeout() {
         .properties
         .insert("start_timeout".to_owned(), "20min".into());
     let service = TestService::with_graph(graph.sealed()).await;
-    let expiry_ms = 1000 + 30 * 60 * 1000;
-    service.world.wall_ms.store(expiry_ms + 1, Ordering::SeqCst);
+    let expiry = 1000 + 30 * 60 * 1000;
+    service.world.wall.store(expiry + 1, Ordering::SeqCst);
     assert_eq!(
         service.refused(102, &request("managers.m2", M2, 1)).await.0,
         "too-late"
     );
-    service.world.wall_ms.store(expiry_ms, Ordering::SeqCst);
+    service.world.wall.store(expiry, Ordering::SeqCst);
     assert!(matches!(
         service.ask(102, &request("managers.m2", M2, 1)).await,
         Answer::Granted(_)

@@ -211,7 +211,7 @@ impl JoinWorker {
     /// Returns the policy with the lifetime of tickets that the committed revision needs.
     fn ticket_policy(&self) -> Policy {
         Policy {
-            ticket_ms: self.spec.ticket_lifetime_ms(self.policy.ticket_ms),
+            ticket_lifetime: self.spec.ticket_lifetime(self.policy.ticket_lifetime),
             ..self.policy.clone()
         }
     }
@@ -737,7 +737,7 @@ impl JoinWorker {
         &self,
         cluster_state: &ClusterState,
     ) -> Result<(Inventory, SwarmView), JoinServiceError> {
-        let time_limit = Duration::from_millis(self.policy.call_timeout_ms);
+        let time_limit = self.policy.call_timeout;
         let listed = timeout(time_limit, async {
             tokio::join!(
                 self.context.provider.list(&cluster_state.uid, &[]),

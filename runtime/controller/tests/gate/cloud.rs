@@ -111,7 +111,7 @@ impl Provider for Cloud {
         // Simulates slow credentials, so that some requests check their lease after it has expired.
         sleep(Duration::from_millis(call.id.0 * 1_709 % SLOWEST_MS)).await;
         let admitted = admission();
-        let at = SystemClock.now().boot_ms;
+        let at = SystemClock.now().boot;
         let verdict = if admitted.is_ok() { "SENT" } else { "HELD" };
         let _ = writeln!(
             std::io::stdout(),

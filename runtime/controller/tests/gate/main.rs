@@ -14,7 +14,7 @@ use std::time::Duration;
 use kit_conformance::SwarmWorld as _;
 use kit_model::Address;
 use tokio::time::sleep;
-use witness::{Witness, boot_ms};
+use witness::{Witness, boot_now};
 
 /// Timeout for the first request after a start or a failure of the leader: an election, the time
 /// until the lease expires, and a reserve for a busy machine.
@@ -37,12 +37,12 @@ async fn test_failover(
     let old = witness.sender_after(0, None, MAX_SILENCE).await;
     // Some time later, so that it has sent several batches.
     sleep(Duration::from_secs(8)).await;
-    let failed_at = boot_ms();
+    let failed_at = boot_now();
     fail(&lab, &witness, &old).await;
     let new = witness
         .sender_after(failed_at, Some(&old), MAX_SILENCE)
         .await;
-    let took = boot_ms() - failed_at;
+    let took = boot_now() - failed_at;
     sleep(FAULT_DURATION.saturating_sub(Duration::from_millis(took))).await;
     restore(&lab, &witness, &old).await;
     sleep(Duration::from_secs(20)).await;

@@ -10,8 +10,8 @@ use std::time::Duration;
 use kit_conformance::SwarmWorld as _;
 use kit_graph::{Cluster, Graph, Group, Instance, Member, Population, Properties, Value};
 use kit_model::{
-    Address, ClusterState, ClusterUid, CommitResult, Policy, RevisionId, StateStore as _,
-    StoreError,
+    Address, BootInstant, ClusterState, ClusterUid, CommitResult, Policy, RevisionId,
+    StateStore as _, StoreError,
 };
 use kit_swarm::{ManagerEngine, SwarmMembership};
 use kit_system::clock::{Clock as _, SystemClock};
@@ -30,8 +30,8 @@ const MIN_CALLS: usize = 12;
 
 /// Returns the time of the clock that leases are measured with. It is the same for all processes of
 /// one kernel.
-pub(crate) fn boot_ms() -> u64 {
-    SystemClock.now().boot_ms
+pub(crate) fn boot_now() -> BootInstant {
+    SystemClock.now().boot
 }
 
 /// A request that a controller sent, or held back because its lease had expired.
@@ -39,7 +39,7 @@ pub(crate) fn boot_ms() -> u64 {
 struct Sent {
     by: Address,
     epoch: u64,
-    at_ms: u64,
+    at: BootInstant,
     admitted: bool,
 }
 
@@ -47,7 +47,7 @@ struct Sent {
 #[derive(Debug, Clone)]
 struct Held {
     by: Address,
-    first_seen_ms: u64,
+    first_seen_at: BootInstant,
 }
 
 /// Controllers of one test, and their requests.
@@ -110,14 +110,14 @@ impl Witness {
                 for line in lines.map_while(Result::ok) {
                     let words: Vec<&str> = line.split(' ').collect();
                     if let [verdict @ ("SENT" | "HELD"), epoch, at, ..] = words.as_slice() {
-                        let (epoch, at_ms) = (
+                        let (epoch, at) = (
                             epoch.parse().expect("an epoch"),
                             at.parse().expect("a time"),
                         );
                         sent_log.lock().unwrap().push(Sent {
                             by: by.clone(),
                             epoch,
-                            at_ms,
+                            at,
                             admitted: *verdict == "SENT",
                         });
                     }
@@ -150,15 +150,15 @@ impl Witness {
         assert!(sent.expect("kill runs").success());
     }
 
-    /// Waits until a controller other than `not` has sent a request after `since_ms`.
+    /// Waits until a controller other than `not` has sent a request after `since`.
     pub(crate) async fn sender_after(
         &self,
-        since_ms: u64,
+        since: BootInstant,
         not: Option<&Address>,
         time_limit: Duration,
     ) -> Address {
-        let until = boot_ms() + u64::try_from(time_limit.as_millis()).expect("a short time");
-        while boot_ms() < until {
+        let until = boot_now() + time_limit;
+        while boot_now() < until {
             let found = self
                 .sent
                 .lock()
@@ -166,7 +166,7 @@ impl Witness {
                 .iter()
                 .rev()
                 .find(|sent| {
-                    sent.admitted && sent.at_ms > since_ms && not.is_none_or(|not| *not != sent.by)
+                    sent.admitted && sent.at > since && not.is_none_or(|not| *not != sent.by)
                 })
                 .map(|sent| sent.by.clone());
             if let Some(by) = found {
@@ -182,10 +182,10 @@ impl Witness {
 
     /// Checks that each request was sent during the lease of its epoch, and none with an older
     /// epoch after one with a newer epoch.
-    pub(crate) async fn judge(&self, old: &Address, failed_at: u64) {
+    pub(crate) async fn judge(&self, old: &Address, failed_at: BootInstant) {
         let policy = Policy::default();
         let mut sent: Vec<Sent> = self.sent.lock().unwrap().clone();
-        sent.sort_by_key(|sent| sent.at_ms);
+        sent.sort_by_key(|sent| sent.at);
         let epochs = self.epochs.lock().unwrap().clone();
         let admitted: Vec<&Sent> = sent.iter().filter(|sent| sent.admitted).collect();
         assert!(admitted.len() >= MIN_CALLS, "too few requests: {sent:?}");
@@ -202,11 +202,11 @@ impl Witness {
                 call.epoch
             );
             // The lease begins with the write, which is before the state was first seen.
-            let end_ms = held.first_seen_ms + policy.lease_ms - policy.lease_margin_ms;
+            let end = held.first_seen_at + policy.lease_duration - policy.lease_margin;
             assert!(
-                call.at_ms <= end_ms,
+                call.at <= end,
                 "{call:?} was sent {} ms after its lease",
-                call.at_ms - end_ms
+                (call.at - end).as_millis()
             );
         }
         assert!(
@@ -228,17 +228,17 @@ impl Witness {
         );
         let last = admitted
             .iter()
-            .rfind(|call| call.by == *old && call.at_ms < failed_at + 10_000);
+            .rfind(|call| call.by == *old && call.at < failed_at + 10_000);
         let next = admitted
             .iter()
-            .find(|call| call.by != *old && call.at_ms > failed_at);
+            .find(|call| call.by != *old && call.at > failed_at);
         if let (Some(last), Some(next)) = (last, next) {
-            let apart = next.at_ms.saturating_sub(last.at_ms);
+            let apart = next.at.saturating_sub(last.at);
             say(&format!(
                 "  {} requests, {} held back; {:.1} s between the two senders",
                 admitted.len(),
                 sent.len() - admitted.len(),
-                apart as f64 / 1000.0
+                apart.as_secs_f64()
             ));
         }
     }
@@ -252,7 +252,7 @@ async fn watch_state(beside: ManagerEngine, seen: Arc<Mutex<BTreeMap<u64, Held>>
                 if let Some(holder) = cluster_state.value.holder {
                     let held = Held {
                         by: holder.member,
-                        first_seen_ms: boot_ms(),
+                        first_seen_at: boot_now(),
                     };
                     seen.lock()
                         .unwrap()

@@ -3,12 +3,14 @@
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 use async_trait::async_trait;
 use kit_controller::{Context, spec_of};
 use kit_graph::Graph;
 use kit_model::{
     Address, BootDocument, BootReport, Host, HostState, MachineState, Now, Policy, StateStore as _,
+    millis,
 };
 use kit_sim::{CloudFault, Engine, SimCloud, SimFile, SimFileError, SimMember, SimSettings};
 use kit_system::clock::Clock;
@@ -98,26 +100,26 @@ fn pace_in(directory: &Path) -> Result<u32, OperatorError> {
 fn policy_at(pace: u32) -> Policy {
     let mut policy = Policy::default();
     let pace = u64::from(pace.max(1));
-    for ms in [
-        &mut policy.lease_ms,
-        &mut policy.lease_margin_ms,
-        &mut policy.takeover_ms,
-        &mut policy.standby_every_ms,
-        &mut policy.observe_every_ms,
-        &mut policy.idle_every_ms,
-        &mut policy.absence_ms,
-        &mut policy.settle_ms,
-        &mut policy.after_election_ms,
-        &mut policy.stable_ms,
-        &mut policy.reset_failures_ms,
-        &mut policy.join_ms,
-        &mut policy.reboot_ms,
-        &mut policy.recovery_after_ms,
-        &mut policy.recovery_stagger_ms,
-        &mut policy.backoff_ms,
-        &mut policy.backoff_max_ms,
+    for time in [
+        &mut policy.lease_duration,
+        &mut policy.lease_margin,
+        &mut policy.takeover_wait,
+        &mut policy.standby_every,
+        &mut policy.observe_every,
+        &mut policy.idle_every,
+        &mut policy.absence_interval,
+        &mut policy.settle_time,
+        &mut policy.after_election,
+        &mut policy.stable_for,
+        &mut policy.reset_failures_after,
+        &mut policy.join_timeout,
+        &mut policy.reboot_timeout,
+        &mut policy.recovery_after,
+        &mut policy.recovery_stagger,
+        &mut policy.backoff,
+        &mut policy.backoff_max,
     ] {
-        *ms = (*ms / pace).max(1);
+        *time = Duration::from_millis((millis(*time) / pace).max(1));
     }
     policy
 }
@@ -142,7 +144,7 @@ impl SimulatedCloud {
         let mut settings = SimSettings::from_provider(&graph.cluster.provider)
             .map_err(|why| OperatorError::new(codes::CANNOT_APPLY, format!("{PROVIDER}: {why}")))?;
         if let Ok(spec) = kit_model::Spec::from_graph(graph) {
-            settings.ticket_ms = spec.ticket_lifetime_ms(settings.ticket_ms);
+            settings.ticket_lifetime = spec.ticket_lifetime(settings.ticket_lifetime);
         }
         let pace = pace_in(&directory)?;
         settings.scale(1, u64::from(pace));
@@ -296,8 +298,8 @@ impl SimulatedCloud {
 
     fn inflict(&self, fault: &CloudFault) -> Result<(), OperatorError> {
         let done = self.file.with(|cloud| {
-            let now_ms = cloud.now_ms();
-            cloud.inject(fault, now_ms)
+            let now = cloud.now();
+            cloud.inject(fault, now)
         });
         done.map_err(|error| unusable(&error))?.map_err(|error| {
             OperatorError::new(codes::SIM_REFUSED, error.to_string())

@@ -1,7 +1,9 @@
 //! The count of groups with a range. The hook only proposes a number: bounds, cool-down and budget
 //! are decided here.
 
-use kit_model::{Address, Autoscale, Condition, GroupSpec, HOOK_TIMEOUT_MS, Scaling};
+use std::time::Duration;
+
+use kit_model::{Address, Autoscale, Condition, GroupSpec, HOOK_TIMEOUT, Scaling};
 
 use super::Planner;
 
@@ -11,7 +13,7 @@ impl<'s> Planner<'s> {
         for group in self.input.spec.groups.values() {
             if let Some(autoscale) = &group.autoscale {
                 // The cool-down depends on the wall clock, which may jump.
-                self.input.timer(1, 0);
+                self.input.timer(Duration::from_millis(1), Duration::ZERO);
                 let scaling = self.next_scaling(group, autoscale);
                 self.next_state.set_scaling(&group.name, scaling);
             }
@@ -19,21 +21,21 @@ impl<'s> Planner<'s> {
     }
 
     fn next_scaling(&mut self, group: &'s GroupSpec, autoscale: &Autoscale) -> Scaling {
-        let now_ms = self.input.now.wall_ms;
+        let now = self.input.now.wall;
         let Some(recorded) = self.input.state.scaling.get(&group.name) else {
             return Scaling {
                 count: group.count,
-                changed_wall_ms: None,
+                changed_at: None,
             };
         };
         // The clock of an earlier leader may have been ahead.
-        let changed_wall_ms = recorded.changed_wall_ms.map(|at_ms| at_ms.min(now_ms));
+        let changed_at = recorded.changed_at.map(|at| at.min(now));
         let current = Scaling {
             count: group.count,
-            changed_wall_ms,
+            changed_at,
         };
         let count = match self.wanted_count(group, autoscale) {
-            Some(_) if autoscale.cooldown_left_ms(&current, now_ms) > 0 => group.count,
+            Some(_) if !autoscale.cooldown_left(&current, now).is_zero() => group.count,
             Some(wanted) if wanted < group.count => {
                 wanted.max(group.count.saturating_sub(self.removable(group)))
             }
@@ -44,7 +46,7 @@ impl<'s> Planner<'s> {
         } else {
             Scaling {
                 count,
-                changed_wall_ms: Some(now_ms),
+                changed_at: Some(now),
             }
         }
     }
@@ -57,7 +59,7 @@ impl<'s> Planner<'s> {
             .reconcile_state
             .hook_answer(&group.name, &input.spec.revision)?;
         let is_recent =
-            input.now.since(answer.at_ms) <= autoscale.interval_ms.saturating_add(HOOK_TIMEOUT_MS);
+            input.now.since(answer.at) <= autoscale.interval.saturating_add(HOOK_TIMEOUT);
         match &answer.wanted {
             // A command such as `echo $((KIT_COUNT + 1))` must not count twice.
             Ok(wanted) => {

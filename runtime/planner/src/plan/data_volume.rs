@@ -2,6 +2,7 @@
 //! the node stays the same if it is replaced.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use kit_model::{
     Action, Address, Approval, Condition, GroupSpec, Machine, Operation, Spec, Token, VolumeSource,
@@ -85,17 +86,17 @@ impl<'s> Planner<'s> {
                 .is_some_and(|(_, after)| operation.generation < *after)
         {
             // The tokens of this generation belong to the former volume.
-            return match self.confirmation_wait_ms(it) {
-                0 => self.next_state.start(
+            return match self.confirmation_wait(it) {
+                Duration::ZERO => self.next_state.start(
                     &it.address,
                     operation.kind,
                     &operation.revision,
                     0,
                     input.policy,
                 ),
-                left_ms => Err(Condition::OutcomeUnknown {
+                left => Err(Condition::OutcomeUnknown {
                     what: "create volume".to_owned(),
-                    left_ms,
+                    left,
                 }),
             };
         }

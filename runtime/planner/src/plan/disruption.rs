@@ -1,5 +1,7 @@
 //! When a voter may be rebooted, demoted or terminated: one at a time, and never below the quorum.
 
+use std::time::Duration;
+
 use kit_model::{
     Action, Address, Approval, ClusterState, Condition, Generation, Machine, MachineState, Node,
     NodeRole, NodeState, Operation, OperationKind, Role, Step,
@@ -65,16 +67,16 @@ impl<'s> Planner<'s> {
         let generation =
             |state: &ClusterState| state.operations.get(&it.address).map(|it| it.generation);
         let is_committed = generation(input.state) == generation(self.next_state.state());
-        let waited_ms = if is_committed {
+        let waited = if is_committed {
             input.reconcile_state.operation_for(&it.address, input.now)
         } else {
-            0
+            Duration::ZERO
         };
-        match input.timer(input.policy.stable_ms, waited_ms) {
-            0 => Ok(()),
-            left_ms => Err(Condition::Backoff {
+        match input.timer(input.policy.stable_for, waited) {
+            Duration::ZERO => Ok(()),
+            left => Err(Condition::Backoff {
                 why: "waiting for a join that may have begun".to_owned(),
-                left_ms,
+                left,
             }),
         }
     }
@@ -146,13 +148,13 @@ impl<'s> Planner<'s> {
     }
 
     /// Returns the milliseconds until the repair of a member starts, if nothing but time is in its
-    /// way. `grace_left_ms` is the rest of its grace period. The status shows the result as a
+    /// way. `grace_left` is the rest of its grace period. The status shows the result as a
     /// promise.
     pub(super) fn time_to_repair(
         &mut self,
         it: &MemberContext<'s>,
-        grace_left_ms: u64,
-    ) -> StepResult<u64> {
+        grace_left: Duration,
+    ) -> StepResult<Duration> {
         let input = self.input;
         self.check_failures(&it.address)?;
         self.check_mass_failure(it)?;
@@ -163,7 +165,7 @@ impl<'s> Planner<'s> {
             self.may_stop(it)
                 .map_err(|condition| input.check_election().err().unwrap_or(condition))?;
         }
-        Ok(grace_left_ms.max(input.election_left_ms()))
+        Ok(grace_left.max(input.election_left()))
     }
 
     /// Checks that a manager may be repaired, which may stop it.
@@ -497,10 +499,10 @@ impl<'s> Planner<'s> {
         };
         if it.observed.live().any(is_pending) && input.swarm.nodes.iter().any(is_promoted) {
             // The request of an earlier leader could arrive during the demotion.
-            let left_ms = input.healthy_left_ms(&it.address, input.policy.settle_ms);
+            let left = input.healthy_left(&it.address, input.policy.settle_time);
             return Err(Condition::OutcomeUnknown {
                 what: "terminate machine".to_owned(),
-                left_ms,
+                left,
             });
         }
         self.check_only_managers_vote()?;
@@ -519,7 +521,7 @@ impl<'s> Planner<'s> {
             let tasks = it.ready_node().map_or(0, |node| node.running_tasks);
             return Err(Condition::Draining {
                 tasks,
-                left_ms: it.group.drain_ms,
+                left: it.group.drain_timeout,
             });
         }
         self.note_stopped(it);

@@ -13,6 +13,8 @@
 //!
 //! A label of the service records step 2, so that any leader continues.
 
+use std::time::Duration;
+
 use kit_model::{
     Action, Address, Availability, Condition, GroupSpec, Machine, Node, NodeId, NodeState,
     OperationKind, Role, ServiceChange,
@@ -57,7 +59,7 @@ impl<'s> Planner<'s> {
                 return Ok(false);
             }
         }
-        self.drain(&it.address, node, group.drain_ms)
+        self.drain(&it.address, node, group.drain_timeout)
     }
 
     /// Drains a worker whose node has come back since its update failed, before its termination is
@@ -76,7 +78,7 @@ impl<'s> Planner<'s> {
             node.state == NodeState::Ready && it.group.role == Role::Worker && !is_repair
         };
         match it.observed.node_of(machine).filter(has_returned) {
-            Some(node) => self.drain(&it.address, node, it.group.drain_ms),
+            Some(node) => self.drain(&it.address, node, it.group.drain_timeout),
             None => Ok(true),
         }
     }
@@ -86,26 +88,26 @@ impl<'s> Planner<'s> {
         &mut self,
         address: &Address,
         node: &Node,
-        drain_ms: u64,
+        drain_timeout: Duration,
     ) -> StepResult<bool> {
         let input = self.input;
-        let left_ms = input.timer(
-            drain_ms,
+        let left = input.timer(
+            drain_timeout,
             input.reconcile_state.draining_for(node, input.now),
         );
         if node.availability == Availability::Drain {
-            if left_ms == 0 {
+            if left.is_zero() {
                 return Ok(true);
             }
             input.services()?;
             return match node.running_tasks {
                 0 => Ok(true),
-                tasks => Err(Condition::Draining { tasks, left_ms }),
+                tasks => Err(Condition::Draining { tasks, left }),
             };
         }
         let why = "moving its tasks to other nodes before its machine is replaced";
         match self.restrict(address, node, Availability::Drain, why) {
-            Err(condition) if left_ms > 0 => Err(condition),
+            Err(condition) if !left.is_zero() => Err(condition),
             sent => Ok(sent.is_err()),
         }
     }
@@ -158,11 +160,11 @@ impl<'s> Planner<'s> {
                 .restrict(address, node, Availability::Pause, &why)
                 .map(|()| false);
         }
-        let left_ms = input.timer(
-            group.service_timeout_ms,
+        let left = input.timer(
+            group.service_timeout,
             input.reconcile_state.paused_for(node, input.now),
         );
-        if left_ms == 0 {
+        if left.is_zero() {
             return Err(self.stop_disruptions(address, first.failed_move()));
         }
         // `kitc drain` may have begun the move.
@@ -184,7 +186,7 @@ impl<'s> Planner<'s> {
         }
         Err(Condition::MovingTasks {
             service: first.service.name.clone(),
-            left_ms,
+            left,
         })
     }
 
@@ -280,7 +282,7 @@ impl<'s> Planner<'s> {
             .blocked
             .iter()
             .any(|it| matches!(it.reason, Condition::MovingTasks { .. }));
-        if is_restored && !is_changing && !is_waiting && input.settle_left_ms() == 0 {
+        if is_restored && !is_changing && !is_waiting && input.settle_left().is_zero() {
             self.next_state.set_moving(false);
         }
     }

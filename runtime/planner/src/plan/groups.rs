@@ -407,7 +407,7 @@ impl<'s> Planner<'s> {
             )?
             .hash,
             request_slot: first.slot()?,
-            begun_wall_ms: input.now.wall_ms,
+            begun_at: input.now.wall,
         })
     }
 

@@ -1,16 +1,18 @@
 //! Hosts that do not answer. Kit did not create them and cannot replace them; it can only run their
 //! power command.
 
+use std::time::Duration;
+
 use kit_model::{Action, Condition, Machine, OperationKind};
 
 use super::{MemberContext, Planner, RESERVED_OPERATIONS, StepResult};
 use crate::reconcile_state::Reboot;
 
-fn host_restarts(why: &str, is_restarted: bool, left_ms: u64) -> Condition {
+fn host_restarts(why: &str, is_restarted: bool, left: Duration) -> Condition {
     Condition::HostRestarts {
         why: why.to_owned(),
         is_restarted,
-        left_ms,
+        left,
     }
 }
 
@@ -32,13 +34,13 @@ impl<'s> Planner<'s> {
         has_power: bool,
     ) -> StepResult {
         let (input, address) = (self.input, &it.address);
-        let waits = |left_ms| host_restarts(why, false, left_ms);
+        let waits = |left| host_restarts(why, false, left);
         let stays = |because: &str| host_unreachable(why, because);
         self.end_host_operation(it, why)?;
-        let down_ms = input.reconcile_state.unreachable_for(address, input.now);
-        let grace_left_ms = input.timer(it.group.grace_ms, down_ms);
+        let down_for = input.reconcile_state.unreachable_for(address, input.now);
+        let grace_left = input.timer(it.group.grace, down_for);
         let is_unknown = it.observed.nodes.iter().any(|node| node.is_unknown());
-        if grace_left_ms == 0 && !it.observed.has_only_down_nodes() && !is_unknown {
+        if grace_left.is_zero() && !it.observed.has_only_down_nodes() && !is_unknown {
             return Err(stays(
                 "the Swarm does not report its node as down, so check its SSH server",
             ));
@@ -64,19 +66,19 @@ impl<'s> Planner<'s> {
                 node: node.id.clone(),
             });
         }
-        if grace_left_ms > 0 {
-            return Err(waits(self.time_to_repair(it, grace_left_ms)?));
+        if !grace_left.is_zero() {
+            return Err(waits(self.time_to_repair(it, grace_left)?));
         }
         if input.state.operations.contains_key(address) {
             // The end of the former operation is committed first, so that its reboot does not count
             // for the next one.
-            return Err(waits(0));
+            return Err(waits(Duration::ZERO));
         }
         let may_restart = input
             .check_election()
             .and_then(|()| self.check_mass_failure(it))
             .and_then(|()| self.may_stop(it));
-        may_restart.inspect_err(|_| self.wait(Some(address), waits(0)))?;
+        may_restart.inspect_err(|_| self.wait(Some(address), waits(Duration::ZERO)))?;
         let revision = self.repair_revision(it.group, address, None);
         self.start(
             address,
@@ -90,7 +92,7 @@ impl<'s> Planner<'s> {
         let sent = self.add_step(
             address,
             action,
-            format!("host does not answer for {} s", down_ms / 1000),
+            format!("host does not answer for {} s", down_for.as_secs()),
         );
         sent.inspect_err(|_| self.next_state.cancel(address))?;
         self.next_state.operation(address)?.rebooted = true;
@@ -104,16 +106,20 @@ impl<'s> Planner<'s> {
             return Ok(());
         };
         let stays = |because: &str| host_unreachable(why, because);
-        let open_ms = input.reconcile_state.operation_for(address, input.now);
-        let boot_ms = it.group.at_least_start_timeout(input.policy.host_boot_ms);
+        let open_for = input.reconcile_state.operation_for(address, input.now);
+        let boot_timeout = it
+            .group
+            .at_least_start_timeout(input.policy.host_boot_timeout);
         let failure = match input.reconcile_state.reboot(address, input.now) {
             _ if !operation.rebooted
-                && input.timer(input.policy.start_timeout_ms(it.group), open_ms) > 0 =>
+                && !input
+                    .timer(input.policy.start_timeout(it.group), open_for)
+                    .is_zero() =>
             {
                 return Err(stays("Kit continues its work on the host when it answers"));
             }
-            (Reboot::Done, since_ms) if since_ms < boot_ms => {
-                return Err(host_restarts(why, true, input.timer(boot_ms, since_ms)));
+            (Reboot::Done, since) if since < boot_timeout => {
+                return Err(host_restarts(why, true, input.timer(boot_timeout, since)));
             }
             (Reboot::Done, _) => Some("no answer after a restart"),
             (Reboot::Refused(error), _) => Some(error.as_str()),

@@ -4,6 +4,8 @@
 //! The load balancer's own health checks handle machines that fail. Each wait has a limit, and no
 //! repair waits.
 
+use std::time::Duration;
+
 use kit_model::{
     Action, Address, Condition, LoadBalancer, Machine, MachineId, MachineState, OperationKind,
     TargetState, WaveStage,
@@ -13,11 +15,11 @@ use super::member::is_former;
 use super::{MemberContext, Planner, StepResult};
 
 /// Maximum time for a deregistration, from the start of the operation.
-const DEREGISTER_MS: u64 = 180_000;
+const DEREGISTER_TIMEOUT: Duration = Duration::from_mins(3);
 
 /// Maximum time for the first health checks of a target. A Network Load Balancer takes minutes to
 /// register one.
-const REGISTER_MS: u64 = 300_000;
+const REGISTER_TIMEOUT: Duration = Duration::from_mins(5);
 
 /// Number of machines in one request.
 const MAX_TARGETS: usize = 200;
@@ -140,14 +142,14 @@ impl<'s> Planner<'s> {
                 Some(_) => input.spec.is_target_of(member, address),
                 None => balancer.targets.contains_key(&machine.id),
             };
-            let left_ms = input.timer(
-                DEREGISTER_MS,
+            let left = input.timer(
+                DEREGISTER_TIMEOUT,
                 input.reconcile_state.operation_for(member, input.now),
             );
-            if is_target && left_ms > 0 {
+            if is_target && !left.is_zero() {
                 return Err(Condition::LeavingLoadBalancer {
                     load_balancer: address.clone(),
-                    left_ms,
+                    left,
                 });
             }
         }
@@ -165,11 +167,11 @@ impl<'s> Planner<'s> {
                 Some(TargetState::Unhealthy) => balancer.healthy() == 0,
                 _ => false,
             };
-            let left_ms = input.healthy_left_ms(&it.address, REGISTER_MS);
-            if !is_done && left_ms > 0 && input.spec.is_target_of(&it.address, address) {
+            let left = input.healthy_left(&it.address, REGISTER_TIMEOUT);
+            if !is_done && !left.is_zero() && input.spec.is_target_of(&it.address, address) {
                 return Err(Condition::JoiningLoadBalancer {
                     load_balancer: address.clone(),
-                    left_ms,
+                    left,
                 });
             }
         }

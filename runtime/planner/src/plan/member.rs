@@ -7,6 +7,7 @@
 //! (wait for the node) and [`Planner::finish_operation`].
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use kit_model::{
     Action, Address, Approval, BootReport, Condition, ContentHash, HostProblem, Machine, MachineId,
@@ -76,7 +77,9 @@ impl<'s> Planner<'s> {
         }
         if let Err(condition) = self.may_stop(it) {
             let survived = !input.reconcile_state.may_be_terminated(&it.address)
-                && input.healthy_left_ms(&it.address, input.policy.settle_ms) == 0;
+                && input
+                    .healthy_left(&it.address, input.policy.settle_time)
+                    .is_zero();
             let is_outage = matches!(condition, Condition::OperatorTerminates { .. });
             if survived && self.transfer_leadership.is_none() && !is_outage {
                 // It came back before it was terminated. An update of it waits for its turn again,
@@ -195,7 +198,7 @@ impl<'s> Planner<'s> {
         let is_right = *wanted == operation.revision
             || (input.state.wave_of(address).is_some()
                 && content(wanted) == content(&operation.revision));
-        if !is_right && (is_unsent || self.confirmation_wait_ms(it) == 0) {
+        if !is_right && (is_unsent || self.confirmation_wait(it).is_zero()) {
             self.next_state
                 .start(address, operation.kind, wanted, 0, input.policy)?;
             let restarted = self.next_state.state().operation(address);
@@ -205,7 +208,7 @@ impl<'s> Planner<'s> {
     }
 
     /// Returns the time for which an earlier request may still give the member a running machine.
-    pub(super) fn confirmation_wait_ms(&self, it: &MemberContext<'s>) -> u64 {
+    pub(super) fn confirmation_wait(&self, it: &MemberContext<'s>) -> Duration {
         let input = self.input;
         let inventory = input.inventory;
         let mut unfinished = inventory.unfinished.iter();
@@ -213,10 +216,10 @@ impl<'s> Planner<'s> {
             && inventory.complete
             && !unfinished.any(|machine| machine.address == it.address)
         {
-            return 0;
+            return Duration::ZERO;
         }
         input.timer(
-            input.policy.settle_ms,
+            input.policy.settle_time,
             input
                 .reconcile_state
                 .unconfirmed_for(&it.address, input.now),
@@ -252,11 +255,11 @@ impl<'s> Planner<'s> {
                 });
             }
         }
-        let left_ms = self.confirmation_wait_ms(it);
-        if is_new && left_ms > 0 && self.input.reconcile_state.is_unconfirmed(address) {
+        let left = self.confirmation_wait(it);
+        if is_new && !left.is_zero() && self.input.reconcile_state.is_unconfirmed(address) {
             return Err(Condition::OutcomeUnknown {
                 what: "create machine".to_owned(),
-                left_ms,
+                left,
             });
         }
         let kind = if is_new {
@@ -318,7 +321,7 @@ impl<'s> Planner<'s> {
             None => self.reproduces_batch(address, spec),
         };
         if !is_recorded {
-            if self.confirmation_wait_ms(it) == 0 {
+            if self.confirmation_wait(it).is_zero() {
                 let revision = self.repair_revision(it.group, address, None);
                 self.next_state
                     .start(address, operation.kind, revision, 0, input.policy)?;
@@ -345,7 +348,7 @@ impl<'s> Planner<'s> {
             // The next listing is late enough to decide.
             return Err(Condition::OutcomeUnknown {
                 what: "create machine".to_owned(),
-                left_ms: 0,
+                left: Duration::ZERO,
             });
         }
         let hash = request.hash.clone();
@@ -494,7 +497,7 @@ impl<'s> Planner<'s> {
         let input = self.input;
         if let Some(operation) = operation
             && machine.state == MachineState::Pending
-            && self.start_left_ms(it, machine) == 0
+            && self.start_left(it, machine).is_zero()
         {
             return self.count_failure(
                 it,
@@ -619,7 +622,7 @@ impl<'s> Planner<'s> {
     ) -> StepResult {
         let input = self.input;
         let address = &it.address;
-        let is_joining = self.start_left_ms(it, machine) > 0;
+        let is_joining = !self.start_left(it, machine).is_zero();
         match operation {
             Some(operation) if is_former(operation, machine) => {
                 self.continue_update(it, machine, node)
@@ -646,11 +649,11 @@ impl<'s> Planner<'s> {
                     });
                 }
                 // After a slow boot, the first reports come from a service that is still starting.
-                let down_ms = input
+                let down_for = input
                     .reconcile_state
                     .down_for(address, input.now)
-                    .unwrap_or(0);
-                if input.timer(input.policy.stable_ms, down_ms) > 0 {
+                    .unwrap_or(Duration::ZERO);
+                if !input.timer(input.policy.stable_for, down_for).is_zero() {
                     return Err(service_starts(it, machine));
                 }
                 self.restart_operation(address, operation)?;
@@ -790,7 +793,7 @@ impl<'s> Planner<'s> {
     ) -> bool {
         let input = self.input;
         let is_used = |volume: &Volume| volume.ownership.generation < machine.ownership.generation;
-        let is_late = self.start_left_ms(it, machine) == 0 && !self.is_in_setup(it, machine);
+        let is_late = self.start_left(it, machine).is_zero() && !self.is_in_setup(it, machine);
         let had_joined = input
             .reconcile_state
             .was_healthy_with(&it.address, &machine.id);
@@ -893,10 +896,11 @@ impl<'s> Planner<'s> {
             it.member.is_none() && machine.ownership.generation < operation.generation;
         if stays_in_slot
             && operation.availability.is_some()
-            && let left_ms @ 1.. = input.settle_left_ms()
+            && let left = input.settle_left()
+            && !left.is_zero()
         {
             // Only the operation can take back a drain that arrives late.
-            return Err(Condition::WaveCancelled { left_ms });
+            return Err(Condition::WaveCancelled { left });
         }
         if it.member.is_none() && operation.kind == OperationKind::Remove {
             self.check_nodes_noticed(it.group, |claimed| claimed == address)?;
@@ -935,7 +939,9 @@ impl<'s> Planner<'s> {
         node: &Node,
     ) -> StepResult {
         self.start_repair(&it.address)?;
-        if node.state == NodeState::Ready && !self.drain(&it.address, node, it.group.drain_ms)? {
+        if node.state == NodeState::Ready
+            && !self.drain(&it.address, node, it.group.drain_timeout)?
+        {
             return Ok(());
         }
         self.check_deregistered(it)?;
@@ -1019,7 +1025,7 @@ fn service_starts(it: &MemberContext<'_>, machine: &Machine) -> Condition {
     let why = why.unwrap_or_else(|| "its machine has not reported yet".to_owned());
     Condition::ServiceDown {
         why,
-        grace_left_ms: None,
+        grace_left: None,
     }
 }
 

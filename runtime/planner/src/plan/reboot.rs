@@ -4,6 +4,8 @@
 //! An operation records the reboot before it is sent. It counts as done only after the provider has
 //! confirmed it.
 
+use std::time::Duration;
+
 use kit_model::{Action, Address, Condition, Machine, OperationKind, Role};
 
 use super::{MemberContext, Planner, RESERVED_OPERATIONS, StepResult};
@@ -23,14 +25,14 @@ impl<'s> Planner<'s> {
     ) -> StepResult {
         let input = self.input;
         let address = &it.address;
-        let down_ms = input
+        let down_for = input
             .reconcile_state
             .down_for(address, input.now)
-            .unwrap_or(0);
+            .unwrap_or(Duration::ZERO);
         self.check_host_is_idle(it)?;
-        let grace_left_ms = input.timer(self.grace_ms(it, machine), down_ms);
-        if has_reported && grace_left_ms > 0 {
-            let grace_left_ms = self.time_to_repair(it, grace_left_ms)?;
+        let grace_left = input.timer(self.grace(it, machine), down_for);
+        if has_reported && !grace_left.is_zero() {
+            let grace_left = self.time_to_repair(it, grace_left)?;
             return Err(
                 match it
                     .observed
@@ -39,9 +41,9 @@ impl<'s> Planner<'s> {
                 {
                     Some(why) => Condition::ServiceDown {
                         why,
-                        grace_left_ms: Some(grace_left_ms),
+                        grace_left: Some(grace_left),
                     },
-                    None => Condition::NodeDown { grace_left_ms },
+                    None => Condition::NodeDown { grace_left },
                 },
             );
         }
@@ -69,7 +71,7 @@ impl<'s> Planner<'s> {
         self.add_step(
             address,
             action,
-            format!("{what} is down for {} s", down_ms / 1000),
+            format!("{what} is down for {} s", down_for.as_secs()),
         )
     }
 
@@ -105,16 +107,18 @@ impl<'s> Planner<'s> {
                 machine,
                 &format!("it is down, and its reboot was refused: {error}"),
             ),
-            (Reboot::Done, since_ms) => {
+            (Reboot::Done, elapsed) => {
                 // After a stop and a start, the time counts from the start.
-                let down_ms = input.reconcile_state.down_for(&it.address, input.now);
-                let reboot_ms = it.group.at_least_start_timeout(input.policy.reboot_ms);
+                let down_for = input.reconcile_state.down_for(&it.address, input.now);
+                let reboot_timeout = it.group.at_least_start_timeout(input.policy.reboot_timeout);
                 match input.timer(
-                    reboot_ms,
-                    down_ms.map_or(since_ms, |down| down.min(since_ms)),
+                    reboot_timeout,
+                    down_for.map_or(elapsed, |down| down.min(elapsed)),
                 ) {
-                    0 => self.replace_after_reboot(it, machine, "it stayed down after a reboot"),
-                    left_ms => Err(Condition::Rebooting { left_ms }),
+                    Duration::ZERO => {
+                        self.replace_after_reboot(it, machine, "it stayed down after a reboot")
+                    }
+                    left => Err(Condition::Rebooting { left }),
                 }
             }
         }
@@ -124,11 +128,11 @@ impl<'s> Planner<'s> {
     pub(super) fn check_reboot_settled(&self, address: &Address) -> StepResult {
         let input = self.input;
         match input.reconcile_state.reboot(address, input.now) {
-            (Reboot::Unconfirmed { .. }, since_ms) if since_ms < input.policy.settle_ms => {
-                let left_ms = input.timer(input.policy.settle_ms, since_ms);
+            (Reboot::Unconfirmed { .. }, elapsed) if elapsed < input.policy.settle_time => {
+                let left = input.timer(input.policy.settle_time, elapsed);
                 Err(Condition::OutcomeUnknown {
                     what: "reboot machine".to_owned(),
-                    left_ms,
+                    left,
                 })
             }
             _ => Ok(()),

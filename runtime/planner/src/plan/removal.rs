@@ -7,10 +7,11 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use kit_model::{
     Action, Address, Amount, Availability, Condition, ContentHash, GroupSpec, Machine,
-    MachineState, NodeRole, NodeState, OperationKind, Role, SERVICE_TIMEOUT_MS,
+    MachineState, NodeRole, NodeState, OperationKind, Role, SERVICE_TIMEOUT,
 };
 
 use super::{MemberContext, PlanInput, Planner, StepResult};
@@ -18,7 +19,7 @@ use crate::observed::{NodeHealth, ObservedMember};
 use crate::repair::{self, RepairStep};
 
 /// Time for the tasks of a node to move, if its group no longer exists.
-const DRAIN_MS: u64 = 300_000;
+const DRAIN_TIMEOUT: Duration = Duration::from_mins(5);
 
 /// Number of operations that removals of workers leave free. It is smaller than for creations,
 /// because slots may wait for a removal, and must not fill the cluster state before it.
@@ -288,12 +289,13 @@ impl<'s> Planner<'s> {
                 .machines
                 .iter()
                 .all(|machine| machine.ownership.generation < operation.generation)
-            && let left_ms @ 1.. = self.confirmation_wait_ms(it)
+            && let left = self.confirmation_wait(it)
+            && !left.is_zero()
         {
             // A machine that no listing shows yet could return as the node.
             return Err(Condition::OutcomeUnknown {
                 what: "create machine".to_owned(),
-                left_ms,
+                left,
             });
         }
         if it.observed.dead().is_none() {
@@ -334,7 +336,7 @@ impl<'s> Planner<'s> {
         if operation.pending_termination.contains(&machine.id) {
             return Ok(());
         }
-        let waited_ms = if operation.generation == machine.ownership.generation {
+        let waited = if operation.generation == machine.ownership.generation {
             self.next_state.start(
                 address,
                 OperationKind::Remove,
@@ -342,15 +344,15 @@ impl<'s> Planner<'s> {
                 0,
                 input.policy,
             )?;
-            0
+            Duration::ZERO
         } else {
             input.reconcile_state.operation_for(address, input.now)
         };
-        match input.timer(input.policy.stable_ms, waited_ms) {
-            0 => Ok(()),
-            left_ms => Err(Condition::Backoff {
+        match input.timer(input.policy.stable_for, waited) {
+            Duration::ZERO => Ok(()),
+            left => Err(Condition::Backoff {
                 why: "its removal waits for a join that may have begun".to_owned(),
-                left_ms,
+                left,
             }),
         }
     }
@@ -492,7 +494,7 @@ impl<'s> Planner<'s> {
                     self.join_wave(it, node)?;
                 }
                 let is_empty = match is_terminating {
-                    true => self.drain(&it.address, node, group.drain_ms)?,
+                    true => self.drain(&it.address, node, group.drain_timeout)?,
                     false => self.empty_node(it, node, group)?,
                 };
                 if !is_empty {
@@ -529,10 +531,10 @@ fn group_without_spec() -> GroupSpec {
         max_unavailable: Amount::Count(0),
         max_surge: Amount::Count(0),
         health: None,
-        drain_ms: DRAIN_MS,
-        service_timeout_ms: SERVICE_TIMEOUT_MS,
-        grace_ms: 0,
-        start_timeout_ms: None,
+        drain_timeout: DRAIN_TIMEOUT,
+        service_timeout: SERVICE_TIMEOUT,
+        grace: Duration::ZERO,
+        start_timeout: None,
         labels: BTreeMap::new(),
         tasks: true,
         service: None,

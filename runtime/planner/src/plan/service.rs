@@ -422,11 +422,11 @@ impl<'s> Planner<'s> {
             .operations
             .get(&it.address)
             .is_some_and(|own| own.request_hash.is_some());
-        let left_ms = self.confirmation_wait_ms(it);
-        if has_requested && left_ms > 0 && it.observed.live().next().is_none() {
+        let left = self.confirmation_wait(it);
+        if has_requested && !left.is_zero() && it.observed.live().next().is_none() {
             return Err(Condition::OutcomeUnknown {
                 what: "create machine".to_owned(),
-                left_ms,
+                left,
             });
         }
         let is_busy = |(address, operation): &(&Address, &Operation)| {

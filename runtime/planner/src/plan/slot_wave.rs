@@ -10,6 +10,7 @@
 //! the steps for single slots take over: they repair it, or remove one of its two machines.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use kit_model::{
     Action, Address, Availability, Batch, Condition, GroupSpec, Machine, MachineState, Node,
@@ -231,7 +232,7 @@ impl<'s> Planner<'s> {
                 node.state == NodeState::Ready && node.availability != Availability::Drain
             };
             if let Some(node) = slot.former_node().filter(takes_tasks) {
-                let result = self.drain(&slot.it.address, node, slot.it.group.drain_ms);
+                let result = self.drain(&slot.it.address, node, slot.it.group.drain_timeout);
                 self.report(&slot.it.address, result.map(drop));
             }
         }
@@ -253,14 +254,16 @@ impl<'s> Planner<'s> {
             .filter(|node| node.address.is_none() && node.state == NodeState::Ready);
         for (node, claim) in unproven.filter_map(|node| Some((node, node.claim.as_ref()?))) {
             // Any node can make this claim, so the wait is limited.
-            let limit_ms = group.drain_ms.saturating_add(group.service_timeout_ms);
+            let limit = group.drain_timeout.saturating_add(group.service_timeout);
             if is_own(&claim.address)
-                && input.timer(
-                    limit_ms,
-                    input
-                        .reconcile_state
-                        .operation_for(&claim.address, input.now),
-                ) > 0
+                && !input
+                    .timer(
+                        limit,
+                        input
+                            .reconcile_state
+                            .operation_for(&claim.address, input.now),
+                    )
+                    .is_zero()
             {
                 return Err(Condition::NodeStillReady {
                     node: node.id.clone(),
@@ -389,10 +392,10 @@ impl<'s> Planner<'s> {
                     node: node.id.clone(),
                 })
             }
-            (MachineState::Pending, _) if self.start_left_ms(it, machine) == 0 => {
+            (MachineState::Pending, _) if self.start_left(it, machine).is_zero() => {
                 Ok(Successor::Failed(self.start_timed_out(it, "not started")))
             }
-            (MachineState::Running, _) if self.start_left_ms(it, machine) == 0 => {
+            (MachineState::Running, _) if self.start_left(it, machine).is_zero() => {
                 input.check_election()?;
                 Ok(Successor::Failed(self.why_not_joined(it, machine)))
             }
@@ -439,7 +442,7 @@ impl<'s> Planner<'s> {
             // The next listing is late enough to decide.
             return Err(Condition::OutcomeUnknown {
                 what: "create machine".to_owned(),
-                left_ms: 0,
+                left: Duration::ZERO,
             });
         }
         if let Some(why) = retries.lacks_capacity(address) {
@@ -570,15 +573,15 @@ impl<'s> Planner<'s> {
         input.services()?;
         match self.empty_node(it, node, it.group) {
             Err(Condition::ServiceBudget { shortage, budget }) => {
-                let limit_ms = it
+                let limit = it
                     .group
-                    .drain_ms
-                    .saturating_add(it.group.service_timeout_ms);
+                    .drain_timeout
+                    .saturating_add(it.group.service_timeout);
                 match input.timer(
-                    limit_ms,
+                    limit,
                     input.reconcile_state.operation_for(&it.address, input.now),
                 ) {
-                    0 => Err(self.stop_disruptions(&it.address, shortage)),
+                    Duration::ZERO => Err(self.stop_disruptions(&it.address, shortage)),
                     _ => Err(Condition::ServiceBudget { shortage, budget }),
                 }
             }
@@ -652,7 +655,7 @@ impl<'s> Planner<'s> {
             .observed
             .node_of(former)
             .filter(|node| node.state == NodeState::Ready)
-            && !self.drain(&it.address, node, it.group.drain_ms)?
+            && !self.drain(&it.address, node, it.group.drain_timeout)?
         {
             return Ok(());
         }
@@ -712,12 +715,12 @@ impl<'s> Planner<'s> {
     /// Checks that a slot with a vote is in no wave that will be cancelled for it. Only that wave
     /// waits for its late requests.
     pub(super) fn check_wave_is_final(&self, address: &Address) -> StepResult {
-        let (input, left_ms) = (self.input, self.input.settle_left_ms());
-        let is_settled = left_ms == 0 && !input.reconcile_state.is_unconfirmed(address);
+        let (input, left) = (self.input, self.input.settle_left());
+        let is_settled = left.is_zero() && !input.reconcile_state.is_unconfirmed(address);
         match input.state.wave_of(address).and_then(|wave| wave.stage) {
             None | Some(WaveStage::Terminate) => Ok(()),
             Some(WaveStage::Cancel) if is_settled => Ok(()),
-            Some(_) => Err(Condition::WaveCancelled { left_ms }),
+            Some(_) => Err(Condition::WaveCancelled { left }),
         }
     }
 
@@ -727,11 +730,11 @@ impl<'s> Planner<'s> {
             .iter()
             .filter(|slot| self.input.reconcile_state.is_unconfirmed(&slot.it.address));
         match unconfirmed
-            .map(|slot| self.confirmation_wait_ms(&slot.it))
-            .fold(self.input.settle_left_ms(), u64::max)
+            .map(|slot| self.confirmation_wait(&slot.it))
+            .fold(self.input.settle_left(), Duration::max)
         {
-            0 => Ok(()),
-            left_ms => Err(Condition::WaveCancelled { left_ms }),
+            Duration::ZERO => Ok(()),
+            left => Err(Condition::WaveCancelled { left }),
         }
     }
 }

@@ -1,5 +1,7 @@
 //! Machines that start: how long they may need, and what they report in that time.
 
+use std::time::Duration;
+
 use kit_graph::format_duration;
 use kit_model::{
     BootReport, BootStage, Condition, HostProblem, HostWork, Machine, RevisionId, Role,
@@ -10,12 +12,12 @@ use crate::repair::is_from_recovery;
 
 impl<'s> Planner<'s> {
     /// Returns the time that a new machine has left to start and join.
-    pub(super) fn start_left_ms(&self, it: &MemberContext<'s>, machine: &Machine) -> u64 {
+    pub(super) fn start_left(&self, it: &MemberContext<'s>, machine: &Machine) -> Duration {
         let input = self.input;
-        let joining_ms = input
+        let joining_for = input
             .reconcile_state
             .joining_for(&it.address, &machine.id, input.now);
-        input.timer(input.policy.start_timeout_ms(it.group), joining_ms)
+        input.timer(input.policy.start_timeout(it.group), joining_for)
     }
 
     /// Returns the condition of a running machine whose node has not joined yet.
@@ -30,7 +32,7 @@ impl<'s> Planner<'s> {
             }
         } else if self.is_in_setup(it, machine) {
             Condition::SetupRunning {
-                left_ms: self.start_left_ms(it, machine),
+                left: self.start_left(it, machine),
             }
         } else {
             Condition::Joining {
@@ -60,7 +62,7 @@ impl<'s> Planner<'s> {
     /// Returns the error of a start that took too long. It is short for a slot, of whose error the
     /// cluster state keeps only 40 characters.
     pub(super) fn start_timed_out(&self, it: &MemberContext<'s>, state: &str) -> String {
-        let limit = format_duration(self.input.policy.start_timeout_ms(it.group));
+        let limit = format_duration(self.input.policy.start_timeout(it.group));
         match it.member {
             Some(_) => {
                 format!(
@@ -104,27 +106,27 @@ impl<'s> Planner<'s> {
         };
         match (
             why,
-            input.healthy_left_ms(&it.address, it.group.service_timeout_ms),
+            input.healthy_left(&it.address, it.group.service_timeout),
         ) {
-            (Some(why), left_ms @ 1..) => Err(Condition::HealthCheck { why, left_ms }),
+            (Some(why), left) if !left.is_zero() => Err(Condition::HealthCheck { why, left }),
             (failure, _) => Ok(failure),
         }
     }
 
     /// Returns the time that the node of a running machine may be down. A machine of a quorum
     /// recovery has the node of the lost one, which is down while the machine starts.
-    pub(super) fn grace_ms(&self, it: &MemberContext<'s>, machine: &Machine) -> u64 {
+    pub(super) fn grace(&self, it: &MemberContext<'s>, machine: &Machine) -> Duration {
         let may_be_starting = it.is_manager()
-            && it.group.start_timeout_ms.is_some()
+            && it.group.start_timeout.is_some()
             && !self
                 .input
                 .reconcile_state
                 .was_healthy_with(&it.address, &machine.id)
             && is_from_recovery(machine);
         if may_be_starting {
-            it.group.at_least_start_timeout(it.group.grace_ms)
+            it.group.at_least_start_timeout(it.group.grace)
         } else {
-            it.group.grace_ms
+            it.group.grace
         }
     }
 

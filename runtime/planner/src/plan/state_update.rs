@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use kit_model::{
     Address, Approval, Batch, ClusterState, Condition, Failures, Generation, Inventory, LastGood,
     MAX_STATE_BYTES, Operation, OperationKind, Policy, RevisionId, Scaling, ServiceGuard,
-    ServiceHarm, ServiceMember, Spec, StoppedUpdate, WaveStage,
+    ServiceHarm, ServiceMember, Spec, StoppedUpdate, Timestamp, WaveStage,
 };
 
 use super::groups::MAX_RANGES;
@@ -81,7 +81,7 @@ pub(crate) struct StateUpdate<'a> {
     /// Size after all open operations have grown to their maximum. It is measured when the first
     /// one of this run starts.
     bytes: Option<usize>,
-    now_wall_ms: u64,
+    now: Timestamp,
 }
 
 impl<'a> StateUpdate<'a> {
@@ -89,14 +89,14 @@ impl<'a> StateUpdate<'a> {
         state: &ClusterState,
         managers: Option<&'a str>,
         inventory: &'a Inventory,
-        now_wall_ms: u64,
+        now: Timestamp,
     ) -> Self {
         Self {
             state: state.clone(),
             managers,
             inventory,
             bytes: None,
-            now_wall_ms,
+            now,
         }
     }
 
@@ -152,8 +152,7 @@ impl<'a> StateUpdate<'a> {
         reserved: usize,
         policy: &Policy,
     ) -> Result<(), Condition> {
-        let mut operation =
-            Operation::new(kind, self.generation(), revision.clone(), self.now_wall_ms);
+        let mut operation = Operation::new(kind, self.generation(), revision.clone(), self.now);
         if !self.state.operations.contains_key(address) && !self.is_manager(address) {
             let open = self
                 .state
@@ -246,7 +245,7 @@ impl<'a> StateUpdate<'a> {
         {
             wave.stage = Some(stage);
             // Join tickets count from here, so that a long drain does not use them up.
-            wave.begun_wall_ms = self.now_wall_ms;
+            wave.begun_at = self.now;
         }
     }
 
@@ -523,7 +522,7 @@ mod tests {
             };
             state.redeemed.insert(address.clone(), redeemed);
         }
-        let mut update = StateUpdate::new(&state, None, &inventory, 0);
+        let mut update = StateUpdate::new(&state, None, &inventory, Timestamp::ZERO);
         update.end(&address);
         assert_eq!(
             update
@@ -534,7 +533,7 @@ mod tests {
                 .collect::<Vec<_>>(),
             [&other]
         );
-        let mut update = StateUpdate::new(&state, None, &inventory, 0);
+        let mut update = StateUpdate::new(&state, None, &inventory, Timestamp::ZERO);
         update
             .start(&other, OperationKind::Repair, &revision, 0, &policy)
             .unwrap();

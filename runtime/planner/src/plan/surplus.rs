@@ -121,7 +121,7 @@ impl<'s> Planner<'s> {
         let is_awaited = operation
             .as_ref()
             .is_some_and(|it| it.generation == surplus.ownership.generation);
-        if is_awaited && node.is_none() && self.start_left_ms(it, surplus) > 0 {
+        if is_awaited && node.is_none() && !self.start_left(it, surplus).is_zero() {
             return Err(self.start_condition(it, surplus));
         }
         // The choice changes with a rollback, and when a node fails.

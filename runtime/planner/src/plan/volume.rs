@@ -26,9 +26,9 @@ impl<'s> Planner<'s> {
             .as_ref()
             .is_some_and(|(_, after)| operation.generation < *after)
         {
-            let left_ms = self.confirmation_wait_ms(it);
+            let left = self.confirmation_wait(it);
             let has_volume = it.observed.volume().is_some();
-            if left_ms == 0 || (operation.request_hash.is_none() && has_volume) {
+            if left.is_zero() || (operation.request_hash.is_none() && has_volume) {
                 // With the generation of this operation, a new volume would look like one from
                 // before the order.
                 return self
@@ -45,7 +45,7 @@ impl<'s> Planner<'s> {
             if !has_volume {
                 return Err(Condition::OutcomeUnknown {
                     what: "create volume".to_owned(),
-                    left_ms,
+                    left,
                 });
             }
             // It may have created a machine already, which gets the former volume. The order
@@ -162,8 +162,8 @@ impl<'s> Planner<'s> {
         if operation.request_hash.is_some() {
             // The volume existed when the machine was requested, so the token of this generation
             // may be used.
-            let left_ms = self.confirmation_wait_ms(it);
-            if left_ms > 0
+            let left = self.confirmation_wait(it);
+            if !left.is_zero()
                 && it
                     .observed
                     .machines
@@ -172,7 +172,7 @@ impl<'s> Planner<'s> {
             {
                 return Err(Condition::OutcomeUnknown {
                     what: "create machine".to_owned(),
-                    left_ms,
+                    left,
                 });
             }
             return self.count_failure(
@@ -253,12 +253,16 @@ impl<'s> Planner<'s> {
             let Some(volume) = input.observed.member(address).volume() else {
                 continue;
             };
-            let since_wall_ms = input.now.wall_ms.saturating_sub(policy.every_ms);
+            let since = input.now.wall - policy.every;
             let is_due = input
                 .inventory
                 .snapshots
                 .get(&volume.id)
-                .is_some_and(|last| input.timer(*last, since_wall_ms) == 0);
+                .is_some_and(|last| {
+                    input
+                        .timer(last.since_epoch(), since.since_epoch())
+                        .is_zero()
+                });
             let is_idle = self.next_state.state().intent(member).is_none()
                 && !self.steps.iter().any(|it| it.address == *address);
             // An old snapshot may be the one that is wanted.
@@ -269,7 +273,7 @@ impl<'s> Planner<'s> {
             {
                 let action = Action::TakeSnapshot {
                     volume: volume.id.clone(),
-                    since_wall_ms,
+                    since,
                     keep: policy.keep,
                 };
                 let result = self.add_step(address, action, "it is due");

@@ -12,6 +12,7 @@
 //! services, nothing waits.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use kit_model::{
     Address, Availability, Batch, Condition, Generation, GroupSpec, MachineState, Node, NodeId,
@@ -88,10 +89,10 @@ impl<'s> PlanInput<'s> {
             .iter()
             .filter(|health| health.is_guarded() && health.service.fits(&node.id))
         {
-            let placeable_ms = self
+            let placeable_for = self
                 .reconcile_state
                 .placeable_for(&health.service.name, self.now);
-            if placeable_ms.is_some_and(|ms| self.timer(self.policy.stable_ms, ms) > 0) {
+            if placeable_for.is_some_and(|ms| !self.timer(self.policy.stable_for, ms).is_zero()) {
                 return Err(Condition::ServiceBudget {
                     shortage: health.shortage(),
                     budget: health.budget(),
@@ -347,11 +348,11 @@ impl<'s> Planner<'s> {
         input.check_placement_is_final(node, services)?;
         // A task can also hang before it runs, for example in the pull of its image.
         let broken = |health: &ServiceHealth<'_>| {
-            let starting_ms = input
+            let starting_for = input
                 .reconcile_state
                 .starting_for(&health.service.name, input.now);
             let hangs =
-                starting_ms.is_some_and(|ms| input.timer(it.group.service_timeout_ms, ms) == 0);
+                starting_for.is_some_and(|ms| input.timer(it.group.service_timeout, ms).is_zero());
             if hangs {
                 health.missing()
             } else {
@@ -469,17 +470,17 @@ impl<'s> Planner<'s> {
             return Ok(());
         }
         // The time counts from the end of the drain.
-        let left_ms = match input.reconcile_state.emptied_for(node, input.now) {
-            Some(emptied_ms) => input.timer(group.service_timeout_ms, emptied_ms),
+        let left = match input.reconcile_state.emptied_for(node, input.now) {
+            Some(emptied_for) => input.timer(group.service_timeout, emptied_for),
             None => {
-                let drained_ms = input.reconcile_state.draining_for(node, input.now);
+                let drained_for = input.reconcile_state.draining_for(node, input.now);
                 input.timer(
-                    group.drain_ms.saturating_add(group.service_timeout_ms),
-                    drained_ms,
+                    group.drain_timeout.saturating_add(group.service_timeout),
+                    drained_for,
                 )
             }
         };
-        self.wait_for_services(address, services, returns, left_ms)
+        self.wait_for_services(address, services, returns, left)
     }
 
     /// Checks that all tasks run again after an update, before its operation ends.
@@ -509,8 +510,8 @@ impl<'s> Planner<'s> {
             return Ok(());
         }
         input.check_nodes_known()?;
-        let left_ms = input.healthy_left_ms(&it.address, it.group.service_timeout_ms);
-        self.wait_for_services(&it.address, services, false, left_ms)
+        let left = input.healthy_left(&it.address, it.group.service_timeout);
+        self.wait_for_services(&it.address, services, false, left)
     }
 
     /// True if no other update of the wave is open after the steps of this plan so far.
@@ -536,7 +537,7 @@ impl<'s> Planner<'s> {
         address: &Address,
         services: &[ServiceHealth<'_>],
         returns: bool,
-        left_ms: u64,
+        left: Duration,
     ) -> StepResult {
         let updated = self.input.updated_nodes();
         let guard = &self.next_state.state().guard;
@@ -556,8 +557,8 @@ impl<'s> Planner<'s> {
         let Some(shortage) = harmed.min_by_key(|shortage| shortage.why.is_none()) else {
             return Ok(());
         };
-        if left_ms > 0 {
-            return Err(Condition::WaitingForTasks { shortage, left_ms });
+        if !left.is_zero() {
+            return Err(Condition::WaitingForTasks { shortage, left });
         }
         Err(self.stop_disruptions(address, shortage))
     }

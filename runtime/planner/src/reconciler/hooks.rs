@@ -1,9 +1,10 @@
 //! Runs of autoscaling hooks. No observation, plan or request waits for one.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use kit_model::{
-    Address, ClusterState, Effect, EffectError, EffectId, HookRun, Level, Now, RevisionId,
+    Address, BootInstant, ClusterState, Effect, EffectError, EffectId, HookRun, Level, Now, RevisionId,
 };
 
 use super::{ControllerRole, Reconciler, report};
@@ -20,13 +21,13 @@ pub(super) struct RunningHook {
 impl Reconciler {
     /// Starts the hooks that are due, if this controller manages the cluster. Returns the time when
     /// the next one is due.
-    pub(super) fn start_hooks(&mut self, now: Now, out: &mut Vec<Effect>) -> Option<u64> {
+    pub(super) fn start_hooks(&mut self, now: Now, out: &mut Vec<Effect>) -> Option<BootInstant> {
         let state = &self.last_state.as_ref()?.state.value;
         if self.role != ControllerRole::LeaseHolder || state.paused.is_some() || state.destroying {
             return None;
         }
         let (spec, answers) = (self.specs.committed(state)?, self.reconcile_state.as_ref()?);
-        let (mut due, mut next_ms) = (Vec::new(), None);
+        let (mut due, mut next) = (Vec::new(), None);
         for group in spec.groups.values() {
             let is_idle = || {
                 !self
@@ -38,9 +39,9 @@ impl Reconciler {
                 continue;
             };
             let answer = answers.hook_answer(&group.name, &spec.revision);
-            match answer.map(|answer| answer.at_ms.saturating_add(autoscale.interval_ms)) {
-                Some(due_ms) if now.boot_ms < due_ms => {
-                    next_ms = Some(due_ms.min(next_ms.unwrap_or(u64::MAX)))
+            match answer.map(|answer| answer.at + autoscale.interval) {
+                Some(due_at) if now.boot < due_at => {
+                    next = Some(due_at.min(next.unwrap_or(BootInstant::MAX)))
                 }
                 _ => due.push(HookRun {
                     group: group.name.clone(),
@@ -59,7 +60,7 @@ impl Reconciler {
             self.hooks.insert(id, running);
             out.push(Effect::RunHook { id, run });
         }
-        next_ms
+        next
     }
 
     /// Stores the answer of a hook. A new one is planned at once.
@@ -84,7 +85,7 @@ impl Reconciler {
         let before = wanted(answers);
         answers.record_hook_answer(&hook.group, hook.revision.clone(), hook.count, value, now);
         if wanted(answers) != before {
-            self.observe_in(0, now);
+            self.observe_in(Duration::ZERO, now);
         }
     }
 }

@@ -5,18 +5,19 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use kit_model::{
-    Action, Address, Approval, Authority, BlockedCondition, ClusterState, Condition, Effect, Epoch,
-    Inventory, Leadership, Level, Machine, MachineState, Now, Observation, Operation,
-    OperationKind, Policy, Role, Spec, Step, SwarmView, Token, Volume, short_duration,
+    Action, Address, Approval, Authority, BlockedCondition, BootInstant, ClusterState, Condition,
+    Effect, Epoch, Inventory, Leadership, Level, Machine, MachineState, Now, Observation,
+    Operation, OperationKind, Policy, Role, Spec, Step, SwarmView, Token, Volume, short_duration,
 };
 
 use super::{ControllerRole, Reconciler, report};
 use crate::lease_guard::LeaseGuard;
 use crate::observed::ObservedState;
 use crate::quorum::majority;
-use crate::reconcile_state::{RetryTracker, evidence_ms};
+use crate::reconcile_state::{RetryTracker, evidence_time};
 use crate::repair::{self, LostMachine, RepairStep};
 
 /// Number of turns by which a recovery waits longer while managers that join or leave would be
@@ -24,68 +25,68 @@ use crate::repair::{self, LostMachine, RepairStep};
 const UNCERTAIN_TURNS: usize = 2;
 
 /// Interval of listings without a leader. A recovery needs two, a minute apart.
-const LISTING_EVERY_MS: u64 = 5_000;
+const LISTING_EVERY: Duration = Duration::from_secs(5);
 
 /// Time in milliseconds in which running managers boot and elect a leader. After it, a person must
 /// look.
-const ELECTION_TIMEOUT_MS: u64 = 300_000;
+const ELECTION_TIMEOUT: Duration = Duration::from_mins(5);
 
 /// Detects the loss of the quorum. Times are milliseconds of the boot clock.
 #[derive(Debug, Clone, Default)]
 pub(super) struct QuorumLoss {
     /// Start of the time without a leader. Short interruptions by a leader do not end it.
-    no_leader_ms: Option<u64>,
+    no_leader_since: Option<BootInstant>,
     /// Start of the time without any leader.
-    leaderless_ms: Option<u64>,
+    leaderless_since: Option<BootInstant>,
     /// Start of the time in which only an election is missing.
-    electing_ms: Option<u64>,
+    electing_since: Option<BootInstant>,
     /// Start of the time with a leader.
-    followed_ms: Option<u64>,
+    followed_since: Option<BootInstant>,
     /// Start of the last listing without a leader.
-    listed_ms: Option<u64>,
+    listed_at: Option<BootInstant>,
     /// First complete listing with too few running managers.
-    short_ms: Option<u64>,
+    short_since: Option<BootInstant>,
     /// First complete listing in which so many managers are terminated that no leader can exist.
-    terminated_ms: Option<u64>,
+    terminated_at: Option<BootInstant>,
     /// True if there was such a listing, so that a recovery may have started early.
     may_be_early: bool,
     /// True if managers that join or leave would have been enough for a majority in the last such
     /// listing.
     was_uncertain: bool,
     /// Managers without any listed machine, and the first listing without one.
-    absent_ms: BTreeMap<Address, u64>,
+    absent_since: BTreeMap<Address, BootInstant>,
     /// Requests of the recovery.
     pub(super) retries: RetryTracker,
     /// Tokens of the created machines. All but the last one of a member failed.
     created: BTreeMap<Address, BTreeSet<Token>>,
     /// First observation of a leader. Before it, another controller may have been in a recovery.
-    first_led_ms: Option<u64>,
+    first_led_at: Option<BootInstant>,
 }
 
 impl QuorumLoss {
     /// Resets everything, because this controller leads.
     pub(super) fn reset(&mut self, now: Now) {
         *self = Self {
-            first_led_ms: self.first_led_ms.or(Some(now.boot_ms)),
+            first_led_at: self.first_led_at.or(Some(now.boot)),
             ..Self::default()
         };
     }
 
     fn forget_shortage(&mut self) {
-        (self.short_ms, self.terminated_ms) = (None, None);
+        (self.short_since, self.terminated_at) = (None, None);
     }
 
     /// Records that another controller leads.
     fn note_leader(&mut self, policy: &Policy, now: Now) {
         self.forget_shortage();
-        self.leaderless_ms = None;
-        self.electing_ms = None;
-        let since = *self.followed_ms.get_or_insert(now.boot_ms);
-        let first_led_ms = Some(*self.first_led_ms.get_or_insert(now.boot_ms));
-        if now.since(since) >= policy.takeover_ms {
+        self.leaderless_since = None;
+        self.electing_since = None;
+        let since = *self.followed_since.get_or_insert(now.boot);
+        let first_led_at = Some(*self.first_led_at.get_or_insert(now.boot));
+        if now.since(since) >= policy.takeover_wait {
             *self = Self {
-                followed_ms: Some(since),
-                first_led_ms,
+                followed_since: Some(since),
+                first_led_at,
                 ..Self::default()
             };
         }
@@ -94,23 +95,21 @@ impl QuorumLoss {
     /// Returns the time until which a recovery of another controller may still send requests. Each
     /// recovery ends with the first leader, and the next one starts after a minute without one. A
     /// new controller does not know about earlier ones, unless it `was_last_holder`.
-    pub(super) fn other_recovery_deadline_ms(
+    pub(super) fn other_recovery_deadline(
         &self,
         was_last_holder: bool,
         policy: &Policy,
         now: Now,
-    ) -> u64 {
+    ) -> BootInstant {
         let may_run_now = self.may_be_early
             || self
-                .no_leader_ms
-                .is_some_and(|since| now.since(since) >= policy.recovery_after_ms);
-        let led_ms = if may_run_now { None } else { self.first_led_ms };
+                .no_leader_since
+                .is_some_and(|since| now.since(since) >= policy.recovery_after);
+        let led_at = if may_run_now { None } else { self.first_led_at };
         if was_last_holder && !may_run_now {
-            0
+            BootInstant::ZERO
         } else {
-            led_ms
-                .unwrap_or(now.boot_ms)
-                .saturating_add(policy.takeover_ms)
+            led_at.unwrap_or(now.boot) + policy.takeover_wait
         }
     }
 
@@ -118,30 +117,31 @@ impl QuorumLoss {
     /// and must not wait for the provider.
     pub(super) fn takes_listing(&mut self, now: Now) -> bool {
         let is_due = self
-            .listed_ms
-            .is_none_or(|listed| now.since(listed) >= LISTING_EVERY_MS);
-        let takes = self.no_leader_ms.is_some() && is_due;
+            .listed_at
+            .is_none_or(|listed| now.since(listed) >= LISTING_EVERY);
+        let takes = self.no_leader_since.is_some() && is_due;
         if takes {
-            self.listed_ms = Some(now.boot_ms);
+            self.listed_at = Some(now.boot);
         }
         takes
     }
 
     /// Returns the time of the next listing. There is none after a leader has lasted.
-    pub(super) fn idle_until_ms(&self, policy: &Policy, now: Now) -> u64 {
-        if self.no_leader_ms.is_none() {
-            return u64::MAX;
+    pub(super) fn idle_until(&self, policy: &Policy, now: Now) -> BootInstant {
+        if self.no_leader_since.is_none() {
+            return BootInstant::MAX;
         }
-        let listing_ms = self.listed_ms.map_or(now.boot_ms, |listed_ms| {
-            listed_ms.saturating_add(LISTING_EVERY_MS)
-        });
-        listing_ms.min(self.followed_ms.map_or(u64::MAX, |since_ms| {
-            since_ms.saturating_add(policy.takeover_ms)
-        }))
+        let listing_at = self
+            .listed_at
+            .map_or(now.boot, |listed_at| listed_at + LISTING_EVERY);
+        listing_at.min(
+            self.followed_since
+                .map_or(BootInstant::MAX, |since| since + policy.takeover_wait),
+        )
     }
 
     fn note_absent(&mut self, managers: &[Address], inventory: &Inventory, now: Now) {
-        let before = std::mem::take(&mut self.absent_ms);
+        let before = std::mem::take(&mut self.absent_since);
         for address in managers
             .iter()
             .filter(|address| inventory.machines_of(address).next().is_none())
@@ -149,8 +149,8 @@ impl QuorumLoss {
             let since = before
                 .get(address)
                 .copied()
-                .unwrap_or(evidence_ms(inventory, now));
-            self.absent_ms.insert(address.clone(), since);
+                .unwrap_or(evidence_time(inventory, now));
+            self.absent_since.insert(address.clone(), since);
         }
     }
 }
@@ -171,30 +171,30 @@ impl Reconciler {
             return;
         };
         self.quorum_loss
-            .no_leader_ms
-            .get_or_insert(seen.begun.boot_ms);
+            .no_leader_since
+            .get_or_insert(seen.begun.boot);
         self.quorum_loss
-            .leaderless_ms
-            .get_or_insert(seen.begun.boot_ms);
-        self.quorum_loss.followed_ms = None;
+            .leaderless_since
+            .get_or_insert(seen.begun.boot);
+        self.quorum_loss.followed_since = None;
         // Between two listings, the condition of the last one stays.
         if seen.inventory.is_none() && !self.reported.is_empty() {
             return;
         }
-        let electing_ms = self.quorum_loss.electing_ms.take();
+        let electing_since = self.quorum_loss.electing_since.take();
         if let Err(mut condition) = self.recover(seen, why, now, out) {
             if matches!(condition, Condition::NoQuorum { .. }) {
-                let waited_ms = now.since(
+                let waited = now.since(
                     *self
                         .quorum_loss
-                        .electing_ms
-                        .insert(electing_ms.unwrap_or(now.boot_ms)),
+                        .electing_since
+                        .insert(electing_since.unwrap_or(now.boot)),
                 );
-                if waited_ms >= ELECTION_TIMEOUT_MS {
+                if waited >= ELECTION_TIMEOUT {
                     let why = format!(
                         "{} has seen no leader for {} ({why})",
                         self.identity.member,
-                        short_duration(waited_ms)
+                        short_duration(waited)
                     );
                     condition = Condition::NeedsRecovery { why };
                 }
@@ -272,11 +272,11 @@ impl Reconciler {
             managers,
         };
         let shortage = self.recoverable_shortage(input, has_left, no_quorum, now, out)?;
-        let turn_ms = self.schedule_turn(input, &shortage, now);
-        if inventory.at.boot_ms < turn_ms {
+        let turn_at = self.schedule_turn(input, &shortage, now);
+        if inventory.at.boot < turn_at {
             check_any_ip_is_free(&spec, managers, &inventory)?;
             return Err(Condition::RecoveryPending {
-                left_ms: turn_ms.saturating_sub(now.boot_ms),
+                left: turn_at - now.boot,
                 why: why.to_owned(),
             });
         }
@@ -379,7 +379,12 @@ impl Reconciler {
 
     /// Records the evidence of a shortage. Returns the boot time from which a listing lets this
     /// controller recover.
-    fn schedule_turn(&mut self, input: RecoveryInput<'_>, shortage: &Shortage, now: Now) -> u64 {
+    fn schedule_turn(
+        &mut self,
+        input: RecoveryInput<'_>,
+        shortage: &Shortage,
+        now: Now,
+    ) -> BootInstant {
         let RecoveryInput {
             state,
             spec,
@@ -407,35 +412,36 @@ impl Reconciler {
             turn += managers.len();
         }
         // Two complete listings that far apart prove the loss.
-        let short_ms = *self
+        let short_since = *self
             .quorum_loss
-            .short_ms
-            .get_or_insert(evidence_ms(inventory, now));
-        let proven_ms = short_ms
-            .max(self.quorum_loss.no_leader_ms.unwrap_or(0))
-            .saturating_add(self.policy.recovery_after_ms);
+            .short_since
+            .get_or_insert(evidence_time(inventory, now));
+        let proven_at = short_since.max(
+            self.quorum_loss
+                .no_leader_since
+                .unwrap_or(BootInstant::ZERO),
+        ) + self.policy.recovery_after;
         // A recovery that has begun replaces the terminated machines, and with them the proof.
         if self.role != ControllerRole::Recovering {
             let loss = &mut self.quorum_loss;
             // The proof holds for as long as the shortage, also after the provider has forgotten
             // the terminated machines.
-            let has_proof = proof != Proof::Absence || loss.terminated_ms.is_some();
+            let has_proof = proof != Proof::Absence || loss.terminated_at.is_some();
             let is_proven = has_proof && !is_uncertain && spec.revision == state.revision;
-            loss.terminated_ms =
-                is_proven.then(|| loss.terminated_ms.unwrap_or(inventory.at.boot_ms));
+            loss.terminated_at = is_proven.then(|| loss.terminated_at.unwrap_or(inventory.at.boot));
             loss.may_be_early |= is_proven;
         }
-        let lease_ms = if proof == Proof::OnlySurvivor {
-            0
+        let lease_duration = if proof == Proof::OnlySurvivor {
+            Duration::ZERO
         } else {
-            self.policy.takeover_ms
+            self.policy.takeover_wait
         };
-        let proven_ms = match self.quorum_loss.terminated_ms {
-            Some(_) if self.role == ControllerRole::Recovering && turn == 0 => 0,
-            Some(terminated_ms) => proven_ms.min(terminated_ms.saturating_add(lease_ms)),
-            None => proven_ms,
+        let proven_at = match self.quorum_loss.terminated_at {
+            Some(_) if self.role == ControllerRole::Recovering && turn == 0 => BootInstant::ZERO,
+            Some(terminated_at) => proven_at.min(terminated_at + lease_duration),
+            None => proven_at,
         };
-        proven_ms.saturating_add(self.policy.recovery_stagger_ms.saturating_mul(turn as u64))
+        proven_at + self.policy.recovery_stagger.saturating_mul(turn as u32)
     }
 
     fn send_recovery_steps(&mut self, input: RecoveryInput<'_>, now: Now, out: &mut Vec<Effect>) {
@@ -470,10 +476,10 @@ impl Reconciler {
             self.lease_guard = LeaseGuard::closed();
             return;
         }
-        let not_after_boot_ms = now.boot_ms.saturating_add(self.policy.lease_ms);
-        self.lease_guard = LeaseGuard::recovery(not_after_boot_ms);
+        let not_after = now.boot + self.policy.lease_duration;
+        self.lease_guard = LeaseGuard::recovery(not_after);
         self.last.plan.steps.clone_from(&steps);
-        self.send(steps, Authority::Recovery, not_after_boot_ms, now, out);
+        self.send(steps, Authority::Recovery, not_after, now, out);
     }
 
     /// Returns the next request for one manager: start it, attach its volume, or create it again.
@@ -528,31 +534,28 @@ impl Reconciler {
         let retries = &self.quorum_loss.retries;
         retries
             .may_send(address, &action, now)
-            .map_err(|(why, left_ms)| Condition::Backoff { why, left_ms })?;
+            .map_err(|(why, left)| Condition::Backoff { why, left })?;
         Ok(Some((action, why)))
     }
 
     /// Checks that listings have not shown a machine of `address` for long enough.
     fn check_absence(&self, address: &Address, inventory: &Inventory) -> Result<(), Condition> {
-        let absence_ms = if inventory.strong {
-            0
+        let absence_interval = if inventory.strong {
+            Duration::ZERO
         } else {
-            self.policy.absence_ms
+            self.policy.absence_interval
         };
-        let seen_boot_ms = self
+        let seen_at = self
             .quorum_loss
-            .absent_ms
+            .absent_since
             .get(address)
             .copied()
-            .unwrap_or(inventory.at.boot_ms);
-        let until_boot_ms = seen_boot_ms.saturating_add(absence_ms);
-        if inventory.at.boot_ms >= until_boot_ms {
+            .unwrap_or(inventory.at.boot);
+        let until = seen_at + absence_interval;
+        if inventory.at.boot >= until {
             return Ok(());
         }
-        Err(Condition::ConfirmingAbsence {
-            seen_boot_ms,
-            until_boot_ms,
-        })
+        Err(Condition::ConfirmingAbsence { seen_at, until })
     }
 
     /// Limits the machines that a recovery creates for one member, because no failures can be
@@ -581,15 +584,15 @@ impl Reconciler {
     /// Starts the local Docker Engine: enough managers run, but none leads, perhaps because this
     /// one stopped its Engine for a successor that then failed.
     fn start_engine(&mut self, now: Now, out: &mut Vec<Effect>) {
-        let since_ms = self
+        let since = self
             .quorum_loss
-            .leaderless_ms
-            .max(self.engine_started_ms)
-            .unwrap_or(now.boot_ms);
-        if now.since(since_ms) < self.policy.recovery_after_ms || self.stopping_engine.is_some() {
+            .leaderless_since
+            .max(self.engine_started_at)
+            .unwrap_or(now.boot);
+        if now.since(since) < self.policy.recovery_after || self.stopping_engine.is_some() {
             return;
         }
-        self.engine_started_ms = Some(now.boot_ms);
+        self.engine_started_at = Some(now.boot);
         let id = self.effect_id();
         out.push(Effect::StartLocalEngine { id });
     }

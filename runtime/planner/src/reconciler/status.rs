@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use kit_model::{Address, Inventory, ServiceReport};
+use kit_model::{Address, Inventory, ServiceReport, Timestamp};
 use kit_model::{
     BlockedCondition, Condition, Epoch, MachineId, MachineState, NodeId, NodeState, OperationKind,
     RevisionId, Risk, SwarmView, VolumeId,
@@ -58,8 +58,8 @@ pub struct Status {
     #[serde(default)]
     pub services: BTreeMap<Address, ServiceReport>,
     /// Time of the last plan, in milliseconds since 1970. Its conditions count from then.
-    #[serde(default)]
-    pub planned_wall_ms: Option<u64>,
+    #[serde(rename = "planned_wall_ms", default)]
+    pub planned_at: Option<Timestamp>,
     /// Voters at the last plan.
     pub risk: Risk,
     /// True if everything matches the revision and no operation is open.
@@ -147,7 +147,7 @@ impl Reconciler {
                 .as_ref()
                 .map(|swarm| swarm.services.clone())
                 .unwrap_or_default(),
-            planned_wall_ms: self.last.planned.map(|planned| planned.wall_ms),
+            planned_at: self.last.planned.map(|planned| planned.wall),
             risk: plan.risk,
             converged: self.last.converged,
         }

@@ -5,24 +5,26 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
+use std::time::Duration;
 
 use kit_graph::{Instance, Properties, Value};
 use kit_model::{
-    Action, Address, Amount, Approval, Attachment, Availability, Batch, BootId, BootReport,
-    BootStage, Claim, ClusterState, ClusterUid, ContentHash, ControllerIdentity, DrainHazard,
-    Epoch, Failures, Generation, GroupSpec, HostProblem, HostWork, Inventory, LeaseHolder,
-    LeaseState, LoadBalancer, MEMBER_LABEL, Machine, MachineId, MachineState, ManagerStatus,
-    MemberSpec, NewNodeReason, Node, NodeId, NodeRole, NodeState, Now, Operation, OperationKind,
-    OwnershipTags, Plan, Policy, Reachability, RevisionId, Role, START_FIRST, ServiceChange,
-    ServiceHarm, ServiceMember, ServiceMode, ServiceReport, ServiceScripts, ServiceShortage,
-    ServiceSpec, ServiceStage, SnapshotPolicy, Spec, StoppedUpdate, SwarmService, SwarmView, Task,
-    TaskState, Token, UnmanagedResource, Volume, VolumeId, VolumeState, WaveStage, Workload,
+    Action, Address, Amount, Approval, Attachment, Availability, Batch, BootId, BootInstant,
+    BootReport, BootStage, Claim, ClusterState, ClusterUid, ContentHash, ControllerIdentity,
+    DrainHazard, Epoch, Failures, Generation, GroupSpec, HostProblem, HostWork, Inventory,
+    LeaseHolder, LeaseState, LoadBalancer, MEMBER_LABEL, Machine, MachineId, MachineState,
+    ManagerStatus, MemberSpec, NewNodeReason, Node, NodeId, NodeRole, NodeState, Now, Operation,
+    OperationKind, OwnershipTags, Plan, Policy, Reachability, RevisionId, Role, START_FIRST,
+    ServiceChange, ServiceHarm, ServiceMember, ServiceMode, ServiceReport, ServiceScripts,
+    ServiceShortage, ServiceSpec, ServiceStage, SnapshotPolicy, Spec, StoppedUpdate, SwarmService,
+    SwarmView, Task, TaskState, Timestamp, Token, UnmanagedResource, Volume, VolumeId, VolumeState,
+    WaveStage, Workload,
 };
 use kit_planner::{ReconcileState, Specs, machine_request, plan};
 
 pub const UID: &str = "uid";
 
-const HOUR_MS: u64 = 3_600_000;
+const HOUR: Duration = Duration::from_hours(1);
 
 /// Interval of observations in seconds, as of an idle controller.
 const LOOK_EVERY_S: usize = 10;
@@ -90,14 +92,14 @@ pub fn spec(revision: &str, managers: u32, workers: u32, image: &str) -> Spec {
         max_unavailable: Amount::Percent(25),
         max_surge: Amount::Count(0),
         health: None,
-        drain_ms: 300_000,
-        service_timeout_ms: 300_000,
-        grace_ms: if role == Role::Manager {
-            60_000
+        drain_timeout: Duration::from_mins(5),
+        service_timeout: Duration::from_mins(5),
+        grace: if role == Role::Manager {
+            Duration::from_mins(1)
         } else {
-            300_000
+            Duration::from_mins(5)
         },
-        start_timeout_ms: None,
+        start_timeout: None,
         labels: BTreeMap::new(),
         tasks: true,
         service: None,
@@ -192,8 +194,8 @@ fn set_range(spec: &mut Spec, min: u32, max: u32) {
         min,
         max,
         hook,
-        interval_ms: 30_000,
-        cooldown_ms: 300_000,
+        interval: Duration::from_secs(30),
+        cooldown: Duration::from_mins(5),
     }));
 }
 
@@ -244,7 +246,7 @@ fn add_service(spec: &mut Spec, members: u32) {
         count: members,
         members: addresses,
         max_unavailable: Amount::Count(1),
-        grace_ms: 60_000,
+        grace: Duration::from_mins(1),
         service: Some(Arc::new(service)),
         ..workers
     };
@@ -475,7 +477,7 @@ impl TestCluster {
                 }
                 if has("snapshots") {
                     let daily = SnapshotPolicy {
-                        every_ms: 24 * HOUR_MS,
+                        every: 24 * HOUR,
                         keep: 7,
                     };
                     made.members
@@ -585,8 +587,8 @@ impl TestCluster {
             "start-timeout" => {
                 let spec = Arc::make_mut(self.specs.get_mut("A").expect("the revision"));
                 let group = spec.groups.get_mut(words[1]).expect("the group");
-                group.start_timeout_ms =
-                    Some(kit_graph::parse_duration_ms(words[2]).expect("a duration"));
+                group.start_timeout =
+                    Some(kit_graph::parse_duration(words[2]).expect("a duration"));
             }
             "ip" => {
                 let at = address(1);
@@ -723,7 +725,7 @@ impl TestCluster {
                     rebooted: has("rebooted") || has("rebooting"),
                     reboot_confirmed: has("rebooted"),
                     availability: after("availability").map(|_| Availability::Active),
-                    begun_wall_ms: 0,
+                    begun_at: Timestamp::ZERO,
                 };
                 self.state.operations.insert(at, operation);
                 self.state.format = self.state.needed_format();
@@ -752,7 +754,7 @@ impl TestCluster {
                         ContentHash::from("batch")
                     },
                     request_slot: 1,
-                    begun_wall_ms: 0,
+                    begun_at: Timestamp::ZERO,
                 });
                 self.state.format = self.state.needed_format();
             }
@@ -800,9 +802,8 @@ impl TestCluster {
                 self.state.format = self.state.needed_format();
             }
             "snapshot" => {
-                let hours: u64 = words[2].parse().expect("the age in hours");
-                let last =
-                    at(self.observations.last().copied().unwrap_or(0)).wall_ms - hours * HOUR_MS;
+                let hours: u32 = words[2].parse().expect("the age in hours");
+                let last = at(self.observations.last().copied().unwrap_or(0)).wall - hours * HOUR;
                 let volume = self.volume(&address(1)).id.clone();
                 self.inventory.snapshots.insert(volume, last);
             }
@@ -908,11 +909,11 @@ impl TestCluster {
                 self.inventory.ending.insert(id);
             }
             "count" => {
-                let changed_wall_ms =
-                    after("changed").map(|seconds| at(seconds.parse().expect("a time")).wall_ms);
+                let changed_at =
+                    after("changed").map(|seconds| at(seconds.parse().expect("a time")).wall);
                 let scaling = kit_model::Scaling {
                     count: words[1].parse().expect("a count"),
-                    changed_wall_ms,
+                    changed_at,
                 };
                 self.state.scaling.insert("workers".to_owned(), scaling);
                 self.state.format = self.state.needed_format();
@@ -1075,8 +1076,8 @@ fn group_names(cluster: &TestCluster) -> impl Iterator<Item = String> + use<> {
 fn at(seconds: u64) -> Now {
     // Never 0, so that a time which was not set is noticed.
     Now {
-        boot_ms: 1_000_000 + seconds * 1000,
-        wall_ms: 1_700_000_000_000 + seconds * 1000,
+        boot: BootInstant::from_millis(1_000_000 + seconds * 1000),
+        wall: Timestamp::from_millis(1_700_000_000_000 + seconds * 1000),
     }
 }
 
@@ -1302,8 +1303,8 @@ fn changes(text: &mut String, cluster: &TestCluster, after: &ClusterState) {
         .filter(|(group, it)| before.scaling.get(*group) != Some(*it))
     {
         let changed = scaling
-            .changed_wall_ms
-            .map(|ms| format!(", changed at {}", (ms - at(0).wall_ms) / 1000));
+            .changed_at
+            .map(|time| format!(", changed at {}", (time - at(0).wall).as_secs()));
         let _ = writeln!(
             text,
             "  {group}: count {}{}",

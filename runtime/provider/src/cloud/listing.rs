@@ -6,7 +6,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use kit_model::{
     Attachment, ClusterUid, Details, ErrorClass, Inventory, LiveResource, Machine, MachineId,
-    MachineState, OwnershipTags, UnfinishedMachine, UnmanagedResource, Volume, VolumeId,
+    MachineState, OwnershipTags, Timestamp, UnfinishedMachine, UnmanagedResource, Volume, VolumeId,
     VolumeState,
 };
 use kit_system::clock::{Clock as _, SystemClock};
@@ -62,9 +62,8 @@ pub(super) fn is_in_use(volume: &CloudVolume) -> bool {
     !labels::has_flag(&volume.labels, RETIRED) && !labels::has_flag(&volume.labels, UNFINISHED)
 }
 
-pub(super) fn wall_ms(time: SystemTime) -> u64 {
-    let since_1970 = time.duration_since(UNIX_EPOCH).unwrap_or_default();
-    u64::try_from(since_1970.as_millis()).unwrap_or(u64::MAX)
+pub(super) fn timestamp(time: SystemTime) -> Timestamp {
+    Timestamp::ZERO + time.duration_since(UNIX_EPOCH).unwrap_or_default()
 }
 
 /// Returns the objects of the cluster `uid`, each with its ownership.
@@ -194,7 +193,7 @@ fn add_machine(
         }
         Some(ownership) => {
             let details = Details {
-                created_wall_ms: machine.created.map(wall_ms),
+                created_at: machine.created.map(timestamp),
                 ..Details::default()
             };
             inventory.details.insert(id.to_string(), details);
@@ -217,11 +216,11 @@ fn add_volume(
     let id = volume.id.clone();
     let times = volume.snapshots.iter().map(|(_, time)| *time);
     if let Some(time) = times.chain(volume.created).max() {
-        inventory.snapshots.insert(id.clone(), wall_ms(time));
+        inventory.snapshots.insert(id.clone(), timestamp(time));
     }
     let details = Details {
         size: volume.bytes.map(kit_graph::format_bytes),
-        created_wall_ms: volume.created.map(wall_ms),
+        created_at: volume.created.map(timestamp),
         ..Details::default()
     };
     inventory.details.insert(id.to_string(), details);

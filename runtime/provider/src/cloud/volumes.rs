@@ -8,10 +8,10 @@ use std::cmp::Reverse;
 use async_trait::async_trait;
 use kit_model::{
     Action, Address, Admission, ClusterUid, ContentHash, ErrorClass, MachineId, OwnershipTags,
-    ProviderError, Snapshot, Snapshots, VolumeId,
+    ProviderError, Snapshot, Snapshots, Timestamp, VolumeId,
 };
 
-use super::listing::{holder, is_in_use, wall_ms};
+use super::listing::{holder, is_in_use, timestamp};
 use super::provider::change;
 use super::{CloudError, CloudProvider, CloudResult, CloudVolume, NewVolume};
 use crate::labels::{self, FORMED, RETIRED, UNFINISHED};
@@ -81,10 +81,10 @@ impl CloudProvider {
             }
             Action::TakeSnapshot {
                 volume,
-                since_wall_ms,
+                since,
                 keep,
             } => {
-                self.take_snapshot(uid, volume, *since_wall_ms, *keep as usize, lease)
+                self.take_snapshot(uid, volume, *since, *keep as usize, lease)
                     .await
             }
             Action::AttachVolume { volume, machine } => {
@@ -181,7 +181,7 @@ impl CloudProvider {
         &self,
         uid: &ClusterUid,
         id: &VolumeId,
-        since_wall_ms: u64,
+        since: Timestamp,
         keep: usize,
         lease: Admission<'_>,
     ) -> CloudResult {
@@ -193,7 +193,7 @@ impl CloudProvider {
         if volume
             .snapshots
             .iter()
-            .all(|(_, time)| wall_ms(*time) <= since_wall_ms)
+            .all(|(_, time)| timestamp(*time) <= since)
         {
             change("take snapshot", lease, snapshots.take_snapshot(&volume)).await?;
             volume = self.volume(uid, id).await?;
@@ -227,11 +227,11 @@ impl Snapshots for CloudProvider {
             snapshots.extend(own.map(|(id, time)| Snapshot {
                 id,
                 volume: volume.id.clone(),
-                at_wall_ms: wall_ms(time),
+                at: timestamp(time),
                 complete: true,
             }));
         }
-        snapshots.sort_by_key(|snapshot| Reverse(snapshot.at_wall_ms));
+        snapshots.sort_by_key(|snapshot| Reverse(snapshot.at));
         Ok(snapshots)
     }
 }

@@ -10,7 +10,7 @@ use aws_sdk_ec2::types::{
 };
 use kit_model::{
     Attachment, ClusterUid, Details, Inventory, LiveResource, Machine, MachineId, MachineState,
-    Now, ResourceId, UnmanagedResource, Volume, VolumeId, VolumeState,
+    Now, ResourceId, Timestamp, UnmanagedResource, Volume, VolumeId, VolumeState,
 };
 use tokio::task::JoinSet;
 
@@ -360,7 +360,7 @@ fn details<'a>(
             type_name: instance
                 .instance_type()
                 .map(|kind| kind.as_str().to_owned()),
-            created_wall_ms: instance.launch_time().and_then(wall_ms),
+            created_at: instance.launch_time().and_then(timestamp),
             public_ip: instance.public_ip_address().and_then(|ip| ip.parse().ok()),
             termination_reason: termination_reason(instance),
             size: None,
@@ -373,7 +373,7 @@ fn details<'a>(
     let volumes = volumes.iter().map(|volume| {
         let details = Details {
             size: volume.size().map(|gib| format!("{gib}GiB")),
-            created_wall_ms: volume.create_time().and_then(wall_ms),
+            created_at: volume.create_time().and_then(timestamp),
             ..Details::default()
         };
         (volume.volume_id().unwrap_or_default().to_owned(), details)
@@ -396,12 +396,14 @@ fn termination_reason(instance: &ec2::Instance) -> Option<String> {
     (!code.ends_with("InitiatedShutdown")).then(|| format!("{code}: {message}"))
 }
 
-pub(crate) fn wall_ms(time: &DateTime) -> Option<u64> {
-    u64::try_from(time.to_millis().ok()?).ok()
+pub(crate) fn timestamp(time: &DateTime) -> Option<Timestamp> {
+    u64::try_from(time.to_millis().ok()?)
+        .ok()
+        .map(Timestamp::from_millis)
 }
 
 /// Returns the time of a volume's last snapshot, from its tag, or else that of its creation.
-fn last_snapshot(volume: &ec2::Volume) -> Option<(VolumeId, u64)> {
+fn last_snapshot(volume: &ec2::Volume) -> Option<(VolumeId, Timestamp)> {
     let tag = volume
         .tags()
         .iter()
@@ -410,7 +412,7 @@ fn last_snapshot(volume: &ec2::Volume) -> Option<(VolumeId, u64)> {
     let tagged = tag.and_then(|text| DateTime::from_str(text, DateTimeFormat::DateTime).ok());
     Some((
         VolumeId::from(volume.volume_id()?),
-        wall_ms(tagged.as_ref().or(volume.create_time())?)?,
+        timestamp(tagged.as_ref().or(volume.create_time())?)?,
     ))
 }
 

@@ -267,7 +267,7 @@ impl AwsProvider {
             | Action::CreateMachine(_) => self.create(uid, provider_call, call).await,
             Action::TakeSnapshot {
                 volume,
-                since_wall_ms,
+                since,
                 keep,
             } => {
                 let taking = snapshots::SnapshotRequest {
@@ -277,7 +277,7 @@ impl AwsProvider {
                     address: &provider_call.address,
                     volume,
                 };
-                taking.take(*since_wall_ms, *keep as usize, call).await
+                taking.take(*since, *keep as usize, call).await
             }
             Action::StartMachine { machine } => connection.start(machine, call).await,
             Action::RebootMachine { machine } => connection.reboot(machine, call).await,

@@ -5,11 +5,13 @@ use std::cmp::Reverse;
 
 use aws_sdk_ec2::primitives::{DateTime, DateTimeFormat};
 use aws_sdk_ec2::types::{self as ec2, ResourceType, SnapshotState};
-use kit_model::{Address, ClusterUid, GuardedCall, Outcome, Snapshot, SnapshotId, VolumeId};
+use kit_model::{
+    Address, ClusterUid, GuardedCall, Outcome, Snapshot, SnapshotId, Timestamp, VolumeId,
+};
 
 use crate::connection::Connection;
 use crate::errors::{Failure, not_sent};
-use crate::listing::{filter, of_tag, wall_ms};
+use crate::listing::{filter, of_tag, timestamp};
 use crate::provider::{done, sent};
 use crate::tags;
 
@@ -23,12 +25,12 @@ pub(crate) struct SnapshotRequest<'a> {
 }
 
 impl SnapshotRequest<'_> {
-    /// Takes a snapshot, unless the volume has one that is later than `since_wall_ms`. Then deletes
+    /// Takes a snapshot, unless the volume has one that is later than `since`. Then deletes
     /// the oldest complete ones, so that `keep` are left. Snapshots of other tools have the
     /// volume's token if they copied its tags, and do not count.
     pub(crate) async fn take(
         &self,
-        since_wall_ms: u64,
+        since: Timestamp,
         keep: usize,
         call: &mut GuardedCall<'_>,
     ) -> Result<(), Outcome> {
@@ -52,10 +54,10 @@ impl SnapshotRequest<'_> {
             .collect();
         let recent = snapshots
             .first()
-            .map(|last| last.at_wall_ms)
-            .filter(|at| *at > since_wall_ms);
-        let at_wall_ms = match recent {
-            Some(at_wall_ms) => Some(at_wall_ms),
+            .map(|last| last.at)
+            .filter(|at| *at > since);
+        let at = match recent {
+            Some(at) => Some(at),
             None => {
                 let mut ownership = tags::of_part(self.cluster, self.address);
                 ownership.push(tags::tag(tags::UID, self.uid.as_str()));
@@ -70,11 +72,11 @@ impl SnapshotRequest<'_> {
                 sent(call, request.send())
                     .await?
                     .start_time()
-                    .and_then(wall_ms)
+                    .and_then(timestamp)
             }
         };
-        let at = at_wall_ms
-            .and_then(|at| i64::try_from(at / 1000).ok())
+        let at = at
+            .and_then(|at| i64::try_from(at.since_epoch().as_secs()).ok())
             .map(DateTime::from_secs);
         let Some(at) = at.and_then(|at| at.fmt(DateTimeFormat::DateTime).ok()) else {
             return Err(Outcome::Unknown("the answer of EC2 has no time".to_owned()));
@@ -134,7 +136,7 @@ impl Connection {
         let mut found = found?;
         found.sort_by_key(|snapshot| {
             (
-                Reverse(snapshot.start_time().and_then(wall_ms)),
+                Reverse(snapshot.start_time().and_then(timestamp)),
                 snapshot.snapshot_id.clone(),
             )
         });
@@ -146,7 +148,7 @@ fn snapshot(described: &ec2::Snapshot) -> Option<Snapshot> {
     Some(Snapshot {
         id: SnapshotId::from(described.snapshot_id()?),
         volume: VolumeId::from(described.volume_id()?),
-        at_wall_ms: described.start_time().and_then(wall_ms)?,
+        at: described.start_time().and_then(timestamp)?,
         complete: described.state() == Some(&SnapshotState::Completed),
     })
 }

@@ -4,6 +4,7 @@ mod world;
 
 use std::net::IpAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use async_trait::async_trait;
 use kit_conformance::CloudWorld;
@@ -54,13 +55,13 @@ ec2.run_instances(ImageId='{}', InstanceType='t3.small', MinCount=1, MaxCount=1,
         ));
     }
 
-    async fn pass(&self, ms: u64) {
-        tokio::time::sleep(std::time::Duration::from_millis(ms)).await;
+    async fn pass(&self, duration: Duration) {
+        tokio::time::sleep(duration).await;
     }
 
-    fn timeout_ms(&self) -> u64 {
+    fn timeout(&self) -> Duration {
         // The lab's machines take half a second for each change, and longer on a busy host.
-        8_000
+        Duration::from_secs(8)
     }
 }
 

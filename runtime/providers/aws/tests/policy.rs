@@ -11,7 +11,8 @@ use kit_aws::{Adoptions, AwsSource, of_administrator, of_importer, of_managers, 
 use kit_graph::{Cluster, FORMAT_VERSION, Graph, Instance, Resource};
 use kit_model::{
     Action, Address, Authority, Console as _, MachineId, MachineState, MetadataQuery,
-    MetadataSource as _, Outcome, Provider as _, Snapshots as _, Volume, VolumeId, VolumeState,
+    MetadataSource as _, Outcome, Provider as _, Snapshots as _, Timestamp, Volume, VolumeId,
+    VolumeState,
 };
 use serde_json::Value;
 use tokio::sync::Mutex;
@@ -235,7 +236,7 @@ async fn managers_policy_matches_calls() {
         // The second one replaces the first.
         let take = Action::TakeSnapshot {
             volume: volume.clone(),
-            since_wall_ms: u64::MAX,
+            since: Timestamp::MAX,
             keep: 0,
         };
         done(&world, take).await;

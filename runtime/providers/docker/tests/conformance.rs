@@ -4,6 +4,7 @@ mod world;
 
 use std::net::IpAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use async_trait::async_trait;
 use kit_conformance::CloudWorld;
@@ -45,13 +46,13 @@ impl CloudWorld for World {
         World::ip(self, number)
     }
 
-    async fn pass(&self, ms: u64) {
-        tokio::time::sleep(std::time::Duration::from_millis(ms)).await;
+    async fn pass(&self, duration: Duration) {
+        tokio::time::sleep(duration).await;
     }
 
-    fn timeout_ms(&self) -> u64 {
+    fn timeout(&self) -> Duration {
         // Docker answers when a request is complete.
-        2_000
+        Duration::from_secs(2)
     }
 }
 

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use kit_docker::{BOOT_DOCUMENT, MACHINE_SOCKET, USER_DATA};
 use kit_graph::Value;
 use kit_model::{
-    Action, Authority, BootDocument, Call, CallId, ErrorClass, Generation, MachineId,
+    Action, Authority, BootDocument, BootInstant, Call, CallId, ErrorClass, Generation, MachineId,
     MachineRequest, MachineState, Outcome, Token, VolumeId, VolumeState,
 };
 use kit_provider::CloudProvider;
@@ -87,7 +87,7 @@ async fn missing_engine_socket_is_in_the_error() {
         id: CallId(1),
         address: "a".into(),
         authority: Authority::Operator,
-        not_after_boot_ms: u64::MAX,
+        not_after: BootInstant::MAX,
         action,
     };
     let outcome = provider.send(&"u".into(), &call, &|| Ok(())).await;
@@ -107,7 +107,7 @@ async fn new_machine_has_its_boot_files() {
         id: CallId(1),
         address: "managers.m1".into(),
         authority: Authority::Operator,
-        not_after_boot_ms: u64::MAX,
+        not_after: BootInstant::MAX,
         action: create(request.clone()),
     };
     assert_eq!(
@@ -177,7 +177,7 @@ async fn incomplete_kitc_is_copied_again() {
         id: CallId(1),
         address: "managers.m1".into(),
         authority: Authority::Operator,
-        not_after_boot_ms: u64::MAX,
+        not_after: BootInstant::MAX,
         action: create(request),
     };
     // Refuse the request that starts the container: it exists and has all files.
@@ -260,7 +260,7 @@ async fn image_without_user_data_runs_kitc_first() {
         id: CallId(1),
         address: "plain.1".into(),
         authority: Authority::Operator,
-        not_after_boot_ms: u64::MAX,
+        not_after: BootInstant::MAX,
         action: create(request),
     };
     let result = provider.send(&world.uid, &call, &|| Ok(())).await;

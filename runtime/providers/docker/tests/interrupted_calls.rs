@@ -19,14 +19,14 @@ use world::{World, engine};
 const CUTS: u64 = 14;
 
 /// Increment of the delay before the interruption.
-const LATER_MS: u64 = 57;
+const LATER: Duration = Duration::from_millis(57);
 
 /// Maximum number of repetitions of a call.
 const TRIES: u32 = 20;
 
 /// Sends a call and abandons it after a delay.
-async fn cut(world: &World, action: Action, after_ms: u64) {
-    let _ = timeout(Duration::from_millis(after_ms), world.call(action)).await;
+async fn cut(world: &World, action: Action, after: Duration) {
+    let _ = timeout(after, world.call(action)).await;
 }
 
 /// Repeats a call until it succeeds.
@@ -82,8 +82,8 @@ async fn interrupted_calls_can_be_repeated() {
         snapshot: None,
         token: Token::of_volume(&world.uid, &address, Generation(0)),
     };
-    for after_ms in [0, 5, 20] {
-        cut(&world, create_volume.clone(), after_ms).await;
+    for after in [0, 5, 20].map(Duration::from_millis) {
+        cut(&world, create_volume.clone(), after).await;
     }
     finished(&world, create_volume).await;
     let events = Events::of(&world);
@@ -92,7 +92,7 @@ async fn interrupted_calls_can_be_repeated() {
         request.ip = Some(world.ip(1));
         request.boot.has_volume = true;
         let create = Action::CreateMachine(Arc::new(world.sealed(request)));
-        cut(&world, create.clone(), number * LATER_MS).await;
+        cut(&world, create.clone(), number as u32 * LATER).await;
         finished(&world, create).await;
         let live = live(&world).await;
         assert_eq!(live.len(), 1, "{live:#?}");
@@ -103,7 +103,7 @@ async fn interrupted_calls_can_be_repeated() {
         let terminate = Action::TerminateMachine {
             machine: live[0].id.clone(),
         };
-        cut(&world, terminate.clone(), number * LATER_MS / 2).await;
+        cut(&world, terminate.clone(), number as u32 * LATER / 2).await;
         finished(&world, terminate).await;
         gone(&world).await;
     }

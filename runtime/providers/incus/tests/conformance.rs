@@ -118,12 +118,12 @@ impl CloudWorld for World {
         IpAddr::from([10, 78, 0, self.number * 4 + number])
     }
 
-    async fn pass(&self, ms: u64) {
-        tokio::time::sleep(Duration::from_millis(ms)).await;
+    async fn pass(&self, duration: Duration) {
+        tokio::time::sleep(duration).await;
     }
 
-    fn timeout_ms(&self) -> u64 {
-        2_000
+    fn timeout(&self) -> Duration {
+        Duration::from_secs(2)
     }
 }
 

@@ -4,7 +4,7 @@
 #[path = "../tests/cluster/mod.rs"]
 mod cluster;
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use cluster::{TestCluster, member};
 use kit_model::{Action, Batch, Generation, OperationKind};
@@ -32,7 +32,7 @@ fn many_workers(workers: u32) -> String {
             token: "wide".into(),
         },
     );
-    cluster.pass(1_000);
+    cluster.pass(Duration::from_secs(1));
     let via = member(cluster.leader());
     let cluster_state = cluster
         .cloud
@@ -49,7 +49,7 @@ fn many_workers(workers: u32) -> String {
         revision: "sha256:1".into(),
         request: "r".into(),
         request_slot: 1,
-        begun_wall_ms: cluster.now,
+        begun_at: cluster.now,
     });
     cluster
         .cloud
@@ -64,7 +64,7 @@ fn many_workers(workers: u32) -> String {
         request.machine = machine.clone();
         cluster.call("workers", Action::CreateMachine(request.into()));
     }
-    cluster.pass(60_000);
+    cluster.pass(Duration::from_mins(1));
     let joined = started.elapsed();
     assert_eq!(cluster.nodes().len(), workers as usize + 3);
     let started = Instant::now();
@@ -84,9 +84,9 @@ fn many_elections() -> String {
     for _ in 0..elections {
         let leader = cluster.leader();
         cluster.inject(CloudFault::Cut(member(leader)));
-        cluster.pass(30_000);
+        cluster.pass(Duration::from_secs(30));
         cluster.inject(CloudFault::MendAll);
-        cluster.pass(20_000);
+        cluster.pass(Duration::from_secs(20));
     }
     format!(
         "{elections} elections: {:?} each",

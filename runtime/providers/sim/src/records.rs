@@ -6,7 +6,7 @@ use std::sync::Arc;
 use kit_graph::Instance;
 use kit_model::{
     Address, BootDocument, BootId, BootReport, ClusterUid, ContentHash, Generation, MachineId,
-    MachineState, NodeId, OwnershipTags, ResourceId, SnapshotId, Token, VolumeId,
+    MachineState, NodeId, OwnershipTags, ResourceId, SnapshotId, Timestamp, Token, VolumeId,
 };
 use serde::{Deserialize, Serialize};
 
@@ -77,16 +77,19 @@ pub struct SimMachine {
     /// Current state.
     pub state: MachineState,
     /// Time of the last change of the state.
-    pub(crate) since_ms: u64,
+    #[serde(rename = "since_ms")]
+    pub(crate) since: Timestamp,
     /// Previous state, for delayed listings.
     pub(crate) before: Option<MachineState>,
     /// End of the time in which the cloud does not report the state.
-    pub(crate) unknown_until_ms: u64,
+    #[serde(rename = "unknown_until_ms")]
+    pub(crate) unknown_until: Timestamp,
     /// Instance type.
     #[serde(default)]
     pub(crate) type_name: Option<String>,
     /// Creation time.
-    pub made_ms: u64,
+    #[serde(rename = "made_ms")]
+    pub created_at: Timestamp,
     /// Boot document.
     pub(crate) boot: Arc<BootDocument>,
     /// Number of boots.
@@ -103,7 +106,8 @@ pub struct SimMachine {
     /// Current network partition. Machines can reach only those in the same one.
     pub(crate) island: u64,
     /// Time of the last change of the partition.
-    pub(crate) island_since_ms: u64,
+    #[serde(rename = "island_since_ms")]
+    pub(crate) island_since: Timestamp,
     /// True while the machine cannot reach the cloud's API.
     pub cloud_cut: bool,
     /// Failure that only a reboot can repair.
@@ -159,7 +163,8 @@ pub struct SimVolume {
     /// Current state.
     pub state: SimVolumeState,
     /// Time of the last change of the state.
-    pub(crate) since_ms: u64,
+    #[serde(rename = "since_ms")]
+    pub(crate) since: Timestamp,
     /// Previous state, for delayed listings.
     pub(crate) before: Option<SimVolumeState>,
     /// Number of changes of the state.
@@ -168,7 +173,8 @@ pub struct SimVolume {
     #[serde(default)]
     pub(crate) size: Option<String>,
     /// Creation time.
-    pub(crate) made_ms: u64,
+    #[serde(rename = "made_ms")]
+    pub(crate) created_at: Timestamp,
     /// Write-once tag: the volume has or had the state of a manager.
     pub formed: bool,
     /// True while the volume no longer belongs to a member.
@@ -184,7 +190,8 @@ pub(crate) struct SimSnapshot {
     /// Owner of the volume.
     #[serde(rename = "marks")]
     pub(crate) ownership: OwnershipTags,
-    pub(crate) at_ms: u64,
+    #[serde(rename = "at_ms")]
+    pub(crate) at: Timestamp,
     pub(crate) disk: Disk,
 }
 
@@ -222,7 +229,8 @@ pub(crate) struct SimResource {
     pub(crate) instance: Arc<Instance>,
     pub(crate) content: ContentHash,
     /// Time from which it can be used.
-    pub(crate) ready_ms: u64,
+    #[serde(rename = "ready_ms")]
+    pub(crate) ready_at: Timestamp,
 }
 
 /// User of an IP address.
@@ -242,7 +250,7 @@ pub(crate) struct TokenUse {
 }
 
 /// Expiry time of a token.
-pub(crate) type TokenEnd = (u64, Token);
+pub(crate) type TokenEnd = (Timestamp, Token);
 
 impl SimMachine {
     /// Returns the ID of the current boot.

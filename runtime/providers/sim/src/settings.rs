@@ -1,7 +1,10 @@
 //! Settings of the simulated cloud and Swarm. The defaults are measurements of real ones where
 //! available.
 
-use kit_graph::{Instance, parse_duration_ms};
+use std::time::Duration;
+
+use kit_graph::{Instance, parse_duration};
+use kit_model::{millis, serde_millis};
 use serde::{Deserialize, Serialize};
 
 use crate::random::Random;
@@ -10,20 +13,26 @@ use crate::random::Random;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Span {
     /// Minimum.
-    pub from_ms: u64,
+    #[serde(rename = "from_ms", with = "serde_millis")]
+    pub min: Duration,
     /// Maximum.
-    pub to_ms: u64,
+    #[serde(rename = "to_ms", with = "serde_millis")]
+    pub max: Duration,
 }
 
 impl Span {
-    /// Creates the range from `from_ms` to `to_ms`.
+    /// Creates the range from `min` to `max` milliseconds.
     #[must_use]
-    pub const fn new(from_ms: u64, to_ms: u64) -> Self {
-        Self { from_ms, to_ms }
+    pub const fn from_millis(min: u64, max: u64) -> Self {
+        Self {
+            min: Duration::from_millis(min),
+            max: Duration::from_millis(max),
+        }
     }
 
-    pub(crate) fn pick(self, random: &mut Random) -> u64 {
-        self.from_ms + random.below(self.to_ms.saturating_sub(self.from_ms) + 1)
+    pub(crate) fn pick(self, random: &mut Random) -> Duration {
+        let spread = millis(self.max.saturating_sub(self.min));
+        self.min + Duration::from_millis(random.below(spread + 1))
     }
 }
 
@@ -35,23 +44,32 @@ pub struct SimSettings {
     /// Zones of the region.
     pub zones: Vec<String>,
     /// Time from the creation or start of a machine until it runs.
-    pub pending_ms: u64,
+    #[serde(rename = "pending_ms", with = "serde_millis")]
+    pub pending_time: Duration,
     /// Time from running with its volume attached until Docker and the controller are up.
-    pub boot_ms: u64,
+    #[serde(rename = "boot_ms", with = "serde_millis")]
+    pub boot_time: Duration,
     /// Time to stop a machine.
-    pub stop_ms: u64,
+    #[serde(rename = "stop_ms", with = "serde_millis")]
+    pub stop_time: Duration,
     /// Time to terminate a machine and release its IP address.
-    pub shutdown_ms: u64,
+    #[serde(rename = "shutdown_ms", with = "serde_millis")]
+    pub shutdown_time: Duration,
     /// Time that a terminated machine stays listed. On EC2, about an hour.
-    pub forget_ms: u64,
+    #[serde(rename = "forget_ms", with = "serde_millis")]
+    pub forget_after: Duration,
     /// Time to create a volume.
-    pub volume_ms: u64,
+    #[serde(rename = "volume_ms", with = "serde_millis")]
+    pub volume_time: Duration,
     /// Time to attach a volume.
-    pub attach_ms: u64,
+    #[serde(rename = "attach_ms", with = "serde_millis")]
+    pub attach_time: Duration,
     /// Time to detach a volume.
-    pub detach_ms: u64,
+    #[serde(rename = "detach_ms", with = "serde_millis")]
+    pub detach_time: Duration,
     /// Time to create a network.
-    pub resource_ms: u64,
+    #[serde(rename = "resource_ms", with = "serde_millis")]
+    pub resource_time: Duration,
     /// Permille of terminated machines that release their volume. The other ones keep it until a
     /// forced detach.
     pub freed_permille: u32,
@@ -66,11 +84,13 @@ pub struct SimSettings {
     pub capacity: u32,
     /// Maximum delay of listings: new resources may be missing, and changed ones may show their
     /// previous state. At most half a minute, so that two listings a minute apart prove absence.
-    pub listing_lag_ms: u64,
+    #[serde(rename = "listing_lag_ms", with = "serde_millis")]
+    pub listing_lag: Duration,
     /// True if listings are strongly consistent. Faults then cannot delay them.
     pub strong_listings: bool,
     /// Lifetime of idempotency tokens. On EC2, at least a day.
-    pub token_ms: u64,
+    #[serde(rename = "token_ms", with = "serde_millis")]
+    pub token_lifetime: Duration,
     /// True for a cloud without idempotency tokens; see [`Self::remove_tokens`].
     #[serde(default)]
     pub creates_in_steps: bool,
@@ -84,27 +104,35 @@ pub struct SimSettings {
     /// Time that a thawed leader, or a partitioned follower, uses its outdated state.
     pub belief: Span,
     /// Time after an election until a responding node is no longer unknown.
-    pub unknown_ms: u64,
+    #[serde(rename = "unknown_ms", with = "serde_millis")]
+    pub unknown_for: Duration,
     /// Time after an election in which the reachability of managers is unknown. 0 by default.
-    pub reachability_unknown_ms: u64,
+    #[serde(rename = "reachability_unknown_ms", with = "serde_millis")]
+    pub reachability_unknown_for: Duration,
     /// Time from a node's first heartbeat until it is ready.
-    pub ready_ms: u64,
+    #[serde(rename = "ready_ms", with = "serde_millis")]
+    pub ready_after: Duration,
     /// Time without heartbeats until a node is down.
     pub down: Span,
     /// Time until the leader reports a manager as unreachable.
-    pub unreachable_ms: u64,
+    #[serde(rename = "unreachable_ms", with = "serde_millis")]
+    pub unreachable_after: Duration,
     /// Time until a changed role takes effect in the Raft group.
-    pub role_ms: u64,
+    #[serde(rename = "role_ms", with = "serde_millis")]
+    pub role_time: Duration,
     /// Time until a new node tries to join again.
-    pub join_ms: u64,
+    #[serde(rename = "join_ms", with = "serde_millis")]
+    pub join_time: Duration,
     /// Lifetime of a join ticket, from the commit of its operation.
-    pub ticket_ms: u64,
+    #[serde(rename = "ticket_ms", with = "serde_millis")]
+    pub ticket_lifetime: Duration,
     /// Permille of uncommitted writes of a partitioned leader that the next leader commits.
     pub late_commit_permille: u32,
     /// Tasks on each active node.
     pub tasks_per_node: u32,
     /// Time until the last task has left a drained node.
-    pub task_stop_ms: u64,
+    #[serde(rename = "task_stop_ms", with = "serde_millis")]
+    pub task_stop_time: Duration,
 }
 
 impl Default for SimSettings {
@@ -112,45 +140,45 @@ impl Default for SimSettings {
         Self {
             region: "sim-1".to_owned(),
             zones: ["sim-1a", "sim-1b", "sim-1c"].map(str::to_owned).to_vec(),
-            pending_ms: 2_000,
-            boot_ms: 1_000,
-            stop_ms: 2_000,
-            shutdown_ms: 3_000,
-            forget_ms: 3_600_000,
-            volume_ms: 500,
-            attach_ms: 500,
-            detach_ms: 500,
-            resource_ms: 300,
+            pending_time: Duration::from_secs(2),
+            boot_time: Duration::from_secs(1),
+            stop_time: Duration::from_secs(2),
+            shutdown_time: Duration::from_secs(3),
+            forget_after: Duration::from_hours(1),
+            volume_time: Duration::from_millis(500),
+            attach_time: Duration::from_millis(500),
+            detach_time: Duration::from_millis(500),
+            resource_time: Duration::from_millis(300),
             freed_permille: 700,
             jitter_percent: 20,
             random_addresses: false,
             capacity: 100_000,
-            listing_lag_ms: 0,
+            listing_lag: Duration::ZERO,
             strong_listings: true,
-            token_ms: 86_400_000,
+            token_lifetime: Duration::from_hours(24),
             creates_in_steps: false,
-            election: Span::new(11_000, 20_000),
-            re_election: Span::new(2_000, 5_000),
-            claim: Span::new(11_000, 20_000),
-            belief: Span::new(200, 1_500),
-            unknown_ms: 5_000,
-            reachability_unknown_ms: 0,
-            ready_ms: 1_000,
-            down: Span::new(15_000, 30_000),
-            unreachable_ms: 5_000,
-            role_ms: 3_000,
-            join_ms: 500,
-            ticket_ms: 900_000,
+            election: Span::from_millis(11_000, 20_000),
+            re_election: Span::from_millis(2_000, 5_000),
+            claim: Span::from_millis(11_000, 20_000),
+            belief: Span::from_millis(200, 1_500),
+            unknown_for: Duration::from_secs(5),
+            reachability_unknown_for: Duration::ZERO,
+            ready_after: Duration::from_secs(1),
+            down: Span::from_millis(15_000, 30_000),
+            unreachable_after: Duration::from_secs(5),
+            role_time: Duration::from_secs(3),
+            join_time: Duration::from_millis(500),
+            ticket_lifetime: Duration::from_mins(15),
             late_commit_permille: 500,
             tasks_per_node: 2,
-            task_stop_ms: 8_000,
+            task_stop_time: Duration::from_secs(8),
         }
     }
 }
 
 /// Maximum delay of listings in milliseconds: half of the interval between two listings that
 /// together prove absence.
-const MAX_LISTING_LAG_MS: u64 = 30_000;
+const MAX_LISTING_LAG: Duration = Duration::from_secs(30);
 
 impl SimSettings {
     /// Returns the settings of a `sim.Provider`. Missing fields have their default.
@@ -160,28 +188,28 @@ impl SimSettings {
     pub fn from_provider(provider: &Instance) -> Result<Self, String> {
         let mut settings = Self::default();
         let fields = &provider.properties;
-        let duration = |name: &str, into: &mut u64| -> Result<(), String> {
+        let duration = |name: &str, into: &mut Duration| -> Result<(), String> {
             match fields.get(name) {
                 None | Some(kit_graph::Value::Null) => Ok(()),
                 Some(value) => {
                     let text = value
                         .as_str()
                         .ok_or_else(|| format!("{name}: expected a duration"))?;
-                    *into = parse_duration_ms(text).map_err(|error| format!("{name}: {error}"))?;
+                    *into = parse_duration(text).map_err(|error| format!("{name}: {error}"))?;
                     Ok(())
                 }
             }
         };
-        duration("pending", &mut settings.pending_ms)?;
-        duration("shutdown", &mut settings.shutdown_ms)?;
-        duration("listing_lag", &mut settings.listing_lag_ms)?;
-        if settings.listing_lag_ms > MAX_LISTING_LAG_MS {
+        duration("pending", &mut settings.pending_time)?;
+        duration("shutdown", &mut settings.shutdown_time)?;
+        duration("listing_lag", &mut settings.listing_lag)?;
+        if settings.listing_lag > MAX_LISTING_LAG {
             return Err(format!(
                 "listing_lag: the maximum is {} s",
-                MAX_LISTING_LAG_MS / 1000
+                MAX_LISTING_LAG.as_secs()
             ));
         }
-        settings.strong_listings = settings.listing_lag_ms == 0;
+        settings.strong_listings = settings.listing_lag.is_zero();
         if let Some(region) = fields.get("region").and_then(|value| value.as_str()) {
             settings.zones = ["a", "b", "c"]
                 .map(|zone| format!("{region}{zone}"))
@@ -199,7 +227,7 @@ impl SimSettings {
     /// a creation takes several requests, deleted machines vanish, and listings never lag.
     pub const fn remove_tokens(&mut self) {
         (self.creates_in_steps, self.strong_listings) = (true, true);
-        (self.token_ms, self.forget_ms, self.listing_lag_ms) = (0, 0, 0);
+        [self.token_lifetime, self.forget_after, self.listing_lag] = [Duration::ZERO; 3];
     }
 
     /// Returns the default settings with all times divided by 100, for tests on a real clock.
@@ -213,24 +241,26 @@ impl SimSettings {
     /// Scales all times except the lifetimes of tickets, tokens and terminated machines.
     pub fn scale(&mut self, times: u64, divided_by: u64) {
         let divided_by = divided_by.max(1);
-        let scaled = |ms: &mut u64| *ms = (*ms * times / divided_by).max(1);
-        for ms in [
-            &mut self.pending_ms,
-            &mut self.boot_ms,
-            &mut self.stop_ms,
-            &mut self.shutdown_ms,
-            &mut self.volume_ms,
-            &mut self.attach_ms,
-            &mut self.detach_ms,
-            &mut self.resource_ms,
-            &mut self.unknown_ms,
-            &mut self.ready_ms,
-            &mut self.unreachable_ms,
-            &mut self.role_ms,
-            &mut self.join_ms,
-            &mut self.task_stop_ms,
+        let scaled = |time: &mut Duration| {
+            *time = Duration::from_millis((millis(*time) * times / divided_by).max(1));
+        };
+        for time in [
+            &mut self.pending_time,
+            &mut self.boot_time,
+            &mut self.stop_time,
+            &mut self.shutdown_time,
+            &mut self.volume_time,
+            &mut self.attach_time,
+            &mut self.detach_time,
+            &mut self.resource_time,
+            &mut self.unknown_for,
+            &mut self.ready_after,
+            &mut self.unreachable_after,
+            &mut self.role_time,
+            &mut self.join_time,
+            &mut self.task_stop_time,
         ] {
-            scaled(ms);
+            scaled(time);
         }
         for span in [
             &mut self.election,
@@ -239,8 +269,8 @@ impl SimSettings {
             &mut self.belief,
             &mut self.down,
         ] {
-            scaled(&mut span.from_ms);
-            scaled(&mut span.to_ms);
+            scaled(&mut span.min);
+            scaled(&mut span.max);
         }
     }
 }

@@ -2,8 +2,10 @@
 
 mod cluster;
 
+use std::time::Duration;
+
 use cluster::{MINUTE, TestCluster, exact, ip, member};
-use kit_model::{Action, ErrorClass, MachineState, Now, Outcome, Token, VolumeState};
+use kit_model::{Action, ErrorClass, MachineState, Now, Outcome, Timestamp, Token, VolumeState};
 use kit_sim::{CloudFault, Engine, Sender, SimCloud, SimSettings};
 
 /// Creates one machine without a volume.
@@ -21,7 +23,7 @@ fn with_machine(settings: SimSettings) -> TestCluster {
 fn ip_address_is_in_use_until_termination() {
     let mut cluster = with_machine(exact());
     assert_eq!(cluster.state(1), MachineState::Pending);
-    cluster.pass(2_000);
+    cluster.pass(Duration::from_secs(2));
     assert_eq!(cluster.state(1), MachineState::Running);
     let machine = cluster.machine(1);
     assert_eq!(
@@ -40,7 +42,7 @@ fn ip_address_is_in_use_until_termination() {
         (error.class, error.code.as_str()),
         (ErrorClass::Conflict, "InvalidIPAddress.InUse")
     );
-    cluster.pass(3_000);
+    cluster.pass(Duration::from_secs(3));
     assert_eq!(cluster.state(1), MachineState::Terminated);
     assert_eq!(
         cluster.call("", Action::CreateMachine(again.into())),
@@ -67,7 +69,7 @@ fn stopped_machine_keeps_its_ip_address() {
     cluster.pass(MINUTE);
     cluster.inject(CloudFault::Stop(member(1)));
     assert_eq!(cluster.state(1), MachineState::Stopping);
-    cluster.pass(2_000);
+    cluster.pass(Duration::from_secs(2));
     assert_eq!(cluster.state(1), MachineState::Stopped);
     let again = cluster.request(1, 2, false);
     assert_eq!(
@@ -81,7 +83,7 @@ fn stopped_machine_keeps_its_ip_address() {
         cluster.call("", Action::StartMachine { machine }),
         Outcome::Done
     );
-    cluster.pass(2_000);
+    cluster.pass(Duration::from_secs(2));
     assert_eq!(cluster.state(1), MachineState::Running);
 }
 
@@ -95,7 +97,7 @@ fn token_returns_the_first_result_forever() {
     );
     assert_eq!(cluster.cloud.live_machine_count(), 1);
     cluster.inject(CloudFault::Kill(member(1)));
-    cluster.pass(10_000);
+    cluster.pass(Duration::from_secs(10));
     assert_eq!(
         cluster.call("", Action::CreateMachine(request.clone().into())),
         Outcome::Done
@@ -131,7 +133,7 @@ fn volume_has_one_machine_at_a_time() {
     };
     assert_eq!(cluster.refused("", detach).code, "IncorrectState");
     cluster.inject(CloudFault::Kill(member(1)));
-    cluster.pass(10_000);
+    cluster.pass(Duration::from_secs(10));
     assert!(
         cluster
             .list()
@@ -156,7 +158,7 @@ fn volume_has_one_machine_at_a_time() {
             .iter()
             .any(|seen| seen.id == volume && seen.holder().is_some_and(|h| !h.attached))
     );
-    cluster.pass(1_000);
+    cluster.pass(Duration::from_secs(1));
     assert!(
         cluster
             .list()
@@ -248,7 +250,7 @@ fn capacity_and_rate_limit_have_their_own_classes() {
             .class,
         ErrorClass::Capacity
     );
-    cluster.inject(CloudFault::Throttle(1_000));
+    cluster.inject(CloudFault::Throttle(Duration::from_secs(1)));
     assert_eq!(
         cluster
             .refused("", Action::CreateMachine(other.into()))
@@ -260,7 +262,7 @@ fn capacity_and_rate_limit_have_their_own_classes() {
 #[test]
 fn strongly_consistent_listings_never_lag() {
     let lagging = SimSettings {
-        listing_lag_ms: 20_000,
+        listing_lag: Duration::from_secs(20),
         strong_listings: false,
         ..exact()
     };
@@ -268,7 +270,7 @@ fn strongly_consistent_listings_never_lag() {
     cluster.inject(CloudFault::Lag(MINUTE));
     assert!(cluster.list().machines.is_empty());
     assert!(cluster.list().complete && !cluster.list().strong);
-    cluster.pass(20_000);
+    cluster.pass(Duration::from_secs(20));
     assert_eq!(cluster.list().machines.len(), 1);
     let mut cluster = with_machine(exact());
     cluster.inject(CloudFault::Lag(MINUTE));
@@ -306,10 +308,28 @@ fn unmanaged_resource_blocks_an_ip_address() {
 #[test]
 fn first_claim_of_a_cluster_name_wins() {
     let mut cloud = SimCloud::new(exact(), 1);
-    assert_eq!(cloud.claim_cluster("demo", "a".into(), 1).uid, "a".into());
-    assert_eq!(cloud.claim_cluster("demo", "b".into(), 2).uid, "a".into());
-    assert!(cloud.release_cluster("demo", &"b".into(), 3).is_err());
-    assert!(cloud.release_cluster("demo", &"a".into(), 4).is_ok());
+    assert_eq!(
+        cloud
+            .claim_cluster("demo", "a".into(), Timestamp::from_millis(1))
+            .uid,
+        "a".into()
+    );
+    assert_eq!(
+        cloud
+            .claim_cluster("demo", "b".into(), Timestamp::from_millis(2))
+            .uid,
+        "a".into()
+    );
+    assert!(
+        cloud
+            .release_cluster("demo", &"b".into(), Timestamp::from_millis(3))
+            .is_err()
+    );
+    assert!(
+        cloud
+            .release_cluster("demo", &"a".into(), Timestamp::from_millis(4))
+            .is_ok()
+    );
     assert_eq!(cloud.cluster_claim("demo"), None);
 }
 
@@ -340,7 +360,7 @@ fn docker_does_not_start_on_a_foreign_volume() {
     let mut cluster = TestCluster::with_managers(exact(), 3);
     let dead = cluster.machine(2);
     cluster.inject(CloudFault::Kill(member(2)));
-    cluster.pass(10_000);
+    cluster.pass(Duration::from_secs(10));
     let volume = cluster.volume(2);
     cluster.call(
         "",
@@ -349,11 +369,11 @@ fn docker_does_not_start_on_a_foreign_volume() {
             machine: dead,
         },
     );
-    cluster.pass(1_000);
+    cluster.pass(Duration::from_secs(1));
     let mut request = cluster.request(4, 90, false);
     request.ip = Some(ip(40));
     cluster.call("", Action::CreateMachine(request.into()));
-    cluster.pass(5_000);
+    cluster.pass(Duration::from_secs(5));
     let machine = cluster.machine(4);
     assert_eq!(
         cluster.call(
@@ -422,7 +442,7 @@ fn recovery_token_creates_one_machine() {
     let mut cluster = TestCluster::with_managers(exact(), 3);
     let dead = cluster.machine(2);
     cluster.inject(CloudFault::Kill(member(2)));
-    cluster.pass(10_000);
+    cluster.pass(Duration::from_secs(10));
     let mut request = cluster.request(2, 2, false);
     request.token = Token::of_recovery(&cluster.uid, &member(2), &dead, &request.content);
     for _ in 0..2 {

@@ -24,7 +24,7 @@ fn writer_process() {
     let file = open(Path::new(&directory));
     let begun = Instant::now();
     while begun.elapsed() < Duration::from_secs(20) {
-        file.with(|cloud| cloud.inject(&CloudFault::Capacity, cloud.now_ms()))
+        file.with(|cloud| cloud.inject(&CloudFault::Capacity, cloud.now()))
             .expect("writable")
             .expect("possible");
     }
@@ -74,7 +74,7 @@ fn changes_are_visible_to_other_processes() {
     for number in 0..20 {
         let cluster = format!("c{number}");
         let claimed = one
-            .with(|cloud| cloud.claim_cluster(&cluster, "a".into(), cloud.now_ms()))
+            .with(|cloud| cloud.claim_cluster(&cluster, "a".into(), cloud.now()))
             .expect("written");
         assert_eq!(
             other
@@ -99,7 +99,7 @@ fn threads_do_not_lose_changes() {
             scope.spawn(move || {
                 for number in 0..25 {
                     let cluster = format!("c{thread}.{number}");
-                    file.with(|cloud| cloud.claim_cluster(&cluster, "a".into(), cloud.now_ms()))
+                    file.with(|cloud| cloud.claim_cluster(&cluster, "a".into(), cloud.now()))
                         .expect("written");
                 }
             });
@@ -125,7 +125,7 @@ fn reading_does_not_write() {
         .modified()
         .expect("known");
     for _ in 0..50 {
-        file.with(|cloud| cloud.leadership(&"managers.m1".into(), cloud.now_ms()))
+        file.with(|cloud| cloud.leadership(&"managers.m1".into(), cloud.now()))
             .expect("readable");
     }
     open(directory.path());

@@ -2,6 +2,8 @@
 
 mod cluster;
 
+use std::time::Duration;
+
 use cluster::{MINUTE, TestCluster, exact, instance, ip, member};
 use kit_graph::Value;
 use kit_model::{
@@ -31,7 +33,7 @@ fn new_leader_is_elected_after_a_delay() {
     let mut cluster = TestCluster::with_managers(exact(), 3);
     let first = cluster.leader();
     cluster.inject(CloudFault::Kill(member(first)));
-    cluster.pass(14_000);
+    cluster.pass(Duration::from_secs(14));
     assert_eq!(cluster.cloud.leader(), None);
     let other = member(if first == 1 { 2 } else { 1 });
     assert!(matches!(
@@ -42,7 +44,7 @@ fn new_leader_is_elected_after_a_delay() {
         cluster.cloud.cluster_state(&other, cluster.now),
         Err(StoreError::Unavailable(_))
     ));
-    cluster.pass(2_000);
+    cluster.pass(Duration::from_secs(2));
     assert_ne!(cluster.leader(), first);
     let unknown = cluster
         .nodes()
@@ -50,7 +52,7 @@ fn new_leader_is_elected_after_a_delay() {
         .filter(|node| node.state == NodeState::Unknown)
         .count();
     assert!(unknown >= 2, "nodes are unknown after an election");
-    cluster.pass(10_000);
+    cluster.pass(Duration::from_secs(10));
     assert_eq!(cluster.ready(), 2);
     cluster.pass(MINUTE);
     assert_eq!(cluster.node(first).state, NodeState::Down);
@@ -66,12 +68,12 @@ fn partitioned_leader_reads_old_state_only() {
         .unwrap()
         .unwrap();
     cluster.inject(CloudFault::Cut(member(old)));
-    cluster.pass(1_000);
+    cluster.pass(Duration::from_secs(1));
     assert_eq!(
         cluster.cloud.leadership(&member(old), cluster.now),
         Leadership::Leader
     );
-    cluster.pass(15_000);
+    cluster.pass(Duration::from_secs(15));
     // For a while, two managers report themselves as leader.
     let new = cluster.leader();
     assert_ne!(new, old);
@@ -95,13 +97,13 @@ fn partitioned_leader_reads_old_state_only() {
         CommitResult::Unknown(_)
     ));
     assert_eq!(cluster.epoch_at(new), 77);
-    cluster.pass(3_000);
+    cluster.pass(Duration::from_secs(3));
     assert!(matches!(
         cluster.cloud.leadership(&member(old), cluster.now),
         Leadership::NoLeader(_)
     ));
     cluster.inject(CloudFault::MendAll);
-    cluster.pass(5_000);
+    cluster.pass(Duration::from_secs(5));
     assert_eq!(
         cluster.cloud.leadership(&member(old), cluster.now),
         Leadership::Follower(Some(member(new)))
@@ -131,14 +133,14 @@ fn next_leader_may_commit_a_timed_out_write() {
         ),
         CommitResult::Unknown(_)
     ));
-    cluster.pass(16_000);
+    cluster.pass(Duration::from_secs(16));
     let new = cluster.leader();
     assert_eq!(cluster.epoch_at(new), 500);
 }
 
 #[test]
 fn engine_retries_a_timed_out_write_for_a_while() {
-    for (late_permille, wait_ms, committed) in [
+    for (late_permille, wait, committed) in [
         (1000, 5_000, true),
         (1000, 25_000, false),
         (0, 5_000, false),
@@ -159,7 +161,7 @@ fn engine_retries_a_timed_out_write_for_a_while() {
             .leader()
             .is_none_or(|leader| leader == member(old))
         {
-            cluster.pass(500);
+            cluster.pass(Duration::from_millis(500));
         }
         let result = cluster.cloud.update_state(
             &member(old),
@@ -171,16 +173,16 @@ fn engine_retries_a_timed_out_write_for_a_while() {
             matches!(result, CommitResult::Unknown(_)),
             "it still claims to lead: {result:?}"
         );
-        cluster.pass(wait_ms);
+        cluster.pass(Duration::from_millis(wait));
         let new = cluster.leader();
         assert_ne!(cluster.epoch_at(new), 500);
         cluster.inject(CloudFault::MendAll);
-        cluster.pass(5_000);
+        cluster.pass(Duration::from_secs(5));
         let seen = cluster.epoch_at(cluster.leader());
         assert_eq!(
             seen == 500,
             committed,
-            "after {wait_ms} ms with {late_permille}: {seen}"
+            "after {wait} ms with {late_permille}: {seen}"
         );
     }
 }
@@ -252,7 +254,7 @@ fn new_machine_with_its_volume_is_the_same_node() {
     let (node, volume) = (cluster.node(number), cluster.volume(number));
     let dead = cluster.machine(number);
     cluster.inject(CloudFault::Kill(member(number)));
-    cluster.pass(10_000);
+    cluster.pass(Duration::from_secs(10));
     cluster.commit_creation(&member(number), 50);
     let request = cluster.request(number, 50, false);
     assert_eq!(
@@ -262,7 +264,7 @@ fn new_machine_with_its_volume_is_the_same_node() {
         ),
         Outcome::Done
     );
-    cluster.pass(5_000);
+    cluster.pass(Duration::from_secs(5));
     let attach = Action::AttachVolume {
         volume: volume.clone(),
         machine: cluster.machine(number),
@@ -278,9 +280,9 @@ fn new_machine_with_its_volume_is_the_same_node() {
         ),
         Outcome::Done
     );
-    cluster.pass(2_000);
+    cluster.pass(Duration::from_secs(2));
     assert_eq!(cluster.call("", attach), Outcome::Done);
-    cluster.pass(10_000);
+    cluster.pass(Duration::from_secs(10));
     let again = cluster.node(number);
     assert_eq!((again.id, again.state), (node.id, NodeState::Ready));
     assert_eq!(again.claim.unwrap().generation.0, 50);
@@ -326,10 +328,10 @@ fn new_node_joins_after_its_operation_is_committed() {
     cluster.pass(MINUTE);
     assert_eq!(cluster.nodes().len(), 3);
     cluster.commit_creation(&"workers.1".into(), 61);
-    cluster.pass(10_000);
+    cluster.pass(Duration::from_secs(10));
     assert_eq!(cluster.nodes().len(), 3, "the ticket of another generation");
     cluster.commit_creation(&"workers.1".into(), 60);
-    cluster.pass(10_000);
+    cluster.pass(Duration::from_secs(10));
     assert_eq!(cluster.ready(), 4);
     let worker = cluster
         .nodes()
@@ -343,7 +345,7 @@ fn new_node_joins_after_its_operation_is_committed() {
 fn join_ticket_expires_after_15_minutes() {
     let mut cluster = TestCluster::with_managers(exact(), 3);
     cluster.commit_creation(&"workers.1".into(), 60);
-    cluster.pass(15 * MINUTE + 1);
+    cluster.pass(15 * MINUTE + Duration::from_millis(1));
     let request = cluster.worker(1, 60);
     assert_eq!(
         cluster.call("workers.1", Action::CreateMachine(request.into())),
@@ -425,7 +427,7 @@ fn manager_is_removed_only_after_its_demotion() {
         Outcome::Done
     );
     assert!(cluster.node(number).manager.is_some());
-    cluster.pass(5_000);
+    cluster.pass(Duration::from_secs(5));
     assert!(cluster.node(number).manager.is_none());
     assert_eq!(cluster.call_from(&from, "", remove), Outcome::Done);
     assert_eq!(cluster.nodes().len(), 2);
@@ -462,7 +464,7 @@ fn drained_node_loses_its_tasks_slowly() {
     };
     assert_eq!(cluster.call_from(&from, "", drain), Outcome::Done);
     assert!(cluster.node(2).running_tasks > 0);
-    cluster.pass(8_000);
+    cluster.pass(Duration::from_secs(8));
     assert_eq!(cluster.node(2).running_tasks, 0);
 }
 
@@ -479,7 +481,7 @@ fn thawed_leader_reports_itself_for_a_moment() {
         cluster.cloud.leadership(&member(old), cluster.now),
         Leadership::Leader
     );
-    cluster.pass(2_000);
+    cluster.pass(Duration::from_secs(2));
     assert!(matches!(
         cluster.cloud.leadership(&member(old), cluster.now),
         Leadership::Follower(Some(_))
@@ -571,13 +573,13 @@ fn new_node_joins_after_a_docker_failure() {
     let mut cluster = TestCluster::with_managers(exact(), 3);
     let request = cluster.worker(1, 60);
     cluster.call("workers.1", Action::CreateMachine(request.into()));
-    cluster.pass(10_000);
+    cluster.pass(Duration::from_secs(10));
     cluster.inject(CloudFault::FailDocker("workers.1".into()));
     cluster.commit_creation(&"workers.1".into(), 60);
     cluster.pass(MINUTE);
     assert_eq!(cluster.nodes().len(), 3);
     cluster.inject(CloudFault::StartDocker("workers.1".into()));
-    cluster.pass(10_000);
+    cluster.pass(Duration::from_secs(10));
     assert_eq!(cluster.ready(), 4);
 }
 
@@ -631,7 +633,7 @@ fn only_machines_in_reach_of_a_manager_join() {
                 token,
             },
         );
-        cluster.pass(1_000);
+        cluster.pass(Duration::from_secs(1));
         let mut request = cluster.worker(slot, 60);
         request.machine = instance(
             "sim.Machine",

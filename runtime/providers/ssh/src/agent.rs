@@ -421,7 +421,7 @@ impl Agent<'_> {
         // Without an earlier machine, a node on the disk is not Kit's, and its Docker may run.
         if record.volume.take().is_some() && record.machine.is_some() {
             self.host
-                .retire_data(SystemClock.now().wall_ms)
+                .retire_data(SystemClock.now().wall)
                 .await
                 .map_err(failed)?;
         }
@@ -491,7 +491,7 @@ impl Agent<'_> {
             generation: boot.generation,
             token,
             content,
-            created_wall_ms: SystemClock.now().wall_ms,
+            created_at: SystemClock.now().wall,
             list_version: self.list().map_err(failed)?.map_or(0, |list| list.version),
             is_terminated: false,
         });
@@ -547,7 +547,7 @@ fn not_enrolled() -> CallError {
 
 #[cfg(test)]
 mod tests {
-    use kit_model::{Generation, Token};
+    use kit_model::{Generation, Timestamp, Token};
 
     use super::*;
     use crate::host_list::tests::ip;
@@ -615,7 +615,7 @@ mod tests {
             generation,
             token,
             content,
-            created_wall_ms: 0,
+            created_at: Timestamp::ZERO,
             list_version: 1,
             is_terminated: false,
         };

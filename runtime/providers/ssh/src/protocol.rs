@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use kit_graph::Value;
 use kit_model::{
     Address, BootDocument, CallError, ClusterUid, ContentHash, ErrorClass, Generation, HostProblem,
-    HostWork, MachineId, NodeId, Token, VolumeId,
+    HostWork, MachineId, NodeId, Timestamp, Token, VolumeId,
 };
 use serde::{Deserialize, Serialize};
 
@@ -100,7 +100,8 @@ pub(super) struct MachineTags {
     pub(super) token: Token,
     pub(super) content: ContentHash,
     /// Milliseconds since 1970.
-    pub(super) created_wall_ms: u64,
+    #[serde(rename = "created_wall_ms")]
+    pub(super) created_at: Timestamp,
     /// Version of the host's list at that time.
     pub(super) list_version: u64,
     pub(super) is_terminated: bool,

@@ -831,12 +831,12 @@ pub(super) mod tests {
             token: token.clone(),
             formed,
         });
-        let (content, created_wall_ms) = ("c".into(), 0);
+        let (content, created_at) = ("c".into(), kit_model::Timestamp::ZERO);
         let machine = MachineTags {
             generation,
             token,
             content,
-            created_wall_ms,
+            created_at,
             list_version: 1,
             is_terminated: false,
         };

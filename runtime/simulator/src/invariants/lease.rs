@@ -1,8 +1,10 @@
 //! Leases, recorded operations and idempotency tokens: I8, I11, I12, I13.
 
+use std::time::Duration;
+
 use kit_model::{
     Action, Address, Approval, Authority, ClusterState, Epoch, LeaseState, MachineId,
-    MachineRequest, NodeRole, Token,
+    MachineRequest, NodeRole, Timestamp, Token,
 };
 
 use super::ownership::reported;
@@ -10,14 +12,14 @@ use super::{CheckInput, CheckResult};
 use crate::history::{Actor, Event, Purpose, SentCall, Span, Write};
 
 /// Tolerance for clocks with different speeds during one lease.
-const CLOCK_TOLERANCE_MS: u64 = 400;
+const CLOCK_TOLERANCE: Duration = Duration::from_millis(400);
 
 /// Time until an operator must know that the cluster was formed: one listing.
-const MAX_UNNOTICED_FORMED_MS: u64 = 15_000;
+const MAX_UNNOTICED_FORMED: Duration = Duration::from_secs(15);
 
 /// Time until a recovery must know that enough managers run again: one listing, and the requests
 /// that were already sent.
-const MAX_UNNOTICED_QUORUM_MS: u64 = 30_000;
+const MAX_UNNOTICED_QUORUM: Duration = Duration::from_secs(30);
 
 pub(super) fn i8(input: &CheckInput<'_>) -> CheckResult {
     let Event::Sending(sent) = input.event else {
@@ -69,21 +71,23 @@ fn in_lease(
     if state.paused.is_some() || state.destroying {
         return Err("in which the cluster is paused or being destroyed".to_owned());
     }
-    if let Some((other, at_ms)) = committed.replaced {
-        let late_ms = input.at_ms.saturating_sub(at_ms);
+    if let Some((other, at)) = committed.replaced {
+        let late = input.at - at;
         return Err(format!(
-            "{late_ms} ms after another controller committed epoch {other}"
+            "{} ms after another controller committed epoch {other}",
+            late.as_millis()
         ));
     }
     let Some(write) = input.history.write(member, epoch) else {
         return Err("which it never wrote".to_owned());
     };
     let policy = &input.history.policy;
-    let lease_ms = policy.lease_ms - policy.lease_margin_ms;
-    if sent.at_ms > write.started_ms + lease_ms + CLOCK_TOLERANCE_MS {
+    let lease_duration = policy.lease_duration - policy.lease_margin;
+    if sent.at > write.started_at + lease_duration + CLOCK_TOLERANCE {
         return Err(format!(
-            "{} ms after the start of the write; the limit is {lease_ms} ms",
-            sent.at_ms - write.started_ms
+            "{} ms after the start of the write; the limit is {} ms",
+            (sent.at - write.started_at).as_millis(),
+            lease_duration.as_millis()
         ));
     }
     Ok(())
@@ -102,16 +106,14 @@ const fn is_for_recovery(action: &Action) -> bool {
 }
 
 /// Checks that a condition holds, or ended so recently that the sender may not know it.
-fn check_span(input: &CheckInput<'_>, span: Option<Span>) -> Result<u64, String> {
+fn check_span(input: &CheckInput<'_>, span: Option<Span>) -> Result<Timestamp, String> {
     match span {
         None => Err("although there always was a quorum".to_owned()),
-        Some((_, Some(until_ms))) if input.at_ms > until_ms + MAX_UNNOTICED_QUORUM_MS => {
-            Err(format!(
-                "{} s after the quorum returned",
-                (input.at_ms - until_ms) / 1000
-            ))
-        }
-        Some((since_ms, _)) => Ok(since_ms),
+        Some((_, Some(until))) if input.at > until + MAX_UNNOTICED_QUORUM => Err(format!(
+            "{} s after the quorum returned",
+            (input.at - until).as_secs()
+        )),
+        Some((since, _)) => Ok(since),
     }
 }
 
@@ -121,7 +123,7 @@ fn in_recovery(input: &CheckInput<'_>, sent: &SentCall) -> CheckResult {
     }
     // Nothing tells a host that is off from one that is cut off.
     let history = input.history;
-    let since_ms = check_span(
+    let since = check_span(
         input,
         if history.has_hosts {
             history.no_answers
@@ -130,16 +132,18 @@ fn in_recovery(input: &CheckInput<'_>, sent: &SentCall) -> CheckResult {
         },
     )?;
     if history
-        .majority_terminated_ms
-        .is_some_and(|terminated_ms| terminated_ms >= since_ms)
+        .majority_terminated_at
+        .is_some_and(|terminated_at| terminated_at >= since)
     {
         return check_no_lease(input, sent);
     }
-    let needed_ms = input.history.policy.recovery_after_ms;
-    if input.at_ms + CLOCK_TOLERANCE_MS * 5 < since_ms + needed_ms {
-        let lost_ms = input.at_ms - since_ms;
+    let needed = input.history.policy.recovery_after;
+    if input.at + CLOCK_TOLERANCE * 5 < since + needed {
+        let lost_for = input.at - since;
         return Err(format!(
-            "{lost_ms} ms after the loss of the quorum; {needed_ms} ms are required"
+            "{} ms after the loss of the quorum; {} ms are required",
+            lost_for.as_millis(),
+            needed.as_millis()
         ));
     }
     Ok(())
@@ -159,7 +163,7 @@ fn check_no_lease(input: &CheckInput<'_>, sent: &SentCall) -> CheckResult {
         return Ok(());
     };
     let is_sender = matches!(&sent.by, Actor::Controller { member, .. } if member == holder);
-    let is_open = |write: &Write| sent.at_ms < write.started_ms + history.policy.lease_ms;
+    let is_open = |write: &Write| sent.at < write.started_at + history.policy.lease_duration;
     if !is_sender
         && input.cloud.machine_runs(holder)
         && history.write(holder, state.epoch).is_some_and(is_open)
@@ -180,9 +184,9 @@ fn by_operator(
     }
     match (purpose, &sent.call.action) {
         (Purpose::Bootstrap, _) => match input.history.formed_since {
-            Some(since_ms) if input.at_ms > since_ms + MAX_UNNOTICED_FORMED_MS => Err(format!(
+            Some(since) if input.at > since + MAX_UNNOTICED_FORMED => Err(format!(
                 "{} s after the cluster was formed",
-                (input.at_ms - since_ms) / 1000
+                (input.at - since).as_secs()
             )),
             _ => Ok(()),
         },

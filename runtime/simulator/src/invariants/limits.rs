@@ -1,6 +1,7 @@
 //! Numbers of machines, disruptions, failures and repetitions: I15, I16, I21.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use kit_model::{
     Action, Address, Approval, Authority, Availability, Batch, ClusterState, GroupSpec, MachineId,
@@ -13,11 +14,11 @@ use super::{CheckInput, CheckResult};
 use crate::history::{Event, SentCall};
 
 /// Time until the leader must know that a worker is down.
-const MAX_UNNOTICED_MS: u64 = 60_000;
+const MAX_UNNOTICED: Duration = Duration::from_mins(1);
 
 /// Time from the start of an operation, from which its drain counts, to the drain request: one
 /// lease and one retry.
-const DRAIN_TOLERANCE_MS: u64 = 20_000;
+const DRAIN_TOLERANCE: Duration = Duration::from_secs(20);
 
 /// Maximum number of identical requests without an effect.
 const MAX_REPEATS: u32 = 3;
@@ -198,12 +199,14 @@ fn check_drained(input: &CheckInput<'_>, sent: &SentCall, machine: &MachineId) -
     let group = input
         .planned_spec()
         .and_then(|spec| spec.groups.get(address.group()));
-    let drain_ms = group.map_or(0, |group| group.drain_ms);
-    let drained_ms = input.at_ms.saturating_sub(node.availability_ms);
+    let drain_timeout = group.map_or(Duration::ZERO, |group| group.drain_timeout);
+    let drained_for = input.at - node.availability_since;
     let tasks = node.tasks;
-    if drained_ms + DRAIN_TOLERANCE_MS < drain_ms {
+    if drained_for + DRAIN_TOLERANCE < drain_timeout {
         return Err(format!(
-            "{machine} of {address} is terminated with {tasks} tasks after {drained_ms} of {drain_ms} ms"
+            "{machine} of {address} is terminated with {tasks} tasks after {} of {} ms",
+            drained_for.as_millis(),
+            drain_timeout.as_millis()
         ));
     }
     if node.availability != Availability::Drain {
@@ -229,7 +232,7 @@ fn check_budget(
         .holder
         .as_ref()
         .and_then(|holder| input.history.write(&holder.member, new.epoch));
-    let planned_ms = write.map_or(input.at_ms, |write| write.started_ms);
+    let planned_at = write.map_or(input.at, |write| write.started_at);
     for group in spec
         .groups
         .values()
@@ -270,7 +273,7 @@ fn check_budget(
         };
         let down = down_since
             .iter()
-            .filter(|(_, since)| planned_ms.saturating_sub(**since) > MAX_UNNOTICED_MS);
+            .filter(|(_, since)| planned_at - **since > MAX_UNNOTICED);
         let down = down.map(|(address, _)| address).filter(of_group);
         // An outdated worker is available.
         let down = down.filter(|it| !is_ready(it));

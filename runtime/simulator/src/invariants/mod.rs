@@ -12,7 +12,9 @@ mod services;
 use std::fmt;
 use std::sync::Arc;
 
-use kit_model::{Address, Authority, ClusterState, ClusterUid, MachineId, Spec, WaveStage};
+use kit_model::{
+    Address, Authority, ClusterState, ClusterUid, MachineId, Spec, Timestamp, WaveStage,
+};
 use kit_sim::SimCloud;
 
 use crate::history::{Event, History};
@@ -35,7 +37,7 @@ pub struct Invariant {
 
 /// One event of a run, and the state at that time.
 pub(crate) struct CheckInput<'a> {
-    pub(crate) at_ms: u64,
+    pub(crate) at: Timestamp,
     pub(crate) event: Event<'a>,
     pub(crate) cloud: &'a SimCloud,
     pub(crate) uid: &'a ClusterUid,
@@ -50,7 +52,8 @@ pub struct InvariantViolation {
     /// The forbidden condition.
     pub never: &'static str,
     /// Time in milliseconds.
-    pub at_ms: u64,
+    #[serde(rename = "at_ms")]
+    pub at: Timestamp,
     /// The observed event.
     pub what: String,
 }
@@ -125,7 +128,7 @@ pub(crate) fn check(input: &CheckInput<'_>) -> Vec<InvariantViolation> {
         .map(|(invariant, what)| InvariantViolation {
             invariant: invariant.name,
             never: invariant.never,
-            at_ms: input.at_ms,
+            at: input.at,
             what,
         })
         .collect()

@@ -1,10 +1,11 @@
 //! Observations that a request is based on: I10, I17, I19, I22.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use kit_model::{
     Action, Address, Authority, ClusterState, Inventory, Machine, MachineId, MachineState, Node,
-    NodeState, Operation, OperationKind, Outcome, OwnershipTags, WaveStage,
+    NodeState, Operation, OperationKind, Outcome, OwnershipTags, Timestamp, WaveStage,
 };
 use kit_sim::SimMachine;
 
@@ -13,10 +14,10 @@ use super::{CheckInput, CheckResult};
 use crate::history::{Actor, Event, SentCall, View, Write};
 
 /// Delay from which a request is late: longer than a lease.
-const LATE_MS: u64 = 10_000;
+const LATE_AFTER: Duration = Duration::from_secs(10);
 
 /// Tolerance for clocks with different speeds over a minute, and for one answer.
-const CLOCK_TOLERANCE_MS: u64 = 3_000;
+const CLOCK_TOLERANCE: Duration = Duration::from_secs(3);
 
 /// Returns a live machine of a member that gets a new one.
 fn other_live_machine<'a>(input: &'a CheckInput<'_>, sent: &SentCall) -> Option<&'a SimMachine> {
@@ -93,15 +94,16 @@ pub(super) fn i10(input: &CheckInput<'_>) -> CheckResult {
             && input.history.created.contains(address)
             && !view.seen_dead.contains(address)
         {
-            let since_ms = view
+            let since = view
                 .absent_since
                 .get(address)
                 .copied()
-                .unwrap_or(inventory.at.boot_ms);
-            let absent_ms = inventory.at.boot_ms.saturating_sub(since_ms);
-            if absent_ms < input.history.policy.absence_ms {
+                .unwrap_or(inventory.at.boot);
+            let absent_for = inventory.at.boot - since;
+            if absent_for < input.history.policy.absence_interval {
                 return Err(format!(
-                    "{address} is created again after listings lacked its machine for {absent_ms} ms"
+                    "{address} is created again after listings lacked its machine for {} ms",
+                    absent_for.as_millis()
                 ));
             }
         }
@@ -226,13 +228,13 @@ pub(super) fn i19(input: &CheckInput<'_>) -> CheckResult {
     let Event::Executed {
         sent,
         outcome: Outcome::Done,
-        late_ms,
+        late,
         was_ready,
     } = input.event
     else {
         return Ok(());
     };
-    if late_ms < LATE_MS {
+    if late < LATE_AFTER {
         return Ok(());
     }
     let address = &sent.call.address;
@@ -262,7 +264,7 @@ pub(super) fn i19(input: &CheckInput<'_>) -> CheckResult {
             let is_new = input
                 .cloud
                 .live_machines_at(address)
-                .any(|machine| machine.made_ms == input.at_ms);
+                .any(|machine| machine.created_at == input.at);
             (count > 1 && is_new).then(|| format!("{address} has {count} machines"))
         }
         Action::CreateVolume { .. } => {
@@ -281,7 +283,7 @@ pub(super) fn i19(input: &CheckInput<'_>) -> CheckResult {
     harm.map_or(Ok(()), |harm| {
         Err(format!(
             "\"{verb}\" arrived {} s late: {harm}",
-            late_ms / 1000
+            late.as_secs()
         ))
     })
 }
@@ -428,14 +430,14 @@ impl Decision<'_> {
                 "{address} is {what} while the state of its node is unknown"
             ));
         }
-        let since_ms = write.started_ms.saturating_sub(history.elected_ms);
+        let since = write.started_at - history.elected_at;
         if self.leads
-            && history.elected_ms > 0
-            && since_ms + CLOCK_TOLERANCE_MS < history.policy.after_election_ms
+            && history.elected_at > Timestamp::ZERO
+            && since + CLOCK_TOLERANCE < history.policy.after_election
         {
             return Err(format!(
                 "{address} is {what} {} s after an election",
-                since_ms / 1000
+                since.as_secs()
             ));
         }
         self.check_mass_failure(input, old, new, what)

@@ -96,7 +96,7 @@ pub(super) fn i5(input: &CheckInput<'_>) -> CheckResult {
             let mut live = input.cloud.live_machines_at(&request.address);
             // A request of a later revision may have created it with the same token.
             let is_created = |machine: &&kit_sim::SimMachine| {
-                machine.ownership.token == request.token && machine.made_ms == input.at_ms
+                machine.ownership.token == request.token && machine.created_at == input.at
             };
             let Some(machine) = live.find(is_created) else {
                 return Ok(());

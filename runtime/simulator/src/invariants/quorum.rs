@@ -1,6 +1,7 @@
 //! Voters: I1, I2, I20, I25, I27.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use kit_model::{
     Action, Address, Approval, Authority, BlockedCondition, Condition, MAX_STATE_BYTES, MachineId,
@@ -14,10 +15,10 @@ use crate::history::{Actor, Event, SentCall};
 
 /// Time until the leader must know that a voter is down: missed heartbeats, an observation, a
 /// write, and a lease.
-const MAX_UNNOTICED_MS: u64 = 60_000;
+const MAX_UNNOTICED: Duration = Duration::from_mins(1);
 
 /// Tolerance for clocks with different speeds over 30 s, and for one answer.
-const CLOCK_TOLERANCE_MS: u64 = 2_000;
+const CLOCK_TOLERANCE: Duration = Duration::from_secs(2);
 
 /// Returns the manager that Kit is about to disrupt, and how.
 pub(crate) fn disruption(input: &CheckInput<'_>) -> Option<(Address, &'static str)> {
@@ -65,21 +66,21 @@ fn has_just_joined(input: &CheckInput<'_>, voter: &SimNode, voters: &[SimNode]) 
             .voter_since
             .get(&voter.id)
             .copied()
-            .unwrap_or(input.at_ms)
+            .unwrap_or(input.at)
     };
-    let since_ms = since(voter);
-    input.at_ms.saturating_sub(since_ms) < MAX_UNNOTICED_MS
+    let joined_at = since(voter);
+    input.at - joined_at < MAX_UNNOTICED
         && voters
             .iter()
-            .any(|other| other.address == voter.address && since(other) < since_ms)
+            .any(|other| other.address == voter.address && since(other) < joined_at)
 }
 
 /// True if a person promoted or demoted a node so recently that the request was planned before.
 fn has_just_changed_by_hand(input: &CheckInput<'_>) -> bool {
     let history = input.history;
     history
-        .voters_changed_ms
-        .is_some_and(|at_ms| input.at_ms < at_ms + 2 * history.policy.lease_ms)
+        .voters_changed_at
+        .is_some_and(|at| input.at < at + 2 * history.policy.lease_duration)
 }
 
 /// True if a voter was down when the request was planned, and returned less than two leases before
@@ -93,9 +94,9 @@ fn has_just_returned(input: &CheckInput<'_>, address: &Address) -> bool {
         .iter()
         .flat_map(|swarm| swarm.nodes_of(address));
     history
-        .voter_back_ms
+        .voter_back_at
         .get(address)
-        .is_some_and(|back_ms| input.at_ms < back_ms + 2 * history.policy.lease_ms)
+        .is_some_and(|back_at| input.at < *back_at + 2 * history.policy.lease_duration)
         && !seen.any(Node::is_healthy_voter)
 }
 
@@ -110,8 +111,7 @@ pub(super) fn i1(input: &CheckInput<'_>) -> CheckResult {
     let voters = input.cloud.voters();
     let answers = |voter: &&SimNode| {
         let down_since = input.history.voter_down_since.get(&voter.id);
-        voter.healthy
-            || down_since.is_none_or(|since| input.at_ms.saturating_sub(*since) < MAX_UNNOTICED_MS)
+        voter.healthy || down_since.is_none_or(|since| input.at - *since < MAX_UNNOTICED)
     };
     let others = voters.iter().filter(|voter| voter.address != address);
     let left: BTreeSet<&Address> = others.filter(answers).map(|voter| &voter.address).collect();
@@ -238,7 +238,7 @@ pub(super) fn i2(input: &CheckInput<'_>) -> CheckResult {
         && history
             .disruptions
             .get(&address)
-            .is_some_and(|own| own.ended_ms.is_none())
+            .is_some_and(|own| own.ended_at.is_none())
     {
         return Ok(());
     }
@@ -249,20 +249,20 @@ pub(super) fn i2(input: &CheckInput<'_>) -> CheckResult {
         if *other == address || (is_down && (what == "demoted" || still_votes)) {
             continue;
         }
-        match disruption.ended_ms {
+        match disruption.ended_at {
             None if must_wait(other) => {
                 return Err(format!(
                     "{address} is {what} while {other}, {} before, is not healthy",
                     disruption.what
                 ));
             }
-            Some(ended_ms)
+            Some(ended_at)
                 if !is_down
-                    && input.at_ms + CLOCK_TOLERANCE_MS < ended_ms + history.policy.stable_ms =>
+                    && input.at + CLOCK_TOLERANCE < ended_at + history.policy.stable_for =>
             {
                 return Err(format!(
                     "{address} is {what} {} s after {other}, {} before, was healthy again",
-                    (input.at_ms - ended_ms) / 1000,
+                    (input.at - ended_at).as_secs(),
                     disruption.what
                 ));
             }

@@ -2,10 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use kit_model::{
-    Address, BootId, Call, ClusterState, ControllerIdentity, Effect, Event, Inventory, MachineId,
-    Now, RevisionId, ServiceReport, SwarmView, Versioned,
+    Address, BootId, BootInstant, Call, ClusterState, ControllerIdentity, Effect, Event, Inventory,
+    MachineId, Now, RevisionId, ServiceReport, SwarmView, Timestamp, Versioned, millis,
 };
 use kit_planner::{LeaseGuard, Reconciler, Specs, identify_nodes, identify_observed, plan};
 
@@ -13,16 +14,16 @@ use super::idle::Polling;
 use crate::history::{History, View};
 
 /// Wall clock at the start of a run: 2026-01-01.
-const WALL_START_MS: u64 = 1_767_225_600_000;
+const WALL_START: Timestamp = Timestamp::from_millis(1_767_225_600_000);
 
 /// Boot clock when kitc starts first.
-const BOOT_START_MS: u64 = 5_000;
+const BOOT_START: BootInstant = BootInstant::from_millis(5_000);
 
 /// Clocks of one machine.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Clocks {
     /// Time of the boot.
-    pub(super) booted_ms: u64,
+    pub(super) booted_at: Timestamp,
     /// Error of the boot clock's speed, in millionths.
     pub(super) drift_ppm: i64,
     /// Error of the wall clock.
@@ -30,26 +31,26 @@ pub(super) struct Clocks {
 }
 
 impl Clocks {
-    pub(super) fn now(&self, at_ms: u64) -> Now {
-        let elapsed = at_ms.saturating_sub(self.booted_ms);
+    pub(super) fn now(&self, at: Timestamp) -> Now {
+        let elapsed = millis(at - self.booted_at);
         let drift = i64::try_from(elapsed).unwrap_or(0) * self.drift_ppm / 1_000_000;
         Now {
-            boot_ms: BOOT_START_MS + elapsed.saturating_add_signed(drift),
-            wall_ms: (WALL_START_MS + at_ms).saturating_add_signed(self.wall_skew_ms),
+            boot: BOOT_START + Duration::from_millis(elapsed.saturating_add_signed(drift)),
+            wall: (WALL_START + at.since_epoch()).with_skew(self.wall_skew_ms),
         }
     }
 
-    /// Returns the virtual time when the boot clock shows `boot_ms`, but not before `at_ms`.
-    pub(super) fn when(&self, boot_ms: u64, at_ms: u64) -> u64 {
-        let elapsed =
-            i64::try_from(boot_ms.saturating_sub(BOOT_START_MS)).unwrap_or(i64::MAX / 2_000_000);
+    /// Returns the virtual time when the boot clock shows `boot`, but not before `at`.
+    pub(super) fn when(&self, boot: BootInstant, at: Timestamp) -> Timestamp {
+        let elapsed = i64::try_from(millis(boot - BOOT_START)).unwrap_or(i64::MAX / 2_000_000);
         let virtual_ms = i128::from(elapsed) * 1_000_000 / i128::from(1_000_000 + self.drift_ppm);
-        let mut when = self.booted_ms + u64::try_from(virtual_ms).unwrap_or(u64::MAX / 4);
+        let virtual_ms = u64::try_from(virtual_ms).unwrap_or(u64::MAX / 4);
+        let mut when = self.booted_at + Duration::from_millis(virtual_ms);
         // An earlier wake-up because of rounding would repeat forever.
-        while self.now(when).boot_ms < boot_ms {
-            when += 1;
+        while self.now(when).boot < boot {
+            when += Duration::from_millis(1);
         }
-        when.max(at_ms)
+        when.max(at)
     }
 }
 
@@ -58,11 +59,11 @@ impl Clocks {
 pub(super) enum PendingFault {
     CrashOnCommit,
     CrashOnSend,
-    FreezeOnSend { for_ms: u64 },
+    FreezeOnSend { duration: Duration },
     LoseReply,
     LoseCommit,
     LoseCall,
-    DelayCall { for_ms: u64 },
+    DelayCall { duration: Duration },
 }
 
 /// Controller of a manager after the boot of its machine.
@@ -77,7 +78,7 @@ pub(super) struct Controller {
     pub(super) process: u64,
     /// None until the supervisor has started it.
     pub(super) running: Option<Running>,
-    pub(super) frozen_until_ms: u64,
+    pub(super) frozen_until: Timestamp,
     pub(super) pending_faults: Vec<PendingFault>,
 }
 
@@ -238,21 +239,28 @@ pub(super) fn check_determinism(
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
+    use kit_model::Timestamp;
+
     use super::Clocks;
 
     #[test]
     fn wake_up_is_never_early() {
         for drift_ppm in [-20_000, -1, 0, 1, 20_000] {
             let clocks = Clocks {
-                booted_ms: 123_456,
+                booted_at: Timestamp::from_millis(123_456),
                 drift_ppm,
                 wall_skew_ms: 0,
             };
-            for at_ms in [123_456, 200_000, 5_000_000, 80_000_000] {
-                let now = clocks.now(at_ms);
-                let when = clocks.when(now.boot_ms + 1_500, at_ms);
-                assert!(clocks.now(when).boot_ms >= now.boot_ms + 1_500);
-                assert!(when <= at_ms + 1_600, "{drift_ppm} {at_ms} {when}");
+            for at in [123_456, 200_000, 5_000_000, 80_000_000].map(Timestamp::from_millis) {
+                let now = clocks.now(at);
+                let when = clocks.when(now.boot + Duration::from_millis(1_500), at);
+                assert!(clocks.now(when).boot >= now.boot + Duration::from_millis(1_500));
+                assert!(
+                    when <= at + Duration::from_millis(1_600),
+                    "{drift_ppm} {at:?} {when:?}"
+                );
             }
         }
     }

@@ -1,11 +1,15 @@
 //! False reports: root on a machine can send the leader any report about its own member.
 
-use kit_model::{Address, BootReport, ClusterState, Generation, NewNodeReason, Observation};
+use std::time::Duration;
+
+use kit_model::{
+    Address, BootReport, ClusterState, Generation, NewNodeReason, Observation, millis,
+};
 
 use super::Simulation;
 
 /// Time for which a machine repeats one false report, in milliseconds.
-const SAME_REPORT_MS: u64 = 15_000;
+const SAME_REPORT_FOR: Duration = Duration::from_secs(15);
 
 impl Simulation {
     /// Replaces the reports of the members that lie.
@@ -13,7 +17,7 @@ impl Simulation {
         let Ok(Some(state)) = &seen.cluster_state else {
             return;
         };
-        let turn = usize::try_from(self.at_ms / SAME_REPORT_MS).unwrap_or(0);
+        let turn = usize::try_from(self.at.as_millis() / millis(SAME_REPORT_FOR)).unwrap_or(0);
         for liar in &self.liars {
             let mut reports = seen.boot_reports.iter_mut();
             if let Some((_, BootReport::Service(report))) =

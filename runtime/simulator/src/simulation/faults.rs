@@ -2,8 +2,12 @@
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
+use std::time::Duration;
 
-use kit_model::{Action, Address, Authority, Call, CallId, Level, Now, SnapshotId};
+use kit_model::{
+    Action, Address, Authority, BootInstant, Call, CallId, Level, Now, SnapshotId, Timestamp,
+    millis,
+};
 use kit_sim::{CloudFault, Engine, NodeChange, Sender};
 
 use super::controller::PendingFault;
@@ -14,7 +18,7 @@ use crate::run::TimelineActor;
 use crate::stack::sample_stack;
 
 /// Usual time until a supervisor restarts kitc, in milliseconds.
-const RESTART_MS: u64 = 1_500;
+const RESTART_TIME: Duration = Duration::from_millis(1_500);
 
 /// Jump of a wall clock, in milliseconds.
 const CLOCK_JUMP_MS: i64 = 3_600_000;
@@ -40,7 +44,7 @@ impl Simulation {
             });
         }
         if fault.kind.blinds_controllers() {
-            self.watch.note_disturbance(self.at_ms + fault.for_ms);
+            self.watch.note_disturbance(self.at + fault.duration);
         }
         let leader = self.cloud.leader();
         let target = match &fault.target {
@@ -60,7 +64,7 @@ impl Simulation {
             });
         };
         let before = self.identity(&target);
-        self.tracker.note_fault(index, &target, self.at_ms, before);
+        self.tracker.note_fault(index, &target, self.at, before);
         if self.keeps_majority(fault.kind, &target) {
             self.start_member_fault(&fault, &target);
         } else {
@@ -86,9 +90,9 @@ impl Simulation {
     /// Starts a fault of the whole cluster or cloud, or a change by the operator.
     fn start_general_fault(&mut self, fault: &Fault) {
         match fault.kind {
-            FaultKind::Throttle => self.inject(&CloudFault::Throttle(fault.for_ms)),
+            FaultKind::Throttle => self.inject(&CloudFault::Throttle(fault.duration)),
             FaultKind::Capacity => self.inject(&CloudFault::NoCapacity),
-            FaultKind::Lag => self.inject(&CloudFault::Lag(fault.for_ms)),
+            FaultKind::Lag => self.inject(&CloudFault::Lag(fault.duration)),
             FaultKind::PartialListing => self.has_partial_listings = true,
             FaultKind::Update => self.operator.change(|edition| edition.image += 1),
             FaultKind::Scale if self.cluster.can_scale() => {
@@ -116,7 +120,7 @@ impl Simulation {
                     self.without_docker.insert(worker);
                 }
             }
-            FaultKind::SlowStart => self.change_boot_time(fault.for_ms.cast_signed()),
+            FaultKind::SlowStart => self.change_boot_time(millis(fault.duration).cast_signed()),
             FaultKind::Rename if self.cluster.can_scale() => {
                 self.operator.change(|edition| edition.is_renamed ^= true)
             }
@@ -128,7 +132,7 @@ impl Simulation {
             _ => {}
         }
         if !self.operator.changes.is_empty() {
-            self.check_as_operator(0);
+            self.check_as_operator(Duration::ZERO);
         }
         self.log(TimelineActor::Fault, fault.kind.info().name, None, || {
             fault.kind.info().about.to_owned()
@@ -139,14 +143,14 @@ impl Simulation {
         if self.start_host_fault(fault, target) {
             return;
         }
-        let (for_ms, member) = (fault.for_ms, target.clone());
+        let (duration, member) = (fault.duration, target.clone());
         let pending = match fault.kind {
             FaultKind::Kill => return self.inject(&CloudFault::Kill(member)),
             FaultKind::Stop => return self.inject(&CloudFault::Stop(member)),
             FaultKind::Cut => return self.inject(&CloudFault::Cut(member)),
             FaultKind::Isolate => return self.inject(&CloudFault::Isolate(member)),
             FaultKind::UnknownState => {
-                return self.inject(&CloudFault::UnknownState(member, for_ms));
+                return self.inject(&CloudFault::UnknownState(member, duration));
             }
             FaultKind::Expire => return self.inject(&CloudFault::ExpireCertificate(member)),
             FaultKind::StaleVoter => return self.inject(&CloudFault::RejoinWiped(member)),
@@ -161,7 +165,7 @@ impl Simulation {
             }
             FaultKind::FreezeMachine => {
                 self.inject(&CloudFault::Freeze(member));
-                return self.freeze(target, for_ms, "");
+                return self.freeze(target, duration, "");
             }
             FaultKind::LoseVolume => {
                 self.volumes.remove(target);
@@ -185,15 +189,15 @@ impl Simulation {
                 self.without_docker.insert(member);
                 return self.stop_docker();
             }
-            FaultKind::Freeze => return self.freeze(target, for_ms, ""),
+            FaultKind::Freeze => return self.freeze(target, duration, ""),
             FaultKind::Crash => return self.crash(target, ""),
             FaultKind::CrashOnCommit => PendingFault::CrashOnCommit,
             FaultKind::CrashOnSend => PendingFault::CrashOnSend,
-            FaultKind::FreezeOnSend => PendingFault::FreezeOnSend { for_ms },
+            FaultKind::FreezeOnSend => PendingFault::FreezeOnSend { duration },
             FaultKind::LoseReply => PendingFault::LoseReply,
             FaultKind::LoseCommit => PendingFault::LoseCommit,
             FaultKind::LoseCall => PendingFault::LoseCall,
-            FaultKind::DelayCall => PendingFault::DelayCall { for_ms },
+            FaultKind::DelayCall => PendingFault::DelayCall { duration },
             FaultKind::ClockJump => {
                 if let Some(controller) = self.controllers.get_mut(target) {
                     controller.clocks.wall_skew_ms += CLOCK_JUMP_MS;
@@ -220,14 +224,15 @@ impl Simulation {
         if change == NodeChange::Promote
             || (votes && matches!(change, NodeChange::Demote | NodeChange::Remove))
         {
-            self.history.voters_changed_ms = Some(self.at_ms);
+            self.history.voters_changed_at = Some(self.at);
         }
         self.inject(&CloudFault::ByHand(member.clone(), change));
     }
 
     fn change_boot_time(&mut self, change_ms: i64) {
         let mut settings = self.cloud.settings().clone();
-        settings.boot_ms = settings.boot_ms.saturating_add_signed(change_ms);
+        settings.boot_time =
+            Duration::from_millis(millis(settings.boot_time).saturating_add_signed(change_ms));
         self.cloud.set_settings(settings);
     }
 
@@ -235,14 +240,14 @@ impl Simulation {
         self.operator
             .changes
             .push_back(Change::Order(member, snapshot));
-        self.check_as_operator(0);
+        self.check_as_operator(Duration::ZERO);
     }
 
     fn take_snapshot(&mut self, member: &Address) -> Option<SnapshotId> {
         let volume = self.cloud.volumes_at(member).next()?.id.clone();
         let action = Action::TakeSnapshot {
             volume,
-            since_wall_ms: 0,
+            since: Timestamp::ZERO,
             keep: 1,
         };
         let (id, authority, address) = (CallId(0), Authority::Operator, member.clone());
@@ -250,14 +255,14 @@ impl Simulation {
             id,
             address,
             authority,
-            not_after_boot_ms: u64::MAX,
+            not_after: BootInstant::MAX,
             action,
         };
         self.cloud
-            .execute(&Sender::Operator, &self.uid, &call, self.at_ms);
+            .execute(&Sender::Operator, &self.uid, &call, self.at);
         let now = Now {
-            boot_ms: self.at_ms,
-            wall_ms: self.at_ms,
+            boot: BootInstant::from_millis(self.at.as_millis()),
+            wall: self.at,
         };
         self.cloud
             .snapshots(&self.uid, member, now)
@@ -268,9 +273,9 @@ impl Simulation {
     /// Injects a fault into the cloud. Nothing happens if its target is missing or in the wrong
     /// state.
     fn inject(&mut self, fault: &CloudFault) {
-        if let Err(error) = self.cloud.inject(fault, self.at_ms) {
+        if let Err(error) = self.cloud.inject(fault, self.at) {
             self.timeline.add(
-                self.at_ms,
+                self.at,
                 TimelineActor::Fault,
                 "spared",
                 Level::Debug,
@@ -278,7 +283,7 @@ impl Simulation {
                 || error.to_string(),
             );
         }
-        self.watch.note_disturbance(self.at_ms);
+        self.watch.note_disturbance(self.at);
         self.touch();
     }
 
@@ -372,7 +377,7 @@ impl Simulation {
             // Fails while the member's machine uses the address.
             if self
                 .cloud
-                .inject(&CloudFault::UnmanagedResource(ip), self.at_ms)
+                .inject(&CloudFault::UnmanagedResource(ip), self.at)
                 .is_ok()
             {
                 self.unmanaged_ips.remove(&ip);
@@ -404,7 +409,7 @@ impl Simulation {
         let Some(fault) = self.faults.get(index) else {
             return;
         };
-        let (kind, for_ms) = (fault.kind, fault.for_ms);
+        let (kind, duration) = (fault.kind, fault.duration);
         // The leader may be another member now.
         let target = self.tracker.target_of(index).cloned();
         if fault.target.is_some() && target.is_none() {
@@ -412,7 +417,7 @@ impl Simulation {
         }
         match (kind, target.clone()) {
             (FaultKind::Capacity, _) => self.inject(&CloudFault::Capacity),
-            (FaultKind::SlowStart, _) => self.change_boot_time(-for_ms.cast_signed()),
+            (FaultKind::SlowStart, _) => self.change_boot_time(-millis(duration).cast_signed()),
             (FaultKind::FailWorkers, _) => {
                 for worker in self.cluster.workers() {
                     self.without_docker.remove(&worker);
@@ -424,7 +429,7 @@ impl Simulation {
                 self.operator
                     .changes
                     .push_back(Change::Resume(ResumeOptions::default()));
-                self.check_as_operator(0);
+                self.check_as_operator(Duration::ZERO);
             }
             (FaultKind::Cut | FaultKind::Isolate, Some(target)) => {
                 self.inject(&CloudFault::Mend(target))
@@ -450,15 +455,15 @@ impl Simulation {
     }
 
     /// Freezes a controller.
-    pub(super) fn freeze(&mut self, member: &Address, for_ms: u64, when: &str) {
+    pub(super) fn freeze(&mut self, member: &Address, duration: Duration, when: &str) {
         let Some(controller) = self.controllers.get_mut(member) else {
             return;
         };
-        controller.frozen_until_ms = controller.frozen_until_ms.max(self.at_ms + for_ms);
-        self.watch.note_disturbance(self.at_ms + for_ms);
+        controller.frozen_until = controller.frozen_until.max(self.at + duration);
+        self.watch.note_disturbance(self.at + duration);
         if !when.is_empty() {
             self.log(TimelineActor::Fault, "freeze", Some(member), || {
-                format!("kitc is frozen {when} for {} s", for_ms / 1000)
+                format!("kitc is frozen {when} for {} s", duration.as_secs())
             });
         }
     }
@@ -472,15 +477,15 @@ impl Simulation {
         };
         controller.process = process;
         controller.running = None;
-        controller.frozen_until_ms = 0;
+        controller.frozen_until = Timestamp::ZERO;
         if !when.is_empty() {
             self.log(TimelineActor::Fault, "crash", Some(member), || {
                 format!("kitc is killed {when}")
             });
         }
-        let start_ms = self.at_ms + self.random.latency(RESTART_MS);
+        let start = self.at + self.random.latency(RESTART_TIME);
         self.schedule(
-            start_ms,
+            start,
             Task::StartController {
                 member: member.clone(),
                 process,

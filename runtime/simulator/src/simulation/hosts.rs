@@ -11,11 +11,12 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use kit_model::{
-    Action, Address, Attachment, Authority, Call, CallError, CallId, ContentHash, ErrorClass,
-    Generation, HostProblem, Inventory, Machine, MachineId, MachineState, MemberSpec, Now, Outcome,
-    OwnershipTags, Token, Volume, VolumeId, VolumeState,
+    Action, Address, Attachment, Authority, BootInstant, Call, CallError, CallId, ContentHash,
+    ErrorClass, Generation, HostProblem, Inventory, Machine, MachineId, MachineState, MemberSpec,
+    Now, Outcome, OwnershipTags, Timestamp, Token, Volume, VolumeId, VolumeState,
 };
 use kit_sim::{CloudFault, Sender, SimSettings, SimVolumeState};
 
@@ -24,18 +25,18 @@ use crate::fault::{Fault, FaultKind};
 use crate::run::TimelineActor;
 
 /// Time in milliseconds from the first request of the status until a person has switched a host on.
-const PERSON_MS: u64 = 90_000;
+const PERSON_DELAY: Duration = Duration::from_secs(90);
 
 /// Time in milliseconds for which a person lets a Swarm leader try power commands. All three for
 /// one host fit into it.
-const PATIENCE_MS: u64 = 35 * 60_000;
+const PATIENCE: Duration = Duration::from_mins(35);
 
 /// Power and SSH servers of the hosts. Times are milliseconds of virtual time.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Hosts {
     off: BTreeMap<Address, HostOff>,
     /// End of the time in which a host's SSH server is down.
-    without_ssh: BTreeMap<Address, u64>,
+    without_ssh: BTreeMap<Address, Timestamp>,
 }
 
 #[derive(Debug, Clone)]
@@ -43,18 +44,18 @@ struct HostOff {
     /// True if its power command does not help.
     is_broken: bool,
     /// Time of the failure.
-    since_ms: u64,
+    since: Timestamp,
     /// Time when a person was first asked to look at it.
-    asked_ms: Option<u64>,
+    asked_at: Option<Timestamp>,
 }
 
 impl Hosts {
     /// Returns the next time at which an SSH server answers again.
-    pub(super) fn next_login_ms(&self, at_ms: u64) -> Option<u64> {
+    pub(super) fn next_login(&self, at: Timestamp) -> Option<Timestamp> {
         self.without_ssh
             .values()
             .copied()
-            .filter(|until_ms| *until_ms > at_ms)
+            .filter(|until| *until > at)
             .min()
     }
 }
@@ -63,16 +64,16 @@ impl Hosts {
 /// request at once.
 pub(super) const fn use_host_settings(settings: &mut SimSettings) {
     settings.strong_listings = true;
-    settings.listing_lag_ms = 0;
+    settings.listing_lag = Duration::ZERO;
     settings.freed_permille = 1_000;
     // A host keeps the record of its last machine.
-    settings.forget_ms = u64::MAX / 2;
-    settings.pending_ms = 1;
-    settings.stop_ms = 1;
-    settings.shutdown_ms = 1;
-    settings.volume_ms = 1;
-    settings.attach_ms = 1;
-    settings.detach_ms = 1;
+    settings.forget_after = Duration::from_millis(u64::MAX / 2);
+    settings.pending_time = Duration::from_millis(1);
+    settings.stop_time = Duration::from_millis(1);
+    settings.shutdown_time = Duration::from_millis(1);
+    settings.volume_time = Duration::from_millis(1);
+    settings.attach_time = Duration::from_millis(1);
+    settings.detach_time = Duration::from_millis(1);
 }
 
 /// Returns the ID in the listing of a host that does not answer.
@@ -110,22 +111,18 @@ impl Simulation {
                     target.clone(),
                     HostOff {
                         is_broken,
-                        since_ms: self.at_ms,
-                        asked_ms: None,
+                        since: self.at,
+                        asked_at: None,
                     },
                 );
             }
             FaultKind::UnknownState => {
                 _ = hosts
                     .without_ssh
-                    .insert(target.clone(), self.at_ms + fault.for_ms)
+                    .insert(target.clone(), self.at + fault.duration)
             }
             // Hosts have no API that could stay reachable.
-            FaultKind::Isolate => {
-                _ = self
-                    .cloud
-                    .inject(&CloudFault::Cut(target.clone()), self.at_ms)
-            }
+            FaultKind::Isolate => _ = self.cloud.inject(&CloudFault::Cut(target.clone()), self.at),
             _ => return false,
         }
         self.touch();
@@ -148,12 +145,12 @@ impl Simulation {
                 (MachineState::Running, true, _) => {
                     _ = self
                         .cloud
-                        .inject(&CloudFault::Stop(address.clone()), self.at_ms)
+                        .inject(&CloudFault::Stop(address.clone()), self.at)
                 }
                 (MachineState::Stopped, false, _) => {
                     _ = self
                         .cloud
-                        .inject(&CloudFault::Start(address.clone()), self.at_ms)
+                        .inject(&CloudFault::Start(address.clone()), self.at)
                 }
                 (MachineState::Running, false, Some(volume)) => {
                     let action = Action::AttachVolume {
@@ -166,11 +163,11 @@ impl Simulation {
                         id,
                         address,
                         authority,
-                        not_after_boot_ms: u64::MAX,
+                        not_after: BootInstant::MAX,
                         action,
                     };
                     self.cloud
-                        .execute(&Sender::Operator, &self.uid, &call, self.at_ms);
+                        .execute(&Sender::Operator, &self.uid, &call, self.at);
                 }
                 _ => {}
             }
@@ -197,7 +194,7 @@ impl Simulation {
                     && hosts
                         .without_ssh
                         .get(address)
-                        .is_none_or(|until_ms| self.at_ms >= *until_ms)
+                        .is_none_or(|until| self.at >= *until)
             }
         }
     }
@@ -315,7 +312,7 @@ impl Simulation {
         // Fails for a host that was off, which starts instead.
         let _ = self
             .cloud
-            .inject(&CloudFault::Reboot(address.clone()), self.at_ms);
+            .inject(&CloudFault::Reboot(address.clone()), self.at);
         self.touch();
         self.wake_controllers();
     }
@@ -330,13 +327,13 @@ impl Simulation {
         let outlook = self.outlook(inventory.as_deref());
         let needs_recovery = outlook.needs_recovery();
         let wanted = Arc::clone(&self.operator.wanted);
-        let at_ms = self.at_ms;
+        let at = self.at;
         let is_asked = |address: &Address, off: &HostOff| {
             let mut own = outlook
                 .conditions
                 .iter()
                 .filter(|blocked| blocked.address.as_ref() == Some(address));
-            let is_overdue = at_ms >= off.since_ms + PATIENCE_MS;
+            let is_overdue = at >= off.since + PATIENCE;
             // `kitc apply` and `kitc recover` name the hosts that they wait for. One that left the
             // file is switched on some day.
             !is_formed
@@ -351,7 +348,7 @@ impl Simulation {
             .iter_mut()
             .filter(|(address, off)| is_asked(address, off))
         {
-            if at_ms >= *off.asked_ms.get_or_insert(at_ms) + PERSON_MS {
+            if at >= *off.asked_at.get_or_insert(at) + PERSON_DELAY {
                 switched_on.push(address.clone());
             }
         }

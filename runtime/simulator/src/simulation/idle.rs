@@ -4,13 +4,15 @@
 //! cloud and the reconciler each know until when that holds. Some seeds skip nothing, and check
 //! that both were right (I14).
 
-use kit_model::{Address, Effect};
+use std::time::Duration;
+
+use kit_model::{Address, BootInstant, Effect, Timestamp, millis};
 
 use super::{Simulation, Task};
 
 /// Time in milliseconds that most observations take. One that starts so shortly before a change is
 /// not skipped, because it may see a part of it.
-const OBSERVATION_MS: u64 = 200;
+const OBSERVATION_TIME: Duration = Duration::from_millis(200);
 
 /// One of so many seeds skips no observation.
 const CHECK_EVERY: u64 = 64;
@@ -19,40 +21,36 @@ const CHECK_EVERY: u64 = 64;
 #[derive(Debug, Clone, Default)]
 pub(super) struct Polling {
     /// Start of the last observation.
-    begun_ms: u64,
+    begun_at: Timestamp,
     /// Time until which nothing changes that it has seen.
-    unchanged_until_ms: u64,
+    unchanged_until: Timestamp,
     /// Time until which the controller is idle, in a run that checks it.
-    idle_until_ms: u64,
+    idle_until: Timestamp,
     /// Time between the starts of two observations, while they are skipped.
-    skipped_every_ms: Option<u64>,
+    skipped_every: Option<Duration>,
     /// Start of the last skipped observation.
-    skipped_ms: u64,
+    skipped_at: Timestamp,
 }
 
 impl Polling {
     /// Returns the time of the last skipped observation. It would have confirmed the last plan.
-    pub(super) fn confirmed_ms(&self, at_ms: u64) -> u64 {
-        self.skipped_every_ms.map_or(self.skipped_ms, |every_ms| {
-            self.next_start_ms(every_ms, at_ms) - every_ms
-        })
+    pub(super) fn confirmed_at(&self, at: Timestamp) -> Timestamp {
+        self.skipped_every
+            .map_or(self.skipped_at, |every| self.next_start(every, at) - every)
     }
 
-    /// Returns the start of the first observation from `at_ms` on.
-    fn next_start_ms(&self, every_ms: u64, at_ms: u64) -> u64 {
-        self.begun_ms
-            + at_ms
-                .saturating_sub(self.begun_ms)
-                .div_ceil(every_ms)
-                .max(1)
-                * every_ms
+    /// Returns the start of the first observation from `at` on.
+    fn next_start(&self, every: Duration, at: Timestamp) -> Timestamp {
+        let every_ms = millis(every);
+        let rounds = millis(at - self.begun_at).div_ceil(every_ms).max(1);
+        self.begun_at + Duration::from_millis(rounds * every_ms)
     }
 
     /// True if a controller that should be idle has done more than wait for its next observation.
-    pub(super) fn is_contradicted_by(&self, effects: &[Effect], at_ms: u64) -> bool {
+    pub(super) fn is_contradicted_by(&self, effects: &[Effect], at: Timestamp) -> bool {
         let is_idle =
             |effect: &Effect| matches!(effect, Effect::WakeAt { .. } | Effect::Observe { .. });
-        at_ms < self.idle_until_ms && !effects.iter().all(is_idle)
+        at < self.idle_until && !effects.iter().all(is_idle)
     }
 }
 
@@ -67,10 +65,10 @@ impl Simulation {
         // Finding the next change reads all machines, which can cost more than the observations of
         // a standby that it saves.
         let may_skip = is_full || !self.has_many_machines();
-        let unchanged_until_ms = if may_skip {
-            self.next_change_ms()
+        let unchanged_until = if may_skip {
+            self.next_change_at()
         } else {
-            self.at_ms
+            self.at
         };
         let Some(running) = self
             .controllers
@@ -79,18 +77,18 @@ impl Simulation {
         else {
             return;
         };
-        running.polling.begun_ms = self.at_ms;
-        running.polling.unchanged_until_ms = unchanged_until_ms;
+        running.polling.begun_at = self.at;
+        running.polling.unchanged_until = unchanged_until;
     }
 
     /// Returns the next time at which a controller may observe something else, as far as that is
     /// known already.
-    fn next_change_ms(&mut self) -> u64 {
+    fn next_change_at(&mut self) -> Timestamp {
         if self.has_partial_listings || !self.liars.is_empty() {
-            return self.at_ms;
+            return self.at;
         }
-        if self.next_change.0 != self.cloud.changes() || self.next_change.1 <= self.at_ms {
-            self.next_change = (self.cloud.changes(), self.cloud.next_change_ms());
+        if self.next_change.0 != self.cloud.changes() || self.next_change.1 <= self.at {
+            self.next_change = (self.cloud.changes(), self.cloud.next_change_at());
         }
         let changes = |task: &Task| {
             matches!(
@@ -98,45 +96,51 @@ impl Simulation {
                 Task::StartFault(_) | Task::EndFault(_) | Task::Execute { .. }
             )
         };
-        let login_ms = self
+        let login = self
             .hosts
             .as_ref()
-            .and_then(|hosts| hosts.next_login_ms(self.at_ms));
-        [self.tasks.next_ms_of(changes), login_ms]
+            .and_then(|hosts| hosts.next_login(self.at));
+        [self.tasks.next_ms_of(changes), login]
             .into_iter()
             .flatten()
-            .fold(self.next_change.1, u64::min)
+            .fold(self.next_change.1, Timestamp::min)
     }
 
-    /// Returns the time to wake a controller that wants to be woken at `wake_ms`: later if it is
+    /// Returns the time to wake a controller that wants to be woken at `wake_time`: later if it is
     /// idle.
-    pub(super) fn skip_observations(&mut self, member: &Address, wake_ms: u64) -> u64 {
+    pub(super) fn skip_observations(
+        &mut self,
+        member: &Address,
+        wake_time: Timestamp,
+    ) -> Timestamp {
         let Some(controller) = self.controllers.get_mut(member) else {
-            return wake_ms;
+            return wake_time;
         };
         let Some(running) = &mut controller.running else {
-            return wake_ms;
+            return wake_time;
         };
         let polling = &mut running.polling;
-        let timer_ms = running.reconciler.idle_until_ms();
-        if timer_ms == 0 || wake_ms <= polling.begun_ms || polling.unchanged_until_ms <= wake_ms {
-            return wake_ms;
+        let timer = running.reconciler.idle_until();
+        if timer == BootInstant::ZERO
+            || wake_time <= polling.begun_at
+            || polling.unchanged_until <= wake_time
+        {
+            return wake_time;
         }
-        let horizon_ms = self.at_ms + crate::run::CONVERGENCE_BOUND_MS;
-        let timer_ms = controller.clocks.when(
-            timer_ms.min(controller.clocks.now(horizon_ms).boot_ms),
-            self.at_ms,
-        );
+        let horizon = self.at + crate::run::CONVERGENCE_BOUND;
+        let timer = controller
+            .clocks
+            .when(timer.min(controller.clocks.now(horizon).boot), self.at);
         // Two milliseconds of virtual time can be one of a slow clock.
-        let until_ms = timer_ms.saturating_sub(1).min(polling.unchanged_until_ms);
+        let until = (timer - Duration::from_millis(1)).min(polling.unchanged_until);
         if !self.skips_observations {
-            polling.idle_until_ms = until_ms;
-            return wake_ms;
+            polling.idle_until = until;
+            return wake_time;
         }
-        let every_ms = wake_ms - polling.begun_ms;
-        let next_ms = polling.next_start_ms(every_ms, until_ms.saturating_sub(OBSERVATION_MS));
-        polling.skipped_every_ms = (next_ms > wake_ms).then_some(every_ms);
-        next_ms
+        let every = wake_time - polling.begun_at;
+        let next = polling.next_start(every, until - OBSERVATION_TIME);
+        polling.skipped_every = (next > wake_time).then_some(every);
+        next
     }
 
     /// Lets all controllers observe again, because something has changed.
@@ -146,41 +150,39 @@ impl Simulation {
             let Some(running) = &mut controller.running else {
                 continue;
             };
-            (
-                running.polling.unchanged_until_ms,
-                running.polling.idle_until_ms,
-            ) = (0, 0);
+            (running.polling.unchanged_until, running.polling.idle_until) =
+                (Timestamp::ZERO, Timestamp::ZERO);
             woken.extend(
                 controller
-                    .end_skipping(self.at_ms)
-                    .map(|next_ms| (member.clone(), controller.process, next_ms)),
+                    .end_skipping(self.at)
+                    .map(|next| (member.clone(), controller.process, next)),
             );
         }
-        for (member, process, next_ms) in woken {
-            self.wake_at(member, process, next_ms);
+        for (member, process, next) in woken {
+            self.wake_at(member, process, next);
         }
     }
 
     /// Replaces the time at which a controller is woken.
-    pub(super) fn wake_at(&mut self, member: Address, process: u64, at_ms: u64) {
+    pub(super) fn wake_at(&mut self, member: Address, process: u64, at: Timestamp) {
         self.tasks.cancel(
             |task| matches!(task, Task::WakeController { process: other, .. } if *other == process),
         );
-        self.schedule(at_ms, Task::WakeController { member, process });
+        self.schedule(at, Task::WakeController { member, process });
     }
 }
 
 impl super::Controller {
     /// Stops skipping observations. Returns the start of the next one, if any were skipped.
-    pub(super) fn end_skipping(&mut self, at_ms: u64) -> Option<u64> {
+    pub(super) fn end_skipping(&mut self, at: Timestamp) -> Option<Timestamp> {
         let running = self.running.as_mut()?;
-        let every_ms = running.polling.skipped_every_ms.take()?;
-        let next_ms = running.polling.next_start_ms(every_ms, at_ms);
-        running.polling.skipped_ms = next_ms - every_ms;
-        let boot_ms = |at_ms| self.clocks.now(at_ms).boot_ms;
+        let every = running.polling.skipped_every.take()?;
+        let next = running.polling.next_start(every, at);
+        running.polling.skipped_at = next - every;
+        let boot = |at| self.clocks.now(at).boot;
         running
             .reconciler
-            .skip_observations(boot_ms(next_ms - every_ms), boot_ms(next_ms));
-        Some(next_ms)
+            .skip_observations(boot(next - every), boot(next));
+        Some(next)
     }
 }

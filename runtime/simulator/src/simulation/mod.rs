@@ -15,10 +15,11 @@ mod tracker;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use kit_model::{
     Address, BlockedCondition, CallId, ClusterState, ClusterUid, Effect, EffectId, Event, Level,
-    Observation, Outcome, Policy, StateVersion,
+    Observation, Outcome, Policy, StateVersion, Timestamp,
 };
 use kit_sim::{SimCloud, SimSettings, Span};
 
@@ -27,7 +28,7 @@ use crate::fault::{Fault, Origin, Shape};
 use crate::history::{self, History, SentCall};
 use crate::invariants::{self, CheckInput, InvariantViolation};
 use crate::random::{Random, Stream};
-use crate::run::{CONVERGENCE_BOUND_MS, Timeline, TimelineActor};
+use crate::run::{CONVERGENCE_BOUND, Timeline, TimelineActor};
 use controller::{Controller, StateVolume};
 use hosts::{Hosts, use_host_settings};
 use operator::Operator;
@@ -80,18 +81,18 @@ enum Task {
         id: EffectId,
         base: Option<StateVersion>,
         state: Box<ClusterState>,
-        started_ms: u64,
+        started_at: Timestamp,
     },
     /// A controller sends its next request.
     Send {
         member: Address,
         process: u64,
     },
-    /// A request arrives. If its answer is lost, the sender knows nothing until `timeout_ms`.
+    /// A request arrives. If its answer is lost, the sender knows nothing until `timeout`.
     Execute {
         sent: Box<SentCall>,
         process: u64,
-        timeout_ms: Option<u64>,
+        timeout: Option<Timestamp>,
     },
     /// A controller receives the result of a request.
     Answer {
@@ -125,7 +126,7 @@ pub(crate) struct Simulation {
     policy: Policy,
     cloud: SimCloud,
     uid: ClusterUid,
-    pub(crate) at_ms: u64,
+    pub(crate) at: Timestamp,
     tasks: Queue<Task>,
     steps: u64,
     random: Random,
@@ -135,8 +136,8 @@ pub(crate) struct Simulation {
     processes: u64,
     operator: Operator,
     faults: Vec<Fault>,
-    faults_over_ms: u64,
-    ready_ms: Option<u64>,
+    faults_over_at: Timestamp,
+    ready_at: Option<Timestamp>,
     history: History,
     tracker: Tracker,
     watch: StatusWatch,
@@ -152,8 +153,8 @@ pub(crate) struct Simulation {
     requests_in_flight: usize,
     has_partial_listings: bool,
     skips_observations: bool,
-    /// [`SimCloud::changes`], and [`SimCloud::next_change_ms`] after them.
-    next_change: (u64, u64),
+    /// [`SimCloud::changes`], and [`SimCloud::next_change_at`] after them.
+    next_change: (u64, Timestamp),
     /// Version of the cluster state and [`SimCloud::changes`] when stateful services last got their
     /// orders.
     services_ordered: Option<(StateVersion, u64)>,
@@ -188,7 +189,7 @@ impl Simulation {
             hosts: cluster.has_hosts().then(Hosts::default),
             cluster,
             policy,
-            at_ms: 0,
+            at: Timestamp::ZERO,
             tasks: Queue::new(),
             steps: 0,
             random: Random::new(seed, Stream::Latencies),
@@ -197,8 +198,8 @@ impl Simulation {
             processes: 0,
             operator: Operator::new(spec),
             faults: Vec::new(),
-            faults_over_ms: 0,
-            ready_ms: None,
+            faults_over_at: Timestamp::ZERO,
+            ready_at: None,
             history,
             tracker: Tracker::default(),
             watch: StatusWatch::default(),
@@ -210,13 +211,13 @@ impl Simulation {
             requests_in_flight: 0,
             has_partial_listings: false,
             skips_observations: idle::skips_observations(seed),
-            next_change: (0, 0),
+            next_change: (0, Timestamp::ZERO),
             services_ordered: None,
             liars: BTreeSet::new(),
             without_docker: BTreeSet::new(),
             unmanaged_ips: BTreeSet::new(),
         };
-        simulation.check_as_operator(0);
+        simulation.check_as_operator(Duration::ZERO);
         simulation
     }
 
@@ -237,33 +238,33 @@ impl Simulation {
         if random.percent(50) {
             // Eventually consistent listings, as on EC2.
             settings.strong_listings = false;
-            settings.listing_lag_ms = random.within(0, 8_000);
+            settings.listing_lag = random.time_within(0, 8_000);
         }
         if random.percent(50) {
-            settings.pending_ms = random.within(1_000, 40_000);
-            settings.boot_ms = random.within(500, 20_000);
-            settings.shutdown_ms = random.within(1_000, 60_000);
-            settings.stop_ms = random.within(1_000, 40_000);
-            settings.attach_ms = random.within(200, 8_000);
-            settings.detach_ms = random.within(200, 8_000);
+            settings.pending_time = random.time_within(1_000, 40_000);
+            settings.boot_time = random.time_within(500, 20_000);
+            settings.shutdown_time = random.time_within(1_000, 60_000);
+            settings.stop_time = random.time_within(1_000, 40_000);
+            settings.attach_time = random.time_within(200, 8_000);
+            settings.detach_time = random.time_within(200, 8_000);
         }
         if random.percent(40) {
             // Terminated machines soon disappear from listings.
-            settings.forget_ms = random.within(1_000, 90_000);
+            settings.forget_after = random.time_within(1_000, 90_000);
         }
         if random.percent(30) {
             // Elections before the previous lease has expired.
-            settings.election = Span::new(1_000, 6_000);
-            settings.re_election = Span::new(500, 3_000);
+            settings.election = Span::from_millis(1_000, 6_000);
+            settings.re_election = Span::from_millis(500, 3_000);
         }
         settings.random_addresses = true;
         settings.freed_permille = random.pick(&[0, 500, 1_000]).copied().unwrap_or(700);
         settings.late_commit_permille = if random.percent(30) { 1_000 } else { 500 };
-        settings.task_stop_ms = random.within(1_000, 30_000);
+        settings.task_stop_time = random.time_within(1_000, 30_000);
         settings.tasks_per_node = u32::try_from(random.below(5)).unwrap_or(2);
         if random.percent(30) {
             // A new leader learns slowly which managers answer.
-            settings.reachability_unknown_ms = random.within(5_000, 50_000);
+            settings.reachability_unknown_for = random.time_within(5_000, 50_000);
         }
         if self.hosts.is_some() {
             use_host_settings(&mut settings);
@@ -276,29 +277,29 @@ impl Simulation {
 
     /// Schedules the faults with a time that starts now.
     pub(crate) fn schedule_faults(&mut self, from: Origin, faults: &[Fault]) {
-        self.faults_over_ms = self.at_ms;
+        self.faults_over_at = self.at;
         for fault in faults.iter().filter(|fault| fault.from == from) {
             let index = self.faults.len();
             self.faults.push(fault.clone());
-            let start_ms = self.at_ms + fault.at_ms;
-            let end_ms = start_ms + fault.for_ms;
-            self.schedule(start_ms, Task::StartFault(index));
-            if fault.for_ms > 0 && fault.kind.info().shape != Shape::At {
-                self.schedule(end_ms, Task::EndFault(index));
+            let start = self.at + fault.at;
+            let end = start + fault.duration;
+            self.schedule(start, Task::StartFault(index));
+            if !fault.duration.is_zero() && fault.kind.info().shape != Shape::At {
+                self.schedule(end, Task::EndFault(index));
             }
-            self.faults_over_ms = self.faults_over_ms.max(end_ms);
+            self.faults_over_at = self.faults_over_at.max(end);
         }
     }
 
     /// Continues the run at least until this time.
-    pub(crate) fn continue_until(&mut self, at_ms: u64) {
-        self.faults_over_ms = self.faults_over_ms.max(at_ms);
-        self.schedule(at_ms, Task::Continue);
+    pub(crate) fn continue_until(&mut self, at: Timestamp) {
+        self.faults_over_at = self.faults_over_at.max(at);
+        self.schedule(at, Task::Continue);
     }
 
     /// Records that the cluster is ready for the first time.
     pub(crate) fn note_ready(&mut self) {
-        self.ready_ms = Some(self.at_ms);
+        self.ready_at = Some(self.at);
         self.log(TimelineActor::Swarm, "ready", None, || {
             "the cluster is ready".to_owned()
         });
@@ -314,52 +315,49 @@ impl Simulation {
         // Faults, an operator's actions, and elections, after which the new leader starts its
         // timers again.
         if matches!(who, TimelineActor::Fault | TimelineActor::Operator) || kind == "leader" {
-            self.watch.note_disturbance(self.at_ms);
+            self.watch.note_disturbance(self.at);
         }
         let wording = self.cluster.wording();
         self.timeline
-            .add(self.at_ms, who, kind, Level::Info, address, || {
+            .add(self.at, who, kind, Level::Info, address, || {
                 wording.translate(&what())
             });
     }
 
-    fn schedule(&mut self, at_ms: u64, task: Task) {
-        self.tasks.add(at_ms.max(self.at_ms), task);
+    fn schedule(&mut self, at: Timestamp, task: Task) {
+        self.tasks.add(at.max(self.at), task);
     }
 
     /// Runs until the cluster is healthy after the last fault, or an invariant breaks. A cluster
     /// that stays unhealthy breaks I21.
     pub(crate) fn run_until_converged(&mut self) {
-        let until_ms =
-            self.faults_over_ms + self.cluster.spec().time_for_starts_ms(CONVERGENCE_BOUND_MS);
+        let until = self.faults_over_at + self.cluster.spec().time_for_starts(CONVERGENCE_BOUND);
         while self.violation.is_none() && self.steps < MAX_STEPS {
             self.steps += 1;
-            let next_task = self.tasks.next_ms();
-            let next_change = self.cloud.next_event_ms();
-            let Some(next_ms) = [next_task, next_change].into_iter().flatten().min() else {
+            let next_task = self.tasks.next();
+            let next_change = self.cloud.next_event_at();
+            let Some(next) = [next_task, next_change].into_iter().flatten().min() else {
                 break;
             };
-            if next_ms > until_ms {
-                self.at_ms = until_ms;
+            if next > until {
+                self.at = until;
                 break;
             }
-            self.at_ms = self.at_ms.max(next_ms);
-            self.cloud.advance(self.at_ms);
-            if next_task == Some(next_ms)
+            self.at = self.at.max(next);
+            self.cloud.advance(self.at);
+            if next_task == Some(next)
                 && let Some(task) = self.tasks.pop()
             {
                 self.execute(task);
             }
             self.track_changes();
-            if self.at_ms >= self.faults_over_ms
-                && self.requests_in_flight == 0
-                && self.is_converged()
+            if self.at >= self.faults_over_at && self.requests_in_flight == 0 && self.is_converged()
             {
                 return;
             }
         }
         if self.violation.is_none() {
-            let minutes = self.at_ms.saturating_sub(self.faults_over_ms) / 60_000;
+            let minutes = (self.at - self.faults_over_at).as_secs() / 60;
             let what = format!(
                 "{minutes} min after the last fault: {}",
                 self.describe_missing()
@@ -393,11 +391,11 @@ impl Simulation {
         else {
             return;
         };
-        let frozen_until_ms = controller.frozen_until_ms;
+        let frozen_until = controller.frozen_until;
         match task {
             Task::StartController { member, .. } => self.start_controller(&member),
             // A frozen process handles everything at once when it continues.
-            _ if frozen_until_ms > self.at_ms => self.schedule(frozen_until_ms, task),
+            _ if frozen_until > self.at => self.schedule(frozen_until, task),
             Task::WakeController { member, .. } => self.handle(&member, Event::Tick),
             Task::Observe {
                 member,
@@ -432,17 +430,17 @@ impl Simulation {
             Task::Execute {
                 sent,
                 process,
-                timeout_ms,
-            } => self.execute_call(*sent, process, timeout_ms),
+                timeout,
+            } => self.execute_call(*sent, process, timeout),
             Task::Write {
                 member,
                 process,
                 id,
                 base,
                 state,
-                started_ms,
+                started_at,
             } => {
-                self.execute_write(member, process, id, base, &state, started_ms);
+                self.execute_write(member, process, id, base, &state, started_at);
             }
             _ => self.touch(),
         }
@@ -453,9 +451,9 @@ impl Simulation {
         let Some(controller) = self.controllers.get_mut(member) else {
             return;
         };
-        let now = controller.clocks.now(self.at_ms);
+        let now = controller.clocks.now(self.at);
         let process = controller.process;
-        controller.end_skipping(self.at_ms);
+        controller.end_skipping(self.at);
         let Some(running) = &mut controller.running else {
             return;
         };
@@ -484,7 +482,7 @@ impl Simulation {
             )
         });
         let differs = differs.or_else(|| {
-            let has_acted = running.polling.is_contradicted_by(&effects, self.at_ms);
+            let has_acted = running.polling.is_contradicted_by(&effects, self.at);
             has_acted
                 .then(|| format!("{member} acted although nothing had changed, and no timer had ended: {effects:?}"))
         });
@@ -519,7 +517,7 @@ impl Simulation {
     /// State for the invariants after an event.
     const fn check_input<'a>(&'a self, event: history::Event<'a>) -> CheckInput<'a> {
         CheckInput {
-            at_ms: self.at_ms,
+            at: self.at,
             event,
             cloud: &self.cloud,
             uid: &self.uid,
@@ -539,12 +537,12 @@ impl Simulation {
         let violation = InvariantViolation {
             invariant,
             never,
-            at_ms: self.at_ms,
+            at: self.at,
             what,
         };
         let who = TimelineActor::Invariant(invariant);
         self.timeline
-            .add(self.at_ms, who, "broken", Level::Error, None, || {
+            .add(self.at, who, "broken", Level::Error, None, || {
                 violation.to_string()
             });
         if self.violation.is_none() {
@@ -563,6 +561,6 @@ fn settings_of(cluster: &SimulatedCluster) -> SimSettings {
     } else if !cluster.has_tokens() {
         settings.remove_tokens();
     }
-    settings.ticket_ms = cluster.spec().ticket_lifetime_ms(settings.ticket_ms);
+    settings.ticket_lifetime = cluster.spec().ticket_lifetime(settings.ticket_lifetime);
     settings
 }

@@ -2,11 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
+use std::time::Duration;
 
 use kit_model::{
-    Address, Authority, BlockedCondition, Call, CallId, ClusterState, CommitResult, Condition,
-    Inventory, Leadership, MEMBER_LABEL, MachineState, Node, NodeState, Now, Outcome, Plan,
-    SnapshotId, Spec, Versioned,
+    Address, Authority, BlockedCondition, BootInstant, Call, CallId, ClusterState, CommitResult,
+    Condition, Inventory, Leadership, MEMBER_LABEL, MachineState, Node, NodeState, Now, Outcome,
+    Plan, SnapshotId, Spec, Versioned,
 };
 use kit_planner::{
     Resume, RetryTracker, Specs, bootstrap, commit_revision, order, outage, pause, recover, resume,
@@ -21,11 +22,11 @@ use crate::history::{Actor, Purpose, SentCall, View};
 use crate::run::TimelineActor;
 
 /// Interval of the checks while the cluster is created, in milliseconds.
-const BOOTSTRAP_EVERY_MS: u64 = 2_000;
+const BOOTSTRAP_EVERY: Duration = Duration::from_secs(2);
 /// Interval while a change is committed.
-const COMMIT_EVERY_MS: u64 = 3_000;
+const COMMIT_EVERY: Duration = Duration::from_secs(3);
 /// Interval at other times.
-const WATCH_EVERY_MS: u64 = 20_000;
+const WATCH_EVERY: Duration = Duration::from_secs(20);
 /// Number of checks with the same problem before the operator acts.
 const CHECKS_BEFORE_ACTING: u32 = 3;
 /// Number of checks without a leader before the operator recovers the Swarm. Controllers have ten
@@ -33,9 +34,9 @@ const CHECKS_BEFORE_ACTING: u32 = 3;
 const CHECKS_BEFORE_RECOVERING: u32 = 30;
 /// Time after the last fault from which the operator orders the repairs that a mass failure holds
 /// back.
-const MASS_FAILURE_PATIENCE_MS: u64 = 10 * 60_000;
+const MASS_FAILURE_PATIENCE: Duration = Duration::from_mins(10);
 /// Usual latency of a request.
-const CALL_MS: u64 = 120;
+const CALL_LATENCY: Duration = Duration::from_millis(120);
 
 /// Change that the operator commits.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -117,10 +118,10 @@ impl Operator {
 
 impl Simulation {
     /// Schedules the operator's next check, and cancels an earlier one.
-    pub(super) fn check_as_operator(&mut self, wait_ms: u64) {
+    pub(super) fn check_as_operator(&mut self, wait: Duration) {
         self.operator.checks += 1;
         let check = self.operator.checks;
-        self.schedule(self.at_ms + wait_ms, Task::Operator { check });
+        self.schedule(self.at + wait, Task::Operator { check });
     }
 
     /// Lets the operator check the cluster and act.
@@ -132,7 +133,7 @@ impl Simulation {
         if !self.operator.is_formed {
             self.attend_to_hosts(false);
             self.create_cluster();
-            return self.check_as_operator(BOOTSTRAP_EVERY_MS);
+            return self.check_as_operator(BOOTSTRAP_EVERY);
         }
         self.check_status();
         let is_asked_to_recover = self.attend_to_hosts(true);
@@ -149,11 +150,7 @@ impl Simulation {
         let operator = &self.operator;
         let is_busy =
             !operator.changes.is_empty() || operator.is_recovering || operator.outage.is_some();
-        self.check_as_operator(if is_busy {
-            COMMIT_EVERY_MS
-        } else {
-            WATCH_EVERY_MS
-        });
+        self.check_as_operator(if is_busy { COMMIT_EVERY } else { WATCH_EVERY });
     }
 
     /// Continues `kitc apply` for a new cluster.
@@ -162,7 +159,7 @@ impl Simulation {
         if self.cloud.cluster_claim(&cluster).is_none() {
             self.uid = self
                 .cloud
-                .claim_cluster(&cluster, self.uid.clone(), self.at_ms)
+                .claim_cluster(&cluster, self.uid.clone(), self.at)
                 .uid;
             self.log(TimelineActor::Operator, "claim", None, || {
                 format!("claims the cluster name {cluster}")
@@ -193,13 +190,13 @@ impl Simulation {
     /// Time on the operator's machine.
     fn operator_now(&self) -> Now {
         Now {
-            boot_ms: self.at_ms,
+            boot: BootInstant::from_millis(self.at.as_millis()),
             ..Now::default()
         }
     }
 
     fn send_as_operator(&mut self, plan: Plan, inventory: &Arc<Inventory>, purpose: Purpose) {
-        let mut arrive_ms = self.at_ms;
+        let mut arrival = self.at;
         for step in plan.steps {
             let now = self.operator_now();
             if self
@@ -210,7 +207,7 @@ impl Simulation {
             {
                 continue;
             }
-            arrive_ms += self.random.latency(CALL_MS);
+            arrival += self.random.latency(CALL_LATENCY);
             self.operator.calls += 1;
             self.log(TimelineActor::Operator, "step", Some(&step.address), || {
                 format!("{}: {}", step.action.verb(), step.why)
@@ -219,7 +216,7 @@ impl Simulation {
                 id: CallId(self.operator.calls),
                 address: step.address,
                 authority: Authority::Operator,
-                not_after_boot_ms: u64::MAX,
+                not_after: BootInstant::MAX,
                 action: step.action,
             };
             self.operator.retries.sent(&call, now, &self.policy);
@@ -228,9 +225,9 @@ impl Simulation {
                 ..View::default()
             };
             let sent = Box::new(SentCall {
-                at_ms: self.at_ms,
+                at: self.at,
                 by: Actor::Operator(purpose),
-                step: self.cloud.next_step(&call.action, self.at_ms),
+                step: self.cloud.next_step(&call.action, self.at),
                 call,
                 view,
             });
@@ -238,11 +235,11 @@ impl Simulation {
             self.operator.requests_in_flight += 1;
             self.requests_in_flight += 1;
             self.schedule(
-                arrive_ms,
+                arrival,
                 Task::Execute {
                     sent,
                     process: 0,
-                    timeout_ms: None,
+                    timeout: None,
                 },
             );
         }
@@ -270,12 +267,9 @@ impl Simulation {
     fn read_state(&mut self) -> Option<(Address, Versioned<ClusterState>)> {
         let cluster = Arc::clone(&self.cluster);
         let mut managers = cluster.managers().iter();
-        let via = managers
-            .find(|member| self.cloud.leadership(member, self.at_ms) == Leadership::Leader)?;
-        Some((
-            via.clone(),
-            self.cloud.cluster_state(via, self.at_ms).ok()??,
-        ))
+        let via =
+            managers.find(|member| self.cloud.leadership(member, self.at) == Leadership::Leader)?;
+        Some((via.clone(), self.cloud.cluster_state(via, self.at).ok()??))
     }
 
     fn commit_change(&mut self, change: &Change) {
@@ -312,9 +306,7 @@ impl Simulation {
                     .map(|volume| volume.id.clone()),
             );
         }
-        if let CommitResult::Committed(_) =
-            self.cloud.update_state(&via, version, &next, self.at_ms)
-        {
+        if let CommitResult::Committed(_) = self.cloud.update_state(&via, version, &next, self.at) {
             self.operator.changes.pop_front();
             if let Some(wanted) = wanted {
                 self.operator.wanted = wanted;
@@ -440,7 +432,7 @@ impl Simulation {
 
     /// Resumes what has needed an operator for several checks.
     fn solve_problems(&mut self) {
-        let is_over = self.at_ms >= self.faults_over_ms;
+        let is_over = self.at >= self.faults_over_at;
         let image = |spec: &Spec| spec.manager_group().map(|group| group.content.clone());
         let is_harmful = self
             .cluster
@@ -505,9 +497,7 @@ impl Simulation {
         if has_stopped && is_harmful && operator.changes.is_empty() {
             operator.change(|edition| edition.image = 0);
         }
-        if self.at_ms >= self.faults_over_ms + MASS_FAILURE_PATIENCE_MS
-            && operator.changes.is_empty()
-        {
+        if self.at >= self.faults_over_at + MASS_FAILURE_PATIENCE && operator.changes.is_empty() {
             operator
                 .changes
                 .extend(member.map(|member| Change::Order(member, None)));
@@ -530,9 +520,9 @@ impl Simulation {
     /// controller.
     fn demote_leading_worker(&mut self) {
         if let Some(worker) = self.operator.stopped_engine.take() {
-            let _may_be_gone = self.cloud.start_engine(&worker, self.at_ms);
+            let _may_be_gone = self.cloud.start_engine(&worker, self.at);
         }
-        let waited_ms = self.at_ms.saturating_sub(self.cloud.elected_ms());
+        let waited = self.at - self.cloud.elected_at();
         let Some(worker) = self
             .cloud
             .leader()
@@ -540,14 +530,14 @@ impl Simulation {
         else {
             return;
         };
-        let patience_ms = u64::from(CHECKS_BEFORE_ACTING) * WATCH_EVERY_MS;
-        if waited_ms >= 3 * patience_ms && self.cloud.stop_engine(&worker, self.at_ms).is_ok() {
+        let patience = CHECKS_BEFORE_ACTING * WATCH_EVERY;
+        if waited >= 3 * patience && self.cloud.stop_engine(&worker, self.at).is_ok() {
             // Docker refuses the demotion while the quorum needs its vote.
             self.log(TimelineActor::Operator, "restart", Some(&worker), || {
                 "restarts Docker".to_owned()
             });
             self.operator.stopped_engine = Some(worker);
-        } else if waited_ms >= patience_ms {
+        } else if waited >= patience {
             self.change_by_hand(&worker, NodeChange::Demote);
             self.log(TimelineActor::Operator, "demote", Some(&worker), || {
                 "runs `docker node demote`".to_owned()
@@ -565,11 +555,11 @@ impl Simulation {
         let Some(leader) = self
             .cloud
             .leader()
-            .filter(|_| is_rewritten && self.at_ms >= self.faults_over_ms)
+            .filter(|_| is_rewritten && self.at >= self.faults_over_at)
         else {
             return;
         };
-        let Ok(swarm) = self.cloud.nodes(&leader, self.at_ms) else {
+        let Ok(swarm) = self.cloud.nodes(&leader, self.at) else {
             return;
         };
         let is_lost = |node: &Node| {

@@ -1,5 +1,7 @@
 //! Tasks in the order of their times.
 
+use kit_model::Timestamp;
+
 /// Queue of tasks. Those with the same time stay in the order in which they were added.
 ///
 /// A run has few tasks at once, and most new ones are due soon, so a sorted list is faster than a
@@ -7,7 +9,7 @@
 #[derive(Debug, Clone)]
 pub(super) struct Queue<T> {
     /// Times in milliseconds and their tasks, the next one last.
-    tasks: Vec<(u64, T)>,
+    tasks: Vec<(Timestamp, T)>,
 }
 
 impl<T> Queue<T> {
@@ -15,24 +17,22 @@ impl<T> Queue<T> {
         Self { tasks: Vec::new() }
     }
 
-    pub(super) fn add(&mut self, at_ms: u64, task: T) {
-        let index = self
-            .tasks
-            .partition_point(|(other_ms, _)| *other_ms > at_ms);
-        self.tasks.insert(index, (at_ms, task));
+    pub(super) fn add(&mut self, at: Timestamp, task: T) {
+        let index = self.tasks.partition_point(|(other, _)| *other > at);
+        self.tasks.insert(index, (at, task));
     }
 
     /// Returns the time of the next task.
-    pub(super) fn next_ms(&self) -> Option<u64> {
-        self.tasks.last().map(|(at_ms, _)| *at_ms)
+    pub(super) fn next(&self) -> Option<Timestamp> {
+        self.tasks.last().map(|(at, _)| *at)
     }
 
     /// Returns the time of the next matching task.
-    pub(super) fn next_ms_of(&self, matches: impl Fn(&T) -> bool) -> Option<u64> {
+    pub(super) fn next_ms_of(&self, matches: impl Fn(&T) -> bool) -> Option<Timestamp> {
         self.tasks
             .iter()
             .rfind(|(_, task)| matches(task))
-            .map(|(at_ms, _)| *at_ms)
+            .map(|(at, _)| *at)
     }
 
     /// Removes and returns the next task.

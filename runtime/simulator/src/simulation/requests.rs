@@ -2,11 +2,10 @@
 
 use std::net::IpAddr;
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use kit_model::{
-    Action, Address, Authority, Call, CallId, ClusterState, CommitResult, Effect, EffectError,
-    EffectId, Event, Inventory, Leadership, Now, Observation, Outcome, RevisionId, Spec,
-    StateVersion, StoreError,
+    Action, Address, Authority, Call, CallId, ClusterState, CommitResult, Effect, EffectError, EffectId, Event, Inventory, Leadership, Now, Observation, Outcome, RevisionId, Spec, StateVersion, StoreError, Timestamp,
 };
 use kit_planner::service_reports;
 use kit_sim::{CallStep, CloudFault, Sender};
@@ -22,29 +21,29 @@ use crate::run::TimelineActor;
 const MAX_IN_FLIGHT: usize = 10;
 
 /// Usual latency of Docker on the same machine, in milliseconds.
-const LOCAL_MS: u64 = 8;
+const LOCAL_LATENCY: Duration = Duration::from_millis(8);
 /// Usual latency of the provider.
-const PROVIDER_MS: u64 = 120;
+const PROVIDER_LATENCY: Duration = Duration::from_millis(120);
 /// Usual latency of a committed write.
-const WRITE_MS: u64 = 30;
+const WRITE_LATENCY: Duration = Duration::from_millis(30);
 /// Longest latency of a committed write: most of a lease.
-const SLOWEST_WRITE_MS: u64 = 8_000;
+const SLOWEST_WRITE: Duration = Duration::from_secs(8);
 /// Usual time to sign a request.
-const SIGN_MS: u64 = 10;
+const SIGN_LATENCY: Duration = Duration::from_millis(10);
 /// Longest time to sign a request: more than a lease.
-const SLOWEST_SIGN_MS: u64 = 12_000;
+const SLOWEST_SIGN: Duration = Duration::from_secs(12);
 /// Share of incomplete listings during that fault.
 const PARTIAL_PERCENT: u64 = 70;
 /// Time until the result of a write without an answer is unknown.
-const WRITE_TIMEOUT_MS: u64 = 10_000;
+const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Usual time to create a machine that does not run yet. Measured on Incus: 3 to 6 s.
-const CREATION_MS: u64 = 3_000;
+const CREATION_LATENCY: Duration = Duration::from_secs(3);
 /// Longest time for it: more than a lease.
-const SLOWEST_CREATION_MS: u64 = 15_000;
+const SLOWEST_CREATION: Duration = Duration::from_secs(15);
 /// Factor of the delay of a creation without a token. It has no signature that expires after 5
 /// minutes.
-const NO_EXPIRY_FACTOR: u64 = 4;
+const NO_EXPIRY_FACTOR: u32 = 4;
 
 impl Simulation {
     /// Executes an effect of a controller.
@@ -68,7 +67,7 @@ impl Simulation {
                 self.watch.note_step(&call.address);
                 if call.authority == Authority::Recovery {
                     // The other controllers see its effects only in their next listing.
-                    self.watch.note_disturbance(self.at_ms);
+                    self.watch.note_disturbance(self.at);
                 }
                 self.queue_call(member, process, call);
             }
@@ -84,12 +83,22 @@ impl Simulation {
                     view: &view,
                 });
                 self.note_disruption(member, "stopped");
-                let result = self.cloud.stop_engine(member, self.at_ms);
-                self.reply(member, process, 500, Event::EngineStopped(id, result));
+                let result = self.cloud.stop_engine(member, self.at);
+                self.reply(
+                    member,
+                    process,
+                    Duration::from_millis(500),
+                    Event::EngineStopped(id, result),
+                );
             }
             Effect::StartLocalEngine { id } => {
-                let result = self.cloud.start_engine(member, self.at_ms);
-                self.reply(member, process, 500, Event::EngineStarted(id, result));
+                let result = self.cloud.start_engine(member, self.at);
+                self.reply(
+                    member,
+                    process,
+                    Duration::from_millis(500),
+                    Event::EngineStarted(id, result),
+                );
             }
             // Simulated clusters have fixed counts.
             Effect::RunHook { .. } => {}
@@ -97,22 +106,16 @@ impl Simulation {
                 let who = TimelineActor::Controller(member.clone());
                 let address = report.address.as_ref();
                 let message = || self.cluster.wording().translate(&report.message);
-                self.timeline.add(
-                    self.at_ms,
-                    who,
-                    &report.kind,
-                    report.level,
-                    address,
-                    message,
-                );
+                self.timeline
+                    .add(self.at, who, &report.kind, report.level, address, message);
             }
-            Effect::WakeAt { boot_ms } => {
+            Effect::WakeAt { at } => {
                 let Some(controller) = self.controllers.get(member) else {
                     return;
                 };
-                let when_ms = controller.clocks.when(boot_ms, self.at_ms);
-                let when_ms = self.skip_observations(member, when_ms);
-                self.wake_at(member.clone(), process, when_ms);
+                let when = controller.clocks.when(at, self.at);
+                let when = self.skip_observations(member, when);
+                self.wake_at(member.clone(), process, when);
             }
         }
     }
@@ -134,7 +137,7 @@ impl Simulation {
             .iter_mut()
             .for_each(|running| running.reads_tasks = tasks);
         let seen = Box::new(Observation {
-            begun: controller.clocks.now(self.at_ms),
+            begun: controller.clocks.now(self.at),
             leadership: Leadership::Unknown(String::new()),
             cluster_state: Err(StoreError::Unavailable(String::new())),
             state_unreadable: None,
@@ -143,7 +146,7 @@ impl Simulation {
             boot_reports: Vec::new(),
             cluster_claim: None,
         });
-        let at_ms = self.at_ms + self.random.latency(LOCAL_MS);
+        let at = self.at + self.random.latency(LOCAL_LATENCY);
         let task = Task::Observe {
             member: member.clone(),
             process,
@@ -152,7 +155,7 @@ impl Simulation {
             full,
             seen,
         };
-        self.schedule(at_ms, task);
+        self.schedule(at, task);
     }
 
     fn load_revision(
@@ -167,7 +170,7 @@ impl Simulation {
             .get(member)
             .is_some_and(|volume| volume.revisions.contains(&revision));
         let result = match self.history.specs.get(&revision).cloned() {
-            Some(spec) if is_cached || self.cloud.state_version(member, self.at_ms).is_ok() => {
+            Some(spec) if is_cached || self.cloud.state_version(member, self.at).is_ok() => {
                 self.volumes
                     .entry(member.clone())
                     .or_default()
@@ -181,16 +184,16 @@ impl Simulation {
         self.reply(
             member,
             process,
-            LOCAL_MS,
+            LOCAL_LATENCY,
             Event::Revision(id, revision, result),
         );
     }
 
     /// Sends an event to a controller.
-    fn reply(&mut self, member: &Address, process: u64, latency_ms: u64, event: Event) {
-        let at_ms = self.at_ms + self.random.latency(latency_ms);
+    fn reply(&mut self, member: &Address, process: u64, latency: Duration, event: Event) {
+        let at = self.at + self.random.latency(latency);
         self.schedule(
-            at_ms,
+            at,
             Task::Receive {
                 member: member.clone(),
                 process,
@@ -209,17 +212,17 @@ impl Simulation {
         full: bool,
         mut seen: Box<Observation>,
     ) {
-        let at_ms = self.at_ms;
+        let at = self.at;
         let next = match part {
             Part::ClusterState => {
-                seen.leadership = self.cloud.leadership(&member, at_ms);
-                seen.cluster_state = self.cloud.shared_state(&member, at_ms);
-                full.then_some((Part::Inventory, PROVIDER_MS))
+                seen.leadership = self.cloud.leadership(&member, at);
+                seen.cluster_state = self.cloud.shared_state(&member, at);
+                full.then_some((Part::Inventory, PROVIDER_LATENCY))
             }
             Part::Inventory => {
                 seen.inventory = Some(self.list(&Sender::Member(member.clone()), seen.begun));
                 seen.cluster_claim = self.cloud.cluster_claim(&self.cluster.spec().cluster);
-                Some((Part::Swarm, LOCAL_MS))
+                Some((Part::Swarm, LOCAL_LATENCY))
             }
             Part::Swarm => {
                 let running = self
@@ -227,7 +230,7 @@ impl Simulation {
                     .get(&member)
                     .and_then(|controller| controller.running.as_ref());
                 let reads_tasks = running.is_some_and(|running| running.reads_tasks);
-                let mut swarm = self.cloud.nodes(&member, at_ms);
+                let mut swarm = self.cloud.nodes(&member, at);
                 if reads_tasks {
                     self.relist_services();
                 }
@@ -235,17 +238,17 @@ impl Simulation {
                     .iter_mut()
                     .for_each(|swarm| self.scheduler.add_tasks(swarm, reads_tasks));
                 seen.swarm = Some(swarm.map(Arc::new).map_err(EffectError::new));
-                seen.boot_reports = self.cloud.boot_reports(&member, at_ms);
+                seen.boot_reports = self.cloud.boot_reports(&member, at);
                 self.order_services(&seen);
                 self.falsify_reports(&mut seen);
                 None
             }
         };
         match next {
-            Some((part, latency_ms)) => {
-                let next_ms = at_ms + self.random.latency(latency_ms);
+            Some((part, latency)) => {
+                let next_at = at + self.random.latency(latency);
                 self.schedule(
-                    next_ms,
+                    next_at,
                     Task::Observe {
                         member,
                         process,
@@ -256,7 +259,12 @@ impl Simulation {
                     },
                 );
             }
-            None => self.reply(&member, process, LOCAL_MS / 2, Event::Observed(id, seen)),
+            None => self.reply(
+                &member,
+                process,
+                LOCAL_LATENCY / 2,
+                Event::Observed(id, seen),
+            ),
         }
     }
 
@@ -274,7 +282,7 @@ impl Simulation {
             self.services_ordered = inputs;
             self.cloud.order_services(
                 &kit_planner::memberships(&state.value, spec, &seen.boot_reports),
-                self.at_ms,
+                self.at,
             );
         }
     }
@@ -293,13 +301,11 @@ impl Simulation {
             .filter_map(|member| member.ip)
             .collect();
         if self.has_partial_listings && self.random.percent(PARTIAL_PERCENT) {
-            let _always_possible = self
-                .cloud
-                .inject(&CloudFault::PartialListings(1), self.at_ms);
+            let _always_possible = self.cloud.inject(&CloudFault::PartialListings(1), self.at);
         }
         let inventory = self
             .cloud
-            .list(from, &self.uid, &ips, started, self.at_ms)
+            .list(from, &self.uid, &ips, started, self.at)
             .map_err(|error| error.to_string())?;
         Ok(Arc::new(self.list_hosts(from, inventory)))
     }
@@ -334,7 +340,7 @@ impl Simulation {
         base: Option<StateVersion>,
         state: Box<ClusterState>,
     ) {
-        let started_ms = self.at_ms;
+        let started_at = self.at;
         if let Some(controller) = self.controllers.get(member) {
             let view = controller
                 .running
@@ -345,22 +351,22 @@ impl Simulation {
                 member,
                 state.epoch,
                 Write {
-                    started_ms,
+                    started_at,
                     view,
                     committed: false,
                 },
             );
         }
-        let at_ms = started_ms + self.random.slow_latency(WRITE_MS, SLOWEST_WRITE_MS);
+        let at = started_at + self.random.slow_latency(WRITE_LATENCY, SLOWEST_WRITE);
         self.schedule(
-            at_ms,
+            at,
             Task::Write {
                 member: member.clone(),
                 process,
                 id,
                 base,
                 state,
-                started_ms,
+                started_at,
             },
         );
     }
@@ -373,11 +379,11 @@ impl Simulation {
         id: EffectId,
         base: Option<StateVersion>,
         state: &ClusterState,
-        started_ms: u64,
+        started_at: Timestamp,
     ) {
         let mut result = match base {
-            None => self.cloud.create_state(&member, state, self.at_ms),
-            Some(base) => self.cloud.update_state(&member, base, state, self.at_ms),
+            None => self.cloud.create_state(&member, state, self.at),
+            Some(base) => self.cloud.update_state(&member, base, state, self.at),
         };
         self.track_commits();
         let controller = self.controllers.get_mut(&member);
@@ -385,18 +391,18 @@ impl Simulation {
             it.take_fault(|fault| *fault == PendingFault::LoseCommit)
                 .is_some()
         }) {
-            self.watch.note_disturbance(self.at_ms);
+            self.watch.note_disturbance(self.at);
             result = CommitResult::Unknown("the answer was lost".to_owned());
         }
-        let answer_ms = match result {
-            CommitResult::Unknown(_) => started_ms + WRITE_TIMEOUT_MS,
+        let answer_at = match result {
+            CommitResult::Unknown(_) => started_at + WRITE_TIMEOUT,
             CommitResult::Committed(_) | CommitResult::Stale => {
-                self.at_ms + self.random.latency(WRITE_MS)
+                self.at + self.random.latency(WRITE_LATENCY)
             }
         };
         let event = Box::new(Event::Committed(id, result));
         self.schedule(
-            answer_ms,
+            answer_at,
             Task::Receive {
                 member,
                 process,
@@ -421,9 +427,9 @@ impl Simulation {
     }
 
     fn sign_next(&mut self, member: &Address, process: u64) {
-        let at_ms = self.at_ms + self.random.slow_latency(SIGN_MS, SLOWEST_SIGN_MS);
+        let at = self.at + self.random.slow_latency(SIGN_LATENCY, SLOWEST_SIGN);
         self.schedule(
-            at_ms,
+            at,
             Task::Send {
                 member: member.clone(),
                 process,
@@ -433,11 +439,11 @@ impl Simulation {
 
     /// Sends the next request after the final lease check.
     pub(super) fn send_next(&mut self, member: &Address, process: u64) {
-        let at_ms = self.at_ms;
+        let at = self.at;
         let Some(controller) = self.controllers.get_mut(member) else {
             return;
         };
-        let now = controller.clocks.now(at_ms);
+        let now = controller.clocks.now(at);
         let Some(running) = &mut controller.running else {
             return;
         };
@@ -453,14 +459,14 @@ impl Simulation {
             outcome,
         };
         if let Err(refusal) = running.lease_guard.admit(&call, &self.policy, now) {
-            return self.schedule(at_ms, answer(Outcome::NotSent(refusal.to_string())));
+            return self.schedule(at, answer(Outcome::NotSent(refusal.to_string())));
         }
         let by = Actor::Controller {
             member: member.clone(),
             machine: controller.machine.clone(),
         };
         let mut sent = SentCall {
-            at_ms,
+            at,
             by,
             call,
             step: CallStep::Whole,
@@ -468,37 +474,41 @@ impl Simulation {
         };
         self.note_sent(&sent);
 
-        let timeout_ms = at_ms + self.policy.call_timeout_ms;
+        let timeout = at + self.policy.call_timeout;
         let is_for_swarm = sent.call.action.is_for_swarm();
         if !is_for_swarm && !self.reaches_provider(member) {
             return self.schedule(
-                timeout_ms,
+                timeout,
                 answer(Outcome::Unknown(
                     "the provider cannot be reached".to_owned(),
                 )),
             );
         }
-        let latency_ms = if is_for_swarm { LOCAL_MS } else { PROVIDER_MS };
-        let mut arrive_ms = at_ms + self.random.latency(latency_ms / 2);
+        let latency = if is_for_swarm {
+            LOCAL_LATENCY
+        } else {
+            PROVIDER_LATENCY
+        };
+        let mut arrival = at + self.random.latency(latency / 2);
         let mut lost = None;
-        sent.step = self.cloud.next_step(&sent.call.action, at_ms);
+        sent.step = self.cloud.next_step(&sent.call.action, at);
         match self.take_send_fault(member, sent.step == CallStep::Create) {
-            Some(PendingFault::FreezeOnSend { for_ms }) => {
-                self.freeze(member, for_ms, "between the lease check and the send");
-                arrive_ms += for_ms;
+            Some(PendingFault::FreezeOnSend { duration }) => {
+                self.freeze(member, duration, "between the lease check and the send");
+                arrival += duration;
             }
-            Some(PendingFault::LoseReply) => lost = Some(timeout_ms),
-            Some(PendingFault::DelayCall { for_ms }) => {
-                arrive_ms += match sent.step {
-                    CallStep::Whole => for_ms,
-                    _ => for_ms * NO_EXPIRY_FACTOR,
+            Some(PendingFault::LoseReply) => lost = Some(timeout),
+            Some(PendingFault::DelayCall { duration }) => {
+                arrival += match sent.step {
+                    CallStep::Whole => duration,
+                    _ => duration * NO_EXPIRY_FACTOR,
                 };
-                lost = Some(timeout_ms);
+                lost = Some(timeout);
             }
             Some(PendingFault::LoseCall) => {
-                self.watch.note_disturbance(timeout_ms);
+                self.watch.note_disturbance(timeout);
                 return self.schedule(
-                    timeout_ms,
+                    timeout,
                     answer(Outcome::Unknown("no answer in time".to_owned())),
                 );
             }
@@ -507,15 +517,15 @@ impl Simulation {
         }
         if lost.is_some() {
             // The controller waits for the answer.
-            self.watch.note_disturbance(timeout_ms);
+            self.watch.note_disturbance(timeout);
         }
         self.requests_in_flight += 1;
         self.schedule(
-            arrive_ms,
+            arrival,
             Task::Execute {
                 sent: Box::new(sent),
                 process,
-                timeout_ms: lost,
+                timeout: lost,
             },
         );
     }
@@ -601,9 +611,9 @@ impl Simulation {
     }
 
     /// Executes a request in the cloud or the Swarm.
-    pub(super) fn execute_call(&mut self, sent: SentCall, process: u64, lost: Option<u64>) {
+    pub(super) fn execute_call(&mut self, sent: SentCall, process: u64, lost: Option<Timestamp>) {
         self.requests_in_flight = self.requests_in_flight.saturating_sub(1);
-        let at_ms = self.at_ms;
+        let at = self.at;
         let was_ready = match &sent.call.action {
             Action::TerminateMachine { machine } | Action::RebootMachine { machine } => {
                 self.cloud.node_on(machine).is_some_and(|node| node.healthy)
@@ -619,13 +629,13 @@ impl Simulation {
             .or_else(|| self.change_service(&from, &sent.call.action))
             .or_else(|| {
                 self.cloud
-                    .execute_step(&self.uid, &sent.call.action, &sent.step, at_ms)
+                    .execute_step(&self.uid, &sent.call.action, &sent.step, at)
             });
         let outcome =
-            on_host.unwrap_or_else(|| self.cloud.execute(&from, &self.uid, &sent.call, at_ms));
+            on_host.unwrap_or_else(|| self.cloud.execute(&from, &self.uid, &sent.call, at));
         if lost.is_some() {
             // The fault that delayed it, or lost its answer, takes effect only now.
-            self.watch.note_disturbance(at_ms);
+            self.watch.note_disturbance(at);
         }
         let is_waiting = |member| {
             self.controllers
@@ -637,7 +647,7 @@ impl Simulation {
         } else {
             true
         };
-        if lost.is_none() && has_sender && at_ms < sent.at_ms + self.policy.call_timeout_ms {
+        if lost.is_none() && has_sender && at < sent.at + self.policy.call_timeout {
             if sent.step == CallStep::Create && outcome == Outcome::Done {
                 return self.continue_creation(sent, process);
             }
@@ -651,30 +661,28 @@ impl Simulation {
                 *address != sent.call.address || !is_void(disruption)
             });
         }
-        let late_ms = at_ms.saturating_sub(sent.at_ms);
-        if late_ms >= self.policy.lease_ms
+        let late = at - sent.at;
+        if late >= self.policy.lease_duration
             && matches!(sent.call.action, Action::SetAvailability { .. })
         {
-            self.scheduler.note_late_drain(at_ms);
+            self.scheduler.note_late_drain(at);
         }
         self.check_invariants(history::Event::Executed {
             sent: &sent,
             outcome: &outcome,
-            late_ms,
+            late,
             was_ready,
         });
         let Actor::Controller { member, .. } = sent.by else {
             return self.note_answer(&sent.call, outcome);
         };
-        let (answer_ms, outcome) = match (lost, outcome) {
-            (Some(timeout_ms), _) => (timeout_ms, Outcome::Unknown("no answer in time".to_owned())),
-            (None, outcome @ Outcome::Unknown(_)) => {
-                (sent.at_ms + self.policy.call_timeout_ms, outcome)
-            }
-            (None, outcome) => (at_ms + self.random.latency(PROVIDER_MS / 2), outcome),
+        let (answer_at, outcome) = match (lost, outcome) {
+            (Some(timeout), _) => (timeout, Outcome::Unknown("no answer in time".to_owned())),
+            (None, outcome @ Outcome::Unknown(_)) => (sent.at + self.policy.call_timeout, outcome),
+            (None, outcome) => (at + self.random.latency(PROVIDER_LATENCY / 2), outcome),
         };
         self.schedule(
-            answer_ms,
+            answer_at,
             Task::Answer {
                 member,
                 process,
@@ -687,22 +695,22 @@ impl Simulation {
     /// Lets the sender of an unfinished creation send its next request. A controller checks its
     /// lease again.
     fn continue_creation(&mut self, mut sent: SentCall, process: u64) {
-        let at_ms = self.at_ms + self.random.slow_latency(CREATION_MS, SLOWEST_CREATION_MS);
+        let at = self.at + self.random.slow_latency(CREATION_LATENCY, SLOWEST_CREATION);
         let Actor::Controller { member, .. } = sent.by.clone() else {
-            sent.step = self.cloud.next_step(&sent.call.action, self.at_ms);
-            sent.at_ms = at_ms;
+            sent.step = self.cloud.next_step(&sent.call.action, self.at);
+            sent.at = at;
             self.requests_in_flight += 1;
             let task = Task::Execute {
                 sent: Box::new(sent),
                 process,
-                timeout_ms: None,
+                timeout: None,
             };
-            return self.schedule(at_ms, task);
+            return self.schedule(at, task);
         };
         let controller = self.controllers.get_mut(&member);
         if let Some(running) = controller.and_then(|it| it.running.as_mut()) {
             running.calls.push_front(sent.call);
-            self.schedule(at_ms, Task::Send { member, process });
+            self.schedule(at, Task::Send { member, process });
         }
     }
 
@@ -748,7 +756,7 @@ fn note_view(running: &mut Running, seen: &Observation, cluster: &SimulatedClust
                 } else if inventory.complete {
                     view.absent_since
                         .entry(member.clone())
-                        .or_insert(inventory.at.boot_ms);
+                        .or_insert(inventory.at.boot);
                 }
             }
         }

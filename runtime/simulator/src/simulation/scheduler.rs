@@ -6,11 +6,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use kit_model::{
     Action, Address, Amount, Availability, CallError, Constraint, DrainHazard, ErrorClass,
     NODE_LABELS, Node, NodeAttributes, NodeId, NodeRole, NodeState, OperationKind, Outcome,
-    ServiceChange, ServiceMode, SwarmService, SwarmView, TaskState, WaveStage, Workload,
+    ServiceChange, ServiceMode, SwarmService, SwarmView, TaskState, Timestamp, WaveStage, Workload,
 };
 use kit_sim::{Sender, SimNode};
 
@@ -18,23 +19,23 @@ use super::{Simulation, Task};
 use crate::history::Event;
 use crate::stack::{ServiceOutage, StackService};
 
-const TICK_MS: u64 = 1_000;
+const TICK: Duration = Duration::from_secs(1);
 
 /// Docker's default restart delay.
-const RESTART_DELAY_MS: u64 = 5_000;
+const RESTART_DELAY: Duration = Duration::from_secs(5);
 
 /// Number of failures of a service on a node after which the scheduler prefers all other nodes.
 const FAULTY_NODE_FAILURES: usize = 5;
 
 /// Time for which the scheduler remembers a failure.
-const FAULTY_NODE_MS: u64 = 300_000;
+const FAULTY_NODE_FOR: Duration = Duration::from_mins(5);
 
 /// Number of ended tasks that Docker keeps for each slot.
 const HISTORY: usize = 4;
 
 /// Time in which Kit cannot know that a task is lost: its node must be reported as down, and a
 /// request may be on its way.
-const MAX_UNNOTICED_MS: u64 = 60_000;
+const MAX_UNNOTICED: Duration = Duration::from_mins(1);
 
 /// Tasks of all services.
 #[derive(Debug, Clone, Default)]
@@ -45,19 +46,19 @@ pub(super) struct Scheduler {
     /// Drained nodes at the last tick.
     drained: BTreeSet<NodeId>,
     /// Last time at which something other than Kit may have stopped a task, or delayed a request.
-    disturbed_ms: Option<u64>,
+    disturbed_at: Option<Timestamp>,
     /// Offer of each node, for as long as the node stays the same.
     offers: BTreeMap<NodeId, Offer>,
     /// [`kit_sim::SimCloud::changes`] at the last tick, and the time until which no task changes
     /// unless that does.
-    idle: (u64, u64),
+    idle: (u64, Timestamp),
 }
 
 #[derive(Debug, Clone)]
 struct Offer {
     /// Version and state of the node.
     node: (u64, NodeState),
-    since_ms: u64,
+    since: Timestamp,
     /// For each service, whether its constraints allow the node.
     fits: Arc<[bool]>,
 }
@@ -74,11 +75,11 @@ struct RunningService {
     tasks: Vec<SimTask>,
     /// `None` until the cluster is ready.
     outage: Option<ServiceOutage>,
-    down_since_ms: Option<u64>,
+    down_since: Option<Timestamp>,
     /// Slots that get no further task, because the service has no restarts.
     started: Vec<Slot>,
     /// Recent failures of tasks: their node and time.
-    failures: Vec<(NodeId, u64)>,
+    failures: Vec<(NodeId, Timestamp)>,
     /// Nodes that Kit has drained since all tasks last ran, with the tasks that each one had.
     taken: BTreeMap<NodeId, u32>,
 }
@@ -89,7 +90,7 @@ struct SimTask {
     node: Option<NodeId>,
     state: TaskState,
     /// End of its start or stop.
-    due_ms: u64,
+    due_at: Timestamp,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -115,7 +116,7 @@ impl Scheduler {
             leaving: BTreeMap::new(),
             tasks: Vec::new(),
             outage: None,
-            down_since_ms: None,
+            down_since: None,
             started: Vec::new(),
             failures: Vec::new(),
             taken: BTreeMap::new(),
@@ -132,8 +133,8 @@ impl Scheduler {
 
     /// Records a drain that arrives late. It also stops the tasks that have come to its node since
     /// it was planned.
-    pub(super) const fn note_late_drain(&mut self, at_ms: u64) {
-        self.disturbed_ms = Some(at_ms);
+    pub(super) const fn note_late_drain(&mut self, at: Timestamp) {
+        self.disturbed_at = Some(at);
     }
 
     /// Adds the tasks to a list of nodes, if the observer has asked for them.
@@ -238,9 +239,9 @@ impl Simulation {
 
     /// Advances all tasks by one tick.
     pub(super) fn schedule_tasks(&mut self) {
-        self.schedule(self.at_ms + TICK_MS, Task::ScheduleTasks);
-        let (changes, until_ms) = self.scheduler.idle;
-        if changes != self.cloud.changes() || self.at_ms >= until_ms {
+        self.schedule(self.at + TICK, Task::ScheduleTasks);
+        let (changes, until) = self.scheduler.idle;
+        if changes != self.cloud.changes() || self.at >= until {
             self.advance_tasks();
         }
     }
@@ -254,19 +255,19 @@ impl Simulation {
     }
 
     fn advance_tasks(&mut self) {
-        let (at_ms, hosts) = (self.at_ms, self.hosts_of_tasks());
+        let (at, hosts) = (self.at, self.hosts_of_tasks());
         if self.cloud.leader().is_some() {
             self.check_budgets(&hosts);
             let mut load = self.history.tasks.clone().unwrap_or_default();
             for service in &mut self.scheduler.services {
-                service.advance(&hosts, at_ms);
-                service.add_tasks(&hosts, &mut load, at_ms);
+                service.advance(&hosts, at);
+                service.add_tasks(&hosts, &mut load, at);
             }
         }
         self.scheduler
             .services
             .iter_mut()
-            .for_each(|service| service.measure(&hosts, at_ms));
+            .for_each(|service| service.measure(&hosts, at));
         let listed: Vec<SwarmService> = self
             .scheduler
             .services
@@ -285,16 +286,16 @@ impl Simulation {
             .services
             .iter()
             .flat_map(|service| &service.tasks);
-        let due_ms = tasks
-            .filter(|task| task.state != TaskState::Unplaced && task.due_ms > at_ms)
-            .map(|task| task.due_ms);
-        let is_busy = has_changed || self.scheduler.disturbed_ms == Some(at_ms);
-        let until_ms = if is_busy {
-            at_ms
+        let due_at = tasks
+            .filter(|task| task.state != TaskState::Unplaced && task.due_at > at)
+            .map(|task| task.due_at);
+        let is_busy = has_changed || self.scheduler.disturbed_at == Some(at);
+        let until = if is_busy {
+            at
         } else {
-            due_ms.fold(self.cloud.next_change_ms(), u64::min)
+            due_at.fold(self.cloud.next_change_at(), Timestamp::min)
         };
-        self.scheduler.idle = (self.cloud.changes(), until_ms);
+        self.scheduler.idle = (self.cloud.changes(), until);
     }
 
     /// Executes a request that changes a service. `None` for other requests.
@@ -376,7 +377,7 @@ impl Simulation {
                     };
                     let offer = Offer {
                         node,
-                        since_ms: self.at_ms,
+                        since: self.at,
                         fits: services.iter().map(fits).collect(),
                     };
                     offers.insert(listed.id.clone(), offer.clone());
@@ -403,7 +404,7 @@ impl Simulation {
     /// Checks I26 for the nodes that Kit has drained since the last tick. It counts tasks by
     /// itself, without the planner's functions.
     fn check_budgets(&mut self, hosts: &BTreeMap<NodeId, Host>) {
-        let at_ms = self.at_ms;
+        let at = self.at;
         let is_voluntary = |address: &Address| {
             let Some(state) = &self.history.state else {
                 return false;
@@ -452,18 +453,18 @@ impl Simulation {
                 .values()
                 .any(|host| is_unnoticed(host) && has_tasks(host) && !is_planned(host))
         {
-            self.scheduler.disturbed_ms = Some(at_ms);
+            self.scheduler.disturbed_at = Some(at);
         }
         let is_disturbed = self
             .scheduler
-            .disturbed_ms
-            .is_some_and(|since_ms| at_ms < since_ms + MAX_UNNOTICED_MS);
+            .disturbed_at
+            .is_some_and(|since| at < since + MAX_UNNOTICED);
         self.scheduler.drained = drained().map(|host| host.listed.id.clone()).collect();
         let mut violations = Vec::new();
         for service in &mut self.scheduler.services {
             violations.extend(
                 service
-                    .check_no_gap(&new, hosts, at_ms)
+                    .check_no_gap(&new, hosts, at)
                     .err()
                     .filter(|_| !is_disturbed),
             );
@@ -576,7 +577,7 @@ impl RunningService {
         &self,
         new: &[&Host],
         hosts: &BTreeMap<NodeId, Host>,
-        at_ms: u64,
+        at: Timestamp,
     ) -> Result<(), String> {
         if !self.listed.starts_first() {
             return Ok(());
@@ -597,7 +598,7 @@ impl RunningService {
         let could_take = |host: &Host| {
             self.accepts(host)
                 && self.has_room(&host.listed.id)
-                && host.offer.since_ms + MAX_UNNOTICED_MS <= at_ms
+                && host.offer.since + MAX_UNNOTICED <= at
         };
         if running().filter(is_stopped).any(|task| is_alone(&task))
             && hosts.values().any(could_take)
@@ -690,9 +691,9 @@ impl RunningService {
     }
 
     /// Lets tasks start, fail and stop.
-    fn advance(&mut self, hosts: &BTreeMap<NodeId, Host>, at_ms: u64) {
+    fn advance(&mut self, hosts: &BTreeMap<NodeId, Host>, at: Timestamp) {
         self.failures
-            .retain(|(_, failed_ms)| at_ms < failed_ms + FAULTY_NODE_MS);
+            .retain(|(_, failed_at)| at < *failed_at + FAULTY_NODE_FOR);
         for index in 0..self.tasks.len() {
             let task = &self.tasks[index];
             let host = task.host(hosts);
@@ -706,20 +707,16 @@ impl RunningService {
             match task.state {
                 TaskState::Unplaced | TaskState::Failed | TaskState::Stopping => {}
                 _ if is_evicted => {
-                    (task.state, task.due_ms) = (TaskState::Stopping, at_ms + self.settings.stop_ms)
+                    (task.state, task.due_at) = (TaskState::Stopping, at + self.settings.stop_time)
                 }
-                TaskState::Starting | TaskState::Restarting if answers && at_ms >= task.due_ms => {
+                TaskState::Starting | TaskState::Restarting if answers && at >= task.due_at => {
                     task.state = if fails {
                         TaskState::Failed
                     } else {
                         TaskState::Running
                     };
-                    self.failures.extend(
-                        task.node
-                            .clone()
-                            .filter(|_| fails)
-                            .map(|node| (node, at_ms)),
-                    );
+                    self.failures
+                        .extend(task.node.clone().filter(|_| fails).map(|node| (node, at)));
                 }
                 _ => {}
             }
@@ -740,8 +737,8 @@ impl RunningService {
                 for (_, other) in
                     others.filter(|(_, other)| other.is_wanted() && other.node.is_some())
                 {
-                    (other.state, other.due_ms) =
-                        (TaskState::Stopping, at_ms + self.settings.stop_ms);
+                    (other.state, other.due_at) =
+                        (TaskState::Stopping, at + self.settings.stop_time);
                 }
             }
         }
@@ -750,7 +747,7 @@ impl RunningService {
                 && task
                     .host(hosts)
                     .is_none_or(|it| it.listed.state == NodeState::Down);
-            let has_stopped = task.state == TaskState::Stopping && at_ms >= task.due_ms;
+            let has_stopped = task.state == TaskState::Stopping && at >= task.due_at;
             !is_gone && !has_stopped && task.state != TaskState::Unplaced
         });
     }
@@ -760,7 +757,7 @@ impl RunningService {
         &mut self,
         hosts: &BTreeMap<NodeId, Host>,
         load: &mut BTreeMap<NodeId, u32>,
-        at_ms: u64,
+        at: Timestamp,
     ) {
         let candidates: Vec<&NodeId> = hosts
             .values()
@@ -791,10 +788,10 @@ impl RunningService {
                 .rev()
                 .take_while(|task| task.state == TaskState::Failed)
                 .count();
-            let begin_ms = match former.last() {
-                Some(task) if task.state == TaskState::Stopping => task.due_ms,
-                Some(_) => at_ms + RESTART_DELAY_MS,
-                None => at_ms,
+            let begin = match former.last() {
+                Some(task) if task.state == TaskState::Stopping => task.due_at,
+                Some(_) => at + RESTART_DELAY,
+                None => at,
             };
             let node = match &slot {
                 Slot::Global(node) => Some(node.clone()),
@@ -822,7 +819,7 @@ impl RunningService {
                 slot,
                 node,
                 state,
-                due_ms: begin_ms + self.settings.start_ms,
+                due_at: begin + self.settings.start_time,
             });
         }
     }
@@ -850,7 +847,7 @@ impl RunningService {
     }
 
     /// Records how many tasks really serve.
-    fn measure(&mut self, hosts: &BTreeMap<NodeId, Host>, at_ms: u64) {
+    fn measure(&mut self, hosts: &BTreeMap<NodeId, Host>, at: Timestamp) {
         let serves = |task: &&SimTask| {
             task.state == TaskState::Running && task.host(hosts).is_some_and(|it| it.actual.runs)
         };
@@ -860,13 +857,13 @@ impl RunningService {
         };
         outage.is_down = serving == 0;
         outage.fewest_tasks = outage.fewest_tasks.min(serving);
-        let down_ms = self
-            .down_since_ms
-            .map_or(if serving == 0 { TICK_MS } else { 0 }, |since_ms| {
-                at_ms - since_ms
+        let down_for = self
+            .down_since
+            .map_or(if serving == 0 { TICK } else { Duration::ZERO }, |since| {
+                at - since
             });
-        outage.longest_ms = outage.longest_ms.max(down_ms);
-        self.down_since_ms = (serving == 0).then(|| self.down_since_ms.unwrap_or(at_ms));
+        outage.longest = outage.longest.max(down_for);
+        self.down_since = (serving == 0).then(|| self.down_since.unwrap_or(at));
     }
 
     /// Returns the service as Kit reads it from Docker.

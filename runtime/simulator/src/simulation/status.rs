@@ -4,8 +4,9 @@
 //! real cluster.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
-use kit_model::{Address, Condition, Inventory, MachineState, Role};
+use kit_model::{Address, Condition, Inventory, MachineState, Role, Timestamp};
 use kit_planner::{ControllerRole, DriftKind, Next, Outlook, Promise, Status, drift, outlook};
 
 use super::Simulation;
@@ -13,11 +14,11 @@ use crate::history::Event;
 
 /// Time in milliseconds until a controller must have noticed an event: missed heartbeats, a delayed
 /// listing, and an observation.
-const MAX_UNNOTICED_MS: u64 = 45_000;
+const MAX_UNNOTICED: Duration = Duration::from_secs(45);
 
 /// Time in milliseconds from the end of a timer to its request: an observation, a slow write, and
 /// clocks with different speeds.
-const TOLERANCE_MS: u64 = 30_000;
+const TOLERANCE: Duration = Duration::from_secs(30);
 
 /// Statements of the status that are not verified yet. Times are milliseconds of virtual time.
 #[derive(Debug, Clone, Default)]
@@ -26,33 +27,33 @@ pub(super) struct StatusWatch {
     promises: Vec<OpenPromise>,
     /// Time until which faults or an operator may have changed the cluster, or what controllers see
     /// of it.
-    disturbed_ms: u64,
+    disturbed_at: Timestamp,
     /// Members and slots that were not ready or not up to date at each check since this time.
-    unhealthy_since: BTreeMap<Address, u64>,
+    unhealthy_since: BTreeMap<Address, Timestamp>,
     /// Time of the last of those checks.
-    health_checked_ms: u64,
+    health_checked_at: Timestamp,
 }
 
 #[derive(Debug, Clone)]
 struct OpenPromise {
     promise: Promise,
     /// Time of the plan that it comes from.
-    planned_ms: u64,
+    planned_at: Timestamp,
 }
 
-/// Status of one controller. Times are milliseconds before now.
+/// Status of one controller.
 struct ControllerReport {
     status: Status,
     /// Age of its plan.
-    planned_ms: u64,
+    plan_age: Duration,
     /// Age of the last observation that led to this plan, or would have if it had not been skipped.
-    confirmed_ms: u64,
+    confirmation_age: Duration,
 }
 
 impl StatusWatch {
     /// Records an event that the status could not foresee, and that has effects until this time.
-    pub(super) fn note_disturbance(&mut self, until_ms: u64) {
-        self.disturbed_ms = self.disturbed_ms.max(until_ms);
+    pub(super) fn note_disturbance(&mut self, until: Timestamp) {
+        self.disturbed_at = self.disturbed_at.max(until);
     }
 
     /// Records that a controller takes a step for `address`. That keeps the promise of its group,
@@ -69,8 +70,8 @@ impl StatusWatch {
 
     /// True if controllers must have known about all faults and changes at this time, and none has
     /// followed.
-    const fn was_quiet_since(&self, at_ms: u64) -> bool {
-        self.disturbed_ms + MAX_UNNOTICED_MS <= at_ms
+    fn was_quiet_since(&self, at: Timestamp) -> bool {
+        self.disturbed_at + MAX_UNNOTICED <= at
     }
 }
 
@@ -85,17 +86,12 @@ impl Simulation {
         let reports = controllers.filter_map(|(_, controller)| {
             let running = controller.running.as_ref()?;
             let status = running.reconciler.plan_status();
-            let planned_ms = controller
-                .clocks
-                .now(self.at_ms)
-                .wall_ms
-                .saturating_sub(status.planned_wall_ms?);
-            let confirmed_ms =
-                planned_ms.min(self.at_ms - running.polling.confirmed_ms(self.at_ms));
+            let plan_age = controller.clocks.now(self.at).wall - status.planned_at?;
+            let confirmation_age = plan_age.min(self.at - running.polling.confirmed_at(self.at));
             Some(ControllerReport {
                 status,
-                planned_ms,
-                confirmed_ms,
+                plan_age,
+                confirmation_age,
             })
         });
         reports.collect()
@@ -108,9 +104,9 @@ impl Simulation {
     }
 
     fn outlook_from(&self, reports: &[ControllerReport], inventory: Option<&Inventory>) -> Outlook {
-        let reports: Vec<(&Status, u64)> = reports
+        let reports: Vec<(&Status, Duration)> = reports
             .iter()
-            .map(|report| (&report.status, report.confirmed_ms))
+            .map(|report| (&report.status, report.confirmation_age))
             .collect();
         outlook(
             self.cloud.leader().is_some(),
@@ -122,7 +118,7 @@ impl Simulation {
     /// Checks I24: earlier promises against the steps since, and the present status against the
     /// simulated world.
     pub(super) fn check_status(&mut self) {
-        if !self.watch.was_quiet_since(self.at_ms) {
+        if !self.watch.was_quiet_since(self.at) {
             // Nothing that the status says now can be held against it.
             self.watch.promises.clear();
             self.watch.unhealthy_since.clear();
@@ -140,21 +136,28 @@ impl Simulation {
             return;
         };
         // The newest plan gives the latest deadline, whichever controller made the promise.
-        let Some(newest) = reports.iter().min_by_key(|report| report.planned_ms) else {
+        let Some(newest) = reports.iter().min_by_key(|report| report.plan_age) else {
             return;
         };
-        let planned_ms = self.at_ms.saturating_sub(newest.planned_ms);
+        let planned_at = self.at - newest.plan_age;
         // I14 checks that the steps of a plan are sent.
-        for promise in promises.into_iter().filter(|promise| promise.within_ms > 0) {
+        for promise in promises
+            .into_iter()
+            .filter(|promise| !promise.within.is_zero())
+        {
             let is_open = self
                 .watch
                 .promises
                 .iter()
                 .any(|open| open.promise.group() == promise.group());
-            if !is_open && self.watch.was_quiet_since(self.at_ms - newest.confirmed_ms) {
+            if !is_open
+                && self
+                    .watch
+                    .was_quiet_since(self.at - newest.confirmation_age)
+            {
                 self.watch.promises.push(OpenPromise {
                     promise,
-                    planned_ms,
+                    planned_at,
                 });
             }
         }
@@ -170,7 +173,7 @@ impl Simulation {
         let lacks_managers = self
             .history
             .no_answers
-            .is_some_and(|(_, until_ms)| until_ms.is_none());
+            .is_some_and(|(_, until)| until.is_none());
         // A fault that damaged a disk shows only when the machine has booted.
         let has_lost_state = |address: &Address| {
             let mut conditions = reports.iter().flat_map(|report| &report.status.blocked);
@@ -185,15 +188,15 @@ impl Simulation {
         });
         let late = promises
             .iter()
-            .find(|open| self.at_ms > open.planned_ms + open.promise.within_ms + TOLERANCE_MS);
+            .find(|open| self.at > open.planned_at + open.promise.within + TOLERANCE);
         let what = late.map(
             |OpenPromise {
                  promise,
-                 planned_ms,
+                 planned_at,
              }| {
                 format!(
                     "{} s ago, the status said \"{promise}\" Kit has taken no step since",
-                    (self.at_ms - planned_ms) / 1000
+                    (self.at - *planned_at).as_secs()
                 )
             },
         );
@@ -205,30 +208,30 @@ impl Simulation {
     fn has_running_majority(&self) -> bool {
         self.history
             .no_quorum
-            .is_none_or(|(_, until_ms)| until_ms.is_some())
+            .is_none_or(|(_, until)| until.is_some())
     }
 
     /// Describes a member that has been down or outdated for long, while the status is Healthy or
     /// the controller has nothing to do.
     fn false_health(&mut self, next: &Next) -> Option<String> {
-        if !self.is_check_due(self.watch.health_checked_ms) {
+        if !self.is_check_due(self.watch.health_checked_at) {
             return None;
         }
-        self.watch.health_checked_ms = self.at_ms;
+        self.watch.health_checked_at = self.at;
         let before = std::mem::take(&mut self.watch.unhealthy_since);
         let spec = self.history.spec()?;
         let addresses = spec.groups.values().flat_map(|group| group.addresses());
         let unhealthy =
             addresses.filter(|address| !(self.is_ready(address) && self.is_up_to_date(address)));
         let since = |address: Address| {
-            let since_ms = before.get(&address).copied().unwrap_or(self.at_ms);
-            (address, since_ms)
+            let since = before.get(&address).copied().unwrap_or(self.at);
+            (address, since)
         };
-        let unhealthy: BTreeMap<Address, u64> = unhealthy.map(since).collect();
-        let longest = unhealthy.iter().min_by_key(|(_, since_ms)| **since_ms);
+        let unhealthy: BTreeMap<Address, Timestamp> = unhealthy.map(since).collect();
+        let longest = unhealthy.iter().min_by_key(|(_, since)| **since);
         let what = longest
-            .filter(|(_, since_ms)| *since_ms + MAX_UNNOTICED_MS < self.at_ms)
-            .and_then(|(address, since_ms)| {
+            .filter(|(_, since)| **since + MAX_UNNOTICED < self.at)
+            .and_then(|(address, since)| {
                 let claim = match next {
                     Next::Unknown => return None,
                     Next::Nothing => "the controller has nothing to do",
@@ -237,7 +240,7 @@ impl Simulation {
                 };
                 Some(format!(
                     "{claim}, but {address} has been down or outdated for {} s",
-                    (self.at_ms - since_ms) / 1000
+                    (self.at - *since).as_secs()
                 ))
             });
         self.watch.unhealthy_since = unhealthy;

@@ -4,10 +4,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use kit_model::{
     Action, Address, Availability, Call, ControllerIdentity, Event, MachineId, MachineState,
-    NodeId, Outcome, Role, Spec, VolumeId,
+    NodeId, Outcome, Role, Spec, Timestamp, VolumeId,
 };
 use kit_planner::Reconciler;
 use kit_sim::{SimMachine, SimNode};
@@ -19,7 +20,7 @@ use crate::history::{self, Disruption, Repeat, Span};
 use crate::run::{Recovery, Run, TimelineActor, Totals};
 
 /// Usual time from the boot of a machine until kitc starts, in milliseconds.
-const START_MS: u64 = 800;
+const START_TIME: Duration = Duration::from_millis(800);
 
 /// Maximum error of a boot clock's speed, in millionths. Ten times that of real hardware, to use
 /// the margin of the lease.
@@ -29,15 +30,15 @@ const MAX_DRIFT_PPM: i64 = 10_000;
 const MAX_SKEW_MS: i64 = 2_000;
 
 /// Interval in milliseconds at which controllers without a leader list the machines.
-const RECOVERY_LISTS_EVERY_MS: u64 = 5_000;
+const RECOVERY_LISTS_EVERY: Duration = Duration::from_secs(5);
 
 /// Number of machines from which workers are checked only at intervals.
 const MANY_MACHINES: u64 = 100;
 
 /// Shortest such interval in milliseconds, and its length for each machine. An update lasts longer
 /// with more machines, so it gets about the same number of checks at each size.
-const MIN_CHECK_EVERY_MS: u64 = 20_000;
-const CHECK_EVERY_PER_MACHINE_MS: u64 = 12;
+const MIN_CHECK_EVERY: Duration = Duration::from_secs(20);
+const CHECK_EVERY_PER_MACHINE: Duration = Duration::from_millis(12);
 
 /// State of the last checks.
 #[derive(Debug, Clone, Default)]
@@ -46,7 +47,7 @@ pub(super) struct Tracker {
     has_changed: bool,
     /// True if something changed since the cluster was last found not to be healthy.
     may_have_converged: bool,
-    workers_checked_ms: u64,
+    workers_checked_at: Timestamp,
     /// Number of times that a service has stopped the updates.
     stops: u32,
     /// True if there are so many workers that the last change was not checked for them.
@@ -62,8 +63,8 @@ pub(super) struct Tracker {
 /// Member with a fault.
 #[derive(Debug, Clone)]
 struct FaultedMember {
-    faulted_ms: u64,
-    healthy_ms: Option<u64>,
+    faulted_at: Timestamp,
+    healthy_at: Option<Timestamp>,
     before: Identity,
     after: Identity,
     /// True once it was not healthy.
@@ -84,15 +85,15 @@ impl Tracker {
         &mut self,
         fault: usize,
         target: &Address,
-        at_ms: u64,
+        at: Timestamp,
         before: Identity,
     ) {
         self.targets.insert(fault, target.clone());
         self.faulted
             .entry(target.clone())
             .or_insert_with(|| FaultedMember {
-                faulted_ms: at_ms,
-                healthy_ms: None,
+                faulted_at: at,
+                healthy_at: None,
                 before,
                 after: Identity::default(),
                 was_unhealthy: false,
@@ -159,7 +160,7 @@ impl Simulation {
             });
             let was_stopped = old.is_some_and(|old| old.guard.stopped.is_some());
             self.tracker.stops += u32::from(state.guard.stopped.is_some() && !was_stopped);
-            self.history.note_committed(state, self.at_ms);
+            self.history.note_committed(state, self.at);
             self.touch();
         }
     }
@@ -189,11 +190,11 @@ impl Simulation {
                 |max: i64| self.random.below(2 * max.unsigned_abs() + 1).cast_signed() - max;
             let drift_ppm = error(MAX_DRIFT_PPM);
             let clocks = Clocks {
-                booted_ms: self.at_ms,
+                booted_at: self.at,
                 drift_ppm,
                 wall_skew_ms: error(MAX_SKEW_MS),
             };
-            let (running, frozen_until_ms, pending_faults) = (None, 0, Vec::new());
+            let (running, frozen_until, pending_faults) = (None, Timestamp::ZERO, Vec::new());
             let controller = Controller {
                 machine,
                 boot,
@@ -201,13 +202,13 @@ impl Simulation {
                 clocks,
                 process,
                 running,
-                frozen_until_ms,
+                frozen_until,
                 pending_faults,
             };
             self.controllers.insert(member.clone(), controller);
-            let start_ms = self.at_ms + self.random.latency(START_MS);
+            let start = self.at + self.random.latency(START_TIME);
             self.schedule(
-                start_ms,
+                start,
                 Task::StartController {
                     member: member.clone(),
                     process,
@@ -227,7 +228,7 @@ impl Simulation {
             boot_id: controller.boot_id.clone(),
             uid,
         };
-        let now = controller.clocks.now(self.at_ms);
+        let now = controller.clocks.now(self.at);
         let mut reconciler = Reconciler::new(identity, self.policy.clone());
         let boot = self.cloud.boot_document(member);
         if let Some(boot) = boot.filter(|boot| boot.seed) {
@@ -247,7 +248,7 @@ impl Simulation {
     }
 
     fn track_voters(&mut self, voters: &[SimNode]) {
-        let at_ms = self.at_ms;
+        let at = self.at;
         let history = &mut self.history;
         history
             .voter_since
@@ -259,14 +260,14 @@ impl Simulation {
                 .any(|voter| voter.id == *node && !voter.healthy)
         });
         for voter in voters {
-            history.voter_since.entry(voter.id.clone()).or_insert(at_ms);
+            history.voter_since.entry(voter.id.clone()).or_insert(at);
             if !voter.healthy {
                 history
                     .voter_down_since
                     .entry(voter.id.clone())
-                    .or_insert(at_ms);
+                    .or_insert(at);
             } else if was_down.contains(&voter.id) {
-                history.voter_back_ms.insert(voter.address.clone(), at_ms);
+                history.voter_back_at.insert(voter.address.clone(), at);
             }
         }
         if !voters.is_empty() {
@@ -313,19 +314,19 @@ impl Simulation {
             };
             let with_machine = voters.iter().filter(has_state);
             if with_machine.count() <= voters.len() / 2 && !history.has_hosts {
-                history.majority_terminated_ms = Some(at_ms);
+                history.majority_terminated_at = Some(at);
             }
-            let unnoticed_ms = self.policy.standby_every_ms + RECOVERY_LISTS_EVERY_MS;
-            note_span(&mut history.no_quorum, !has_quorum, at_ms, unnoticed_ms);
+            let unnoticed = self.policy.standby_every + RECOVERY_LISTS_EVERY;
+            note_span(&mut history.no_quorum, !has_quorum, at, unnoticed);
             note_span(
                 &mut history.no_answers,
                 healthy <= voters.len() / 2,
-                at_ms,
-                unnoticed_ms,
+                at,
+                unnoticed,
             );
         }
         if history.formed_since.is_none() && self.cloud.volumes().any(|volume| volume.formed) {
-            history.formed_since = Some(at_ms);
+            history.formed_since = Some(at);
         }
         let cluster = Arc::clone(&self.cluster);
         for member in cluster.managers() {
@@ -339,7 +340,7 @@ impl Simulation {
 
     /// Ends the disruption of managers that answer again, or that are removed.
     fn track_disruptions(&mut self, voters: &[SimNode]) {
-        let at_ms = self.at_ms;
+        let at = self.at;
         let spec = self.history.spec().cloned();
         let state = self.history.state.as_deref();
         self.history.disruptions.retain(|member, disruption| {
@@ -359,8 +360,8 @@ impl Simulation {
                 .iter()
                 .any(|voter| voter.healthy && voter.address == *member);
             disruption.was_down |= !answers;
-            if disruption.ended_ms.is_none() && (is_lost || (answers && disruption.was_down)) {
-                disruption.ended_ms = Some(at_ms);
+            if disruption.ended_at.is_none() && (is_lost || (answers && disruption.was_down)) {
+                disruption.ended_at = Some(at);
             }
             // Without an operation, the request never takes effect.
             let operation = state.and_then(|state| state.operations.get(member));
@@ -372,7 +373,7 @@ impl Simulation {
     }
 
     fn track_leader(&mut self) {
-        self.history.elected_ms = self.cloud.elected_ms();
+        self.history.elected_at = self.cloud.elected_at();
         let leader = self.cloud.leader();
         self.history.leader.clone_from(&leader);
         if leader == self.tracker.leader {
@@ -404,21 +405,21 @@ impl Simulation {
         self.machine_count() > MANY_MACHINES
     }
 
-    /// True if it is time for a check that reads all machines, and was last made at `checked_ms`.
-    pub(super) fn is_check_due(&self, checked_ms: u64) -> bool {
-        let every_ms = (self.machine_count() * CHECK_EVERY_PER_MACHINE_MS).max(MIN_CHECK_EVERY_MS);
-        !self.has_many_machines() || self.at_ms >= checked_ms + every_ms
+    /// True if it is time for a check that reads all machines, and was last made at `checked_at`.
+    pub(super) fn is_check_due(&self, checked_at: Timestamp) -> bool {
+        let every = (self.machine_count() as u32 * CHECK_EVERY_PER_MACHINE).max(MIN_CHECK_EVERY);
+        !self.has_many_machines() || self.at >= checked_at + every
     }
 
     fn track_workers(&mut self) {
         let Some(spec) = self.history.spec().cloned() else {
             return;
         };
-        self.tracker.has_unchecked_workers = !self.is_check_due(self.tracker.workers_checked_ms);
+        self.tracker.has_unchecked_workers = !self.is_check_due(self.tracker.workers_checked_at);
         if self.tracker.has_unchecked_workers {
             return;
         }
-        self.tracker.workers_checked_ms = self.at_ms;
+        self.tracker.workers_checked_at = self.at;
         let mut down = BTreeSet::new();
         for group in spec
             .groups
@@ -436,7 +437,7 @@ impl Simulation {
         let since = &mut self.history.worker_down_since;
         since.retain(|address, _| down.contains(address));
         for address in down {
-            since.entry(address).or_insert(self.at_ms);
+            since.entry(address).or_insert(self.at);
         }
     }
 
@@ -445,11 +446,11 @@ impl Simulation {
         for (address, member) in &mut faulted {
             if !self.is_healthy(address) {
                 member.was_unhealthy = true;
-                member.healthy_ms = None;
-            } else if member.was_unhealthy && member.healthy_ms.is_none() {
-                member.healthy_ms = Some(self.at_ms);
+                member.healthy_at = None;
+            } else if member.was_unhealthy && member.healthy_at.is_none() {
+                member.healthy_at = Some(self.at);
                 member.after = self.identity(address);
-                let seconds = (self.at_ms - member.faulted_ms) / 1000;
+                let seconds = (self.at - member.faulted_at).as_secs();
                 self.log(TimelineActor::Swarm, "recovered", Some(address), || {
                     format!("{address} recovered in {seconds} s")
                 });
@@ -505,7 +506,7 @@ impl Simulation {
             Disruption {
                 what,
                 was_down,
-                ended_ms: None,
+                ended_at: None,
             },
         );
     }
@@ -620,10 +621,10 @@ impl Simulation {
             let address = blocked.address.as_ref().map_or("cluster", Address::as_str);
             text.push_str(&format!("; {address}: {}", blocked.reason));
         }
-        let start_ms = super::settings_of(&self.cluster).pending_ms;
+        let start = super::settings_of(&self.cluster).pending_time;
         let groups = self.operator.wanted.groups.values();
-        for group in groups.filter(|group| self.policy.start_timeout_ms(group) <= start_ms) {
-            let start = kit_graph::format_duration(start_ms);
+        for group in groups.filter(|group| self.policy.start_timeout(group) <= start) {
+            let start = kit_graph::format_duration(start);
             text.push_str(&format!(
                 "; a start takes {start}: set a longer `start_timeout` in group {}",
                 group.name
@@ -717,14 +718,14 @@ impl Simulation {
                 FaultedMember {
                     before,
                     after,
-                    faulted_ms,
-                    healthy_ms,
+                    faulted_at,
+                    healthy_at,
                     ..
                 },
             )| Recovery {
                 address,
-                faulted_ms,
-                healthy_ms,
+                faulted_at,
+                healthy_at,
                 other_machine: after.machine.is_some() && after.machine != before.machine,
                 same_ip: after.ip == before.ip,
                 same_volume: before.volume.is_some() && after.volume == before.volume,
@@ -754,9 +755,9 @@ impl Simulation {
             faults: faults.to_vec(),
             violation: self.violation,
             also_broken: self.also_broken,
-            ready_ms: self.ready_ms,
-            ended_ms: self.at_ms,
-            faults_over_ms: self.faults_over_ms,
+            ready_at: self.ready_at,
+            ended_at: self.at,
+            faults_over_at: self.faults_over_at,
             recoveries: recoveries.collect(),
             lines: self.timeline.into_lines(),
             steps: self.steps,
@@ -767,31 +768,60 @@ impl Simulation {
 }
 
 /// Updates the last time span in which a condition held. An interruption of less than
-/// `unnoticed_ms` may not have been observed, so it does not count.
-fn note_span(span: &mut Option<Span>, holds: bool, at_ms: u64, unnoticed_ms: u64) {
+/// `unnoticed` may not have been observed, so it does not count.
+fn note_span(span: &mut Option<Span>, holds: bool, at: Timestamp, unnoticed: Duration) {
     match span {
-        Some((_, until @ None)) if !holds => *until = Some(at_ms),
-        Some((_, Some(until_ms))) if holds && at_ms.saturating_sub(*until_ms) < unnoticed_ms => {
-            *span = span.map(|(since_ms, _)| (since_ms, None));
+        Some((_, until @ None)) if !holds => *until = Some(at),
+        Some((_, Some(until))) if holds && at - *until < unnoticed => {
+            *span = span.map(|(since, _)| (since, None));
         }
-        None | Some((_, Some(_))) if holds => *span = Some((at_ms, None)),
+        None | Some((_, Some(_))) if holds => *span = Some((at, None)),
         _ => {}
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
+    use kit_model::Timestamp;
+
     use super::note_span;
 
     #[test]
     fn short_interruption_does_not_end_a_span() {
         let mut span = None;
-        note_span(&mut span, true, 1_000, 2_000);
-        note_span(&mut span, false, 70_000, 2_000);
-        note_span(&mut span, true, 71_999, 2_000);
-        assert_eq!(span, Some((1_000, None)));
-        note_span(&mut span, false, 80_000, 2_000);
-        note_span(&mut span, true, 82_000, 2_000);
-        assert_eq!(span, Some((82_000, None)));
+        note_span(
+            &mut span,
+            true,
+            Timestamp::from_millis(1_000),
+            Duration::from_secs(2),
+        );
+        note_span(
+            &mut span,
+            false,
+            Timestamp::from_millis(70_000),
+            Duration::from_secs(2),
+        );
+        note_span(
+            &mut span,
+            true,
+            Timestamp::from_millis(71_999),
+            Duration::from_secs(2),
+        );
+        assert_eq!(span, Some((Timestamp::from_millis(1_000), None)));
+        note_span(
+            &mut span,
+            false,
+            Timestamp::from_millis(80_000),
+            Duration::from_secs(2),
+        );
+        note_span(
+            &mut span,
+            true,
+            Timestamp::from_millis(82_000),
+            Duration::from_secs(2),
+        );
+        assert_eq!(span, Some((Timestamp::from_millis(82_000), None)));
     }
 }

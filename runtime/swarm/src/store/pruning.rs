@@ -5,8 +5,9 @@
 //! revision with a new ID, which the deletion does not affect.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
-use kit_model::{RevisionId, StoreError};
+use kit_model::{RevisionId, StoreError, Timestamp};
 
 use super::revisions::{
     PENDING_DELETION_LABEL, PUT_LABEL, is_pending_deletion, parts_of, revision_in,
@@ -20,7 +21,7 @@ use crate::names::Names;
 
 /// Minimum age of a revision before it is deleted. A commit stores its revision before the cluster
 /// state that refers to it.
-const PRUNE_AFTER_MS: u64 = 3_600_000;
+const PRUNE_AFTER: Duration = Duration::from_hours(1);
 
 /// Deletes revisions beyond the newest [`RETAINED_REVISIONS`] that the cluster state does not use.
 /// `put` was just stored.
@@ -28,14 +29,14 @@ pub(crate) async fn prune(
     engine: &Engine,
     names: &Names,
     put: &RevisionId,
-    now_ms: u64,
+    now: Timestamp,
 ) -> Result<(), StoreError> {
     let Some(cluster_state) = cluster_state::read(engine, names).await? else {
         return Ok(());
     };
     let named: BTreeSet<&RevisionId> = cluster_state.value.revisions().chain([put]).collect();
     let configs = all_named(engine, &names.revisions()).await?;
-    for first in surplus(&configs, &named, names, now_ms) {
+    for first in surplus(&configs, &named, names, now) {
         if !is_pending_deletion(first) {
             let mut labels = first.labels.clone();
             labels.insert(PENDING_DELETION_LABEL.to_owned(), String::new());
@@ -52,7 +53,7 @@ pub(crate) async fn prune(
                 .map_err(|error| unavailable(&error))?;
         }
     }
-    for part in orphans(&configs, names, now_ms) {
+    for part in orphans(&configs, names, now) {
         remove(engine, &part.id)
             .await
             .map_err(|error| unavailable(&error))?;
@@ -65,7 +66,7 @@ fn surplus<'a>(
     configs: &'a [StoredConfig],
     named: &BTreeSet<&RevisionId>,
     names: &Names,
-    now_ms: u64,
+    now: Timestamp,
 ) -> Vec<&'a StoredConfig> {
     let mut spare: Vec<&StoredConfig> = configs
         .iter()
@@ -73,7 +74,7 @@ fn surplus<'a>(
             revision_in(config, names).is_some_and(|revision| !named.contains(&revision))
         })
         .collect();
-    spare.sort_unstable_by_key(|config| (put_ms(config), config.id.clone()));
+    spare.sort_unstable_by_key(|config| (put_at(config), config.id.clone()));
     let condemned = spare
         .iter()
         .filter(|config| is_pending_deletion(config))
@@ -84,13 +85,17 @@ fn surplus<'a>(
     spare.retain(|config| {
         let goes = is_pending_deletion(config) || living < surplus;
         living += usize::from(!is_pending_deletion(config));
-        goes && is_old(config, now_ms)
+        goes && is_old(config, now)
     });
     spare
 }
 
 /// Returns further parts without a first one, from interrupted writes.
-fn orphans<'a>(configs: &'a [StoredConfig], names: &Names, now_ms: u64) -> Vec<&'a StoredConfig> {
+fn orphans<'a>(
+    configs: &'a [StoredConfig],
+    names: &Names,
+    now: Timestamp,
+) -> Vec<&'a StoredConfig> {
     let (firsts, parts): (Vec<&StoredConfig>, Vec<&StoredConfig>) = configs
         .iter()
         .partition(|config| revision_in(config, names).is_some());
@@ -98,21 +103,21 @@ fn orphans<'a>(configs: &'a [StoredConfig], names: &Names, now_ms: u64) -> Vec<&
     let is_ours = |config: &StoredConfig| config.labels.contains_key(super::revisions::PART_LABEL);
     parts
         .into_iter()
-        .filter(|part| is_ours(part) && !named.contains(part.id.as_str()) && is_old(part, now_ms))
+        .filter(|part| is_ours(part) && !named.contains(part.id.as_str()) && is_old(part, now))
         .collect()
 }
 
 /// Returns the time of a config. Without one, it counts as old.
-fn put_ms(config: &StoredConfig) -> u64 {
+fn put_at(config: &StoredConfig) -> Timestamp {
     config
         .labels
         .get(PUT_LABEL)
         .and_then(|text| text.parse().ok())
-        .unwrap_or(0)
+        .map_or(Timestamp::ZERO, Timestamp::from_millis)
 }
 
-pub(crate) fn is_old(config: &StoredConfig, now_ms: u64) -> bool {
-    now_ms.saturating_sub(put_ms(config)) > PRUNE_AFTER_MS
+pub(crate) fn is_old(config: &StoredConfig, now: Timestamp) -> bool {
+    now - put_at(config) > PRUNE_AFTER
 }
 
 #[cfg(test)]
@@ -124,7 +129,11 @@ mod tests {
     use super::super::revisions::{PART_LABEL, PARTS_LABEL, REVISION_LABEL};
     use super::*;
 
-    const HOUR_MS: u64 = 3_600_000;
+    const HOUR: Duration = Duration::from_hours(1);
+
+    fn at_hour(hour: u32) -> Timestamp {
+        Timestamp::ZERO + hour * HOUR
+    }
 
     fn names() -> Names {
         Names::of(&"u".into()).unwrap()
@@ -134,12 +143,12 @@ mod tests {
         RevisionId::new(sha256_hex(&number.to_be_bytes()))
     }
 
-    fn config(id: &str, name: String, put_ms: u64, labels: &[(&str, &str)]) -> StoredConfig {
+    fn config(id: &str, name: String, put_at: Duration, labels: &[(&str, &str)]) -> StoredConfig {
         let mut labels: HashMap<String, String> = labels
             .iter()
             .map(|(label, text)| ((*label).to_owned(), (*text).to_owned()))
             .collect();
-        labels.insert(PUT_LABEL.to_owned(), put_ms.to_string());
+        labels.insert(PUT_LABEL.to_owned(), put_at.as_millis().to_string());
         StoredConfig {
             id: id.to_owned(),
             version: 1,
@@ -149,10 +158,10 @@ mod tests {
         }
     }
 
-    fn first(number: u64, put_ms: u64, labels: &[(&str, &str)]) -> StoredConfig {
+    fn first(number: u64, put_at: Duration, labels: &[(&str, &str)]) -> StoredConfig {
         let of = revision(number);
         let labels = [labels, &[(REVISION_LABEL, of.as_str())]].concat();
-        config(&number.to_string(), names().revision(&of), put_ms, &labels)
+        config(&number.to_string(), names().revision(&of), put_at, &labels)
     }
 
     fn ids(found: &[&StoredConfig]) -> Vec<String> {
@@ -162,31 +171,33 @@ mod tests {
     #[test]
     fn prune_deletes_oldest_unused_revisions() {
         let kept: Vec<StoredConfig> = (0..14)
-            .map(|number| first(number, number * HOUR_MS / 2, &[]))
+            .map(|number| first(number, Duration::from_mins(30 * number), &[]))
             .collect();
         let (zero, five) = (revision(0), revision(5));
         let named = BTreeSet::from([&zero, &five]);
         // Twelve without a reference, of which eight remain in addition to the two.
         assert_eq!(
-            ids(&surplus(&kept, &named, &names(), 100 * HOUR_MS)),
+            ids(&surplus(&kept, &named, &names(), at_hour(100))),
             ["1", "2", "3", "4"]
         );
-        assert_eq!(ids(&surplus(&kept, &named, &names(), 2 * HOUR_MS)), ["1"]);
-        assert!(surplus(&kept[..10], &named, &names(), 100 * HOUR_MS).is_empty());
+        assert_eq!(ids(&surplus(&kept, &named, &names(), at_hour(2))), ["1"]);
+        assert!(surplus(&kept[..10], &named, &names(), at_hour(100)).is_empty());
     }
 
     #[test]
     fn prune_finishes_interrupted_deletions() {
-        let mut kept: Vec<StoredConfig> = (1..4).map(|number| first(number, 0, &[])).collect();
-        kept.push(first(4, 0, &[(PENDING_DELETION_LABEL, "")]));
-        kept.push(first(5, 0, &[(PENDING_DELETION_LABEL, "")]));
+        let mut kept: Vec<StoredConfig> = (1..4)
+            .map(|number| first(number, Duration::ZERO, &[]))
+            .collect();
+        kept.push(first(4, Duration::ZERO, &[(PENDING_DELETION_LABEL, "")]));
+        kept.push(first(5, Duration::ZERO, &[(PENDING_DELETION_LABEL, "")]));
         let five = revision(5);
         assert_eq!(
             ids(&surplus(
                 &kept,
                 &BTreeSet::from([&five]),
                 &names(),
-                9 * HOUR_MS
+                at_hour(9)
             )),
             ["4"]
         );
@@ -194,23 +205,28 @@ mod tests {
 
     #[test]
     fn prune_deletes_old_orphaned_parts() {
-        let part = |id: &str, put_ms: u64| {
+        let part = |id: &str, put_at: Duration| {
             config(
                 id,
                 names().part(&revision(1), 7),
-                put_ms,
+                put_at,
                 &[(PART_LABEL, revision(1).as_str())],
             )
         };
-        let other = config("stranger", format!("{}other", names().revisions()), 0, &[]);
+        let other = config(
+            "stranger",
+            format!("{}other", names().revisions()),
+            Duration::ZERO,
+            &[],
+        );
         let kept = [
-            first(1, 0, &[(PARTS_LABEL, "a,b")]),
-            part("a", 0),
-            part("b", 0),
-            part("c", 0),
-            part("d", HOUR_MS),
+            first(1, Duration::ZERO, &[(PARTS_LABEL, "a,b")]),
+            part("a", Duration::ZERO),
+            part("b", Duration::ZERO),
+            part("c", Duration::ZERO),
+            part("d", HOUR),
             other,
         ];
-        assert_eq!(ids(&orphans(&kept, &names(), 2 * HOUR_MS)), ["c"]);
+        assert_eq!(ids(&orphans(&kept, &names(), at_hour(2))), ["c"]);
     }
 }

@@ -15,7 +15,7 @@ use bollard::models::ConfigSpec;
 use flate2::Compression;
 use flate2::read::{ZlibDecoder, ZlibEncoder};
 use kit_graph::sha256_hex;
-use kit_model::{RevisionId, StoreError};
+use kit_model::{RevisionId, StoreError, Timestamp};
 
 use super::{
     MAX_REVISION_BYTES, StoredConfig, Written, all_named, inspect, pruning, relabel, remove,
@@ -113,7 +113,7 @@ pub(crate) async fn put(
         };
         if done {
             // Errors are ignored: the next call deletes old revisions.
-            let _ = pruning::prune(engine, names, revision, now_ms()).await;
+            let _ = pruning::prune(engine, names, revision, now()).await;
             return Ok(());
         }
     }
@@ -152,7 +152,7 @@ async fn renew(
         return Ok(false);
     }
     let mut labels = first.labels.clone();
-    labels.insert(PUT_LABEL.to_owned(), now_ms().to_string());
+    labels.insert(PUT_LABEL.to_owned(), now().as_millis().to_string());
     match relabel(engine, first, labels).await {
         Written::Done => Ok(true),
         Written::Stale => Ok(false),
@@ -188,7 +188,7 @@ async fn make(
     for part in parts {
         let labels = [
             (PART_LABEL, revision.to_string()),
-            (PUT_LABEL, now_ms().to_string()),
+            (PUT_LABEL, now().as_millis().to_string()),
         ];
         match super::create(
             engine,
@@ -207,7 +207,7 @@ async fn make(
         (REVISION_LABEL, revision.to_string()),
         (PARTS_LABEL, ids.join(",")),
         (HASH_LABEL, hash),
-        (PUT_LABEL, now_ms().to_string()),
+        (PUT_LABEL, now().as_millis().to_string()),
     ];
     match super::create(engine, spec_of(names.revision(revision), &labels, first)).await {
         Ok(_) => Ok(true),
@@ -294,11 +294,11 @@ fn spec_of(name: String, labels: &[(&str, String)], data: &[u8]) -> ConfigSpec {
     }
 }
 
-pub(crate) fn now_ms() -> u64 {
+pub(crate) fn now() -> Timestamp {
     let since = SystemTime::now()
         .duration_since(UNIX_EPOCH)
         .unwrap_or_default();
-    u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
+    Timestamp::ZERO + since
 }
 
 /// Returns a random number: the seed of a hasher, which comes from the kernel.

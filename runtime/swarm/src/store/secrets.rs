@@ -11,7 +11,7 @@ use kit_model::{RevisionId, StoreError};
 use zeroize::Zeroizing;
 
 use super::pruning::is_old;
-use super::revisions::{PENDING_DELETION_LABEL, PUT_LABEL, is_pending_deletion, now_ms};
+use super::revisions::{PENDING_DELETION_LABEL, PUT_LABEL, is_pending_deletion, now};
 use super::{
     StoredConfig, Written, all_named, create, inspect, relabel, remove, revisions, unavailable,
 };
@@ -53,7 +53,7 @@ pub(crate) async fn put(
 ) -> Result<(), StoreError> {
     let name = names.secret(fingerprint);
     for _ in 0..MAX_TRIES {
-        let labels = HashMap::from([(PUT_LABEL.to_owned(), now_ms().to_string())]);
+        let labels = HashMap::from([(PUT_LABEL.to_owned(), now().as_millis().to_string())]);
         match inspect(engine, &name).await? {
             Some(stored) if is_pending_deletion(&stored) => {
                 remove(engine, &stored.id)
@@ -96,7 +96,7 @@ pub(crate) async fn prune(
     let configs = all_named(engine, &names.secrets()).await?;
     let old: Vec<&StoredConfig> = configs
         .iter()
-        .filter(|config| is_pending_deletion(config) || is_old(config, now_ms()))
+        .filter(|config| is_pending_deletion(config) || is_old(config, now()))
         .collect();
     if old.is_empty() {
         return Ok(());

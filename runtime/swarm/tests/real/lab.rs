@@ -317,11 +317,11 @@ impl SwarmWorld for Lab {
         }
     }
 
-    async fn pass(&self, ms: u64) {
-        tokio::time::sleep(Duration::from_millis(ms)).await;
+    async fn pass(&self, duration: Duration) {
+        tokio::time::sleep(duration).await;
     }
 
-    fn timeout_ms(&self) -> u64 {
-        TIME_LIMIT.as_millis() as u64
+    fn timeout(&self) -> Duration {
+        TIME_LIMIT
     }
 }

@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 
 use kit_conformance::SwarmWorld as _;
 use kit_model::{
-    Action, Address, Authority, Availability, Call, CallId, CommitResult, Epoch, Node, NodeRole,
-    NodeState, Outcome, StateStore as _, SwarmControl, SwarmView,
+    Action, Address, Authority, Availability, BootInstant, Call, CallId, CommitResult, Epoch, Node,
+    NodeRole, NodeState, Outcome, StateStore as _, SwarmControl, SwarmView,
 };
 use kit_swarm::ManagerEngine;
 use tokio::time::sleep;
@@ -38,7 +38,7 @@ async fn sent(manager: &ManagerEngine, action: Action) -> Outcome {
         id: CallId(1),
         address: "managers.m1".into(),
         authority: Authority::Lease(Epoch(1)),
-        not_after_boot_ms: u64::MAX,
+        not_after: BootInstant::MAX,
         action,
     };
     SwarmControl::send(manager, &call, &|| Ok(())).await

@@ -162,7 +162,7 @@ impl SshTunnel {
         let socket = directory.path().join("docker.sock");
         let (line, far_s) =
             SshProcess::open(program, &destination, &socket, time_limit).map_err(failed)?;
-        let here_ms = i64::try_from(SystemClock.now().wall_ms).unwrap_or(i64::MAX);
+        let here_ms = i64::try_from(SystemClock.now().wall.as_millis()).unwrap_or(i64::MAX);
         let line = Arc::new(Mutex::new(line));
         let others = Arc::new(Mutex::new(Others::default()));
         let again = {
@@ -524,21 +524,17 @@ mod tests {
         );
     }
 
-    fn opened(script: &str, timeout_ms: u64) -> Result<SshTunnel, OperatorError> {
+    fn opened(script: &str, timeout: Duration) -> Result<SshTunnel, OperatorError> {
         let directory = fake_ssh(script);
         let program = directory.path().join("ssh");
-        SshTunnel::open_by(
-            program.as_os_str(),
-            "ssh://admin@m1/run/d.sock",
-            Duration::from_millis(timeout_ms),
-        )
+        SshTunnel::open_by(program.as_os_str(), "ssh://admin@m1/run/d.sock", timeout)
     }
 
     #[test]
     fn tunnel_stays_open_until_it_is_dropped() {
         let tunnel = opened(
             "[ \"$1\" = admin@m1 ] && ln -s \"$far\" \"$near\" && exec sh -c \"$2\"",
-            5_000,
+            Duration::from_secs(5),
         )
         .unwrap();
         assert_eq!(tunnel.to(), "ssh://admin@m1/run/d.sock");
@@ -691,7 +687,7 @@ mod tests {
 
     #[test]
     fn failed_tunnel_reports_the_error_of_ssh() {
-        let why = |script: &str| opened(script, 400).unwrap_err();
+        let why = |script: &str| opened(script, Duration::from_millis(400)).unwrap_err();
         let denied = why(
             "echo 'Warning: added' >&2; echo 'admin@m1: Permission denied (publickey).' >&2; exit 255",
         );

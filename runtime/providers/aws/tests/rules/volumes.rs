@@ -1,9 +1,10 @@
 //! EBS volumes and their attachment.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use kit_graph::Value;
-use kit_model::{Action, ErrorClass, Outcome, Provider as _, Snapshots as _};
+use kit_model::{Action, ErrorClass, Outcome, Provider as _, Snapshots as _, Timestamp};
 
 use crate::world::{CALLER, by_hand, until};
 use crate::{attached, changes, class, fault, running, turn, volume};
@@ -143,9 +144,9 @@ async fn volume_keeps_its_last_snapshots() {
     };
     let address = CALLER.into();
     let volume = volume(&world, "a.m1").await;
-    let take = |since_wall_ms: u64| Action::TakeSnapshot {
+    let take = |since: Timestamp| Action::TakeSnapshot {
         volume: volume.id.clone(),
-        since_wall_ms,
+        since,
         keep: 2,
     };
     let taken = async || {
@@ -156,20 +157,25 @@ async fn volume_keeps_its_last_snapshots() {
             .expect("snapshots")
     };
     let created = world.list().await.snapshots[&volume.id];
-    assert_eq!(world.call(take(u64::MAX)).await, Outcome::Done);
+    assert_eq!(world.call(take(Timestamp::MAX)).await, Outcome::Done);
     let first = taken().await.remove(0);
     // The same request, after its answer was lost.
-    assert_eq!(world.call(take(first.at_wall_ms - 1)).await, Outcome::Done);
-    assert_eq!(taken().await, std::slice::from_ref(&first));
-    assert!(created <= first.at_wall_ms);
     assert_eq!(
-        world.list().await.snapshots[&volume.id] / 1000,
-        first.at_wall_ms / 1000
+        world.call(take(first.at - Duration::from_millis(1))).await,
+        Outcome::Done
+    );
+    assert_eq!(taken().await, std::slice::from_ref(&first));
+    assert!(created <= first.at);
+    assert_eq!(
+        world.list().await.snapshots[&volume.id]
+            .since_epoch()
+            .as_secs(),
+        first.at.since_epoch().as_secs()
     );
     for _ in 0..3 {
         // EC2 shows the times of snapshots in seconds.
         tokio::time::sleep(std::time::Duration::from_secs(1)).await;
-        assert_eq!(world.call(take(u64::MAX)).await, Outcome::Done);
+        assert_eq!(world.call(take(Timestamp::MAX)).await, Outcome::Done);
     }
     let kept = taken().await;
     assert_eq!(
@@ -196,7 +202,7 @@ print(ec2.create_snapshot(VolumeId='{0}', TagSpecifications=[dict(ResourceType='
     for _ in 0..2 {
         let take = Action::TakeSnapshot {
             volume: volume.id.clone(),
-            since_wall_ms: u64::MAX,
+            since: Timestamp::MAX,
             keep: 0,
         };
         assert_eq!(world.call(take).await, Outcome::Done);
@@ -221,7 +227,7 @@ async fn volume_is_created_from_a_snapshot() {
     let volume = volume(&world, "a.m1").await;
     let take = Action::TakeSnapshot {
         volume: volume.id,
-        since_wall_ms: 0,
+        since: Timestamp::ZERO,
         keep: 1,
     };
     assert_eq!(world.call(take).await, Outcome::Done);

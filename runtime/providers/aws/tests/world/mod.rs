@@ -16,9 +16,9 @@ use std::time::Duration;
 use kit_aws::AwsProvider;
 use kit_graph::{Instance, Properties, Value};
 use kit_model::{
-    Action, Address, Amount, Authority, BootDocument, Call, CallId, ClusterUid, ContentHash, Epoch,
-    Generation, GroupSpec, Inventory, MachineRequest, MemberSpec, Outcome, Provider as _,
-    ResourceSpec, Role, Spec, Token,
+    Action, Address, Amount, Authority, BootDocument, BootInstant, Call, CallId, ClusterUid,
+    ContentHash, Epoch, Generation, GroupSpec, Inventory, MachineRequest, MemberSpec, Outcome,
+    Provider as _, ResourceSpec, Role, Spec, Token,
 };
 
 /// Variable with the endpoint. Never use AWS itself: the tests create and terminate machines.
@@ -237,12 +237,12 @@ pub fn spec(world: &World) -> Spec {
             count: 1,
             members: vec![member.address.clone()],
             max_unavailable: Amount::Count(1),
-            drain_ms: 0,
-            service_timeout_ms: 0,
+            drain_timeout: Duration::ZERO,
+            service_timeout: Duration::ZERO,
             max_surge: Amount::Count(0),
             health: None,
-            grace_ms: 0,
-            start_timeout_ms: None,
+            grace: Duration::ZERO,
+            start_timeout: None,
             labels: BTreeMap::new(),
             tasks: true,
             service: None,
@@ -501,7 +501,7 @@ impl World {
             id: CallId(1),
             address: CALLER.into(),
             authority,
-            not_after_boot_ms: u64::MAX,
+            not_after: BootInstant::MAX,
             action,
         };
         provider.send(&self.uid, &call, &|| Ok(())).await

@@ -17,8 +17,8 @@ use std::sync::atomic::{AtomicU8, Ordering};
 use kit_docker::DockerCloud;
 use kit_graph::{Instance, Properties, Value};
 use kit_model::{
-    Action, Address, Authority, BootDocument, Call, CallId, ClusterUid, ContentHash, Generation,
-    Inventory, MachineRequest, Outcome, Provider, Token,
+    Action, Address, Authority, BootDocument, BootInstant, Call, CallId, ClusterUid, ContentHash,
+    Generation, Inventory, MachineRequest, Outcome, Provider, Token,
 };
 use kit_provider::CloudProvider;
 
@@ -171,7 +171,7 @@ impl World {
             id: CallId(1),
             address: "a".into(),
             authority: Authority::Operator,
-            not_after_boot_ms: u64::MAX,
+            not_after: BootInstant::MAX,
             action,
         };
         self.provider.send(&self.uid, &call, &|| Ok(())).await

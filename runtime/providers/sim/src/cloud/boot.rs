@@ -10,7 +10,7 @@ use crate::records::{DiskSwarm, Engine, Key};
 impl SimCloud {
     /// Boots a running machine as soon as its volume is attached.
     pub(super) fn begin_boot(&mut self, key: Key) {
-        let now = self.now_ms;
+        let now = self.now;
         let Some(machine) = self.machines.get_mut(&key) else {
             return;
         };
@@ -18,9 +18,9 @@ impl SimCloud {
         machine.booted = false;
         machine.broken = None;
         let boots = machine.boots;
-        machine.island_since_ms = machine.island_since_ms.min(now);
+        machine.island_since = machine.island_since.min(now);
         if !machine.boot.has_volume || self.attached_volume(key).is_some() {
-            let boot = self.jitter(self.settings.boot_ms);
+            let boot = self.jitter(self.settings.boot_time);
             self.schedule(boot, Timer::MachineBooted(key, boots));
         }
     }
@@ -33,7 +33,7 @@ impl SimCloud {
                 && machine.boot.has_volume
         });
         if let Some(boots) = waits.map(|machine| machine.boots) {
-            let boot = self.jitter(self.settings.boot_ms);
+            let boot = self.jitter(self.settings.boot_time);
             self.schedule(boot, Timer::MachineBooted(key, boots));
         }
     }

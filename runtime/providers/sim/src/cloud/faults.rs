@@ -2,8 +2,9 @@
 
 use std::fmt;
 use std::net::IpAddr;
+use std::time::Duration;
 
-use kit_model::{Address, Claim, MachineState};
+use kit_model::{Address, Claim, MachineState, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use super::SimCloud;
@@ -59,15 +60,15 @@ pub enum CloudFault {
     /// Releases the IP address of an unmanaged resource.
     RemoveUnmanaged(IpAddr),
     /// Hides the machine's state for this time.
-    UnknownState(Address, u64),
+    UnknownState(Address, Duration),
     /// Lets the cloud run out of capacity.
     NoCapacity,
     /// Restores the cloud's capacity.
     Capacity,
     /// Throttles requests for this time.
-    Throttle(u64),
+    Throttle(Duration),
     /// Delays listings by the maximum for this time. No effect on strongly consistent clouds.
-    Lag(u64),
+    Lag(Duration),
     /// Makes the next listings incomplete, and reports them as such.
     PartialListings(u32),
 }
@@ -76,8 +77,10 @@ pub enum CloudFault {
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub(super) struct CloudFaults {
     pub(super) no_capacity: bool,
-    pub(super) throttled_until_ms: u64,
-    pub(super) lag_until_ms: u64,
+    #[serde(rename = "throttled_until_ms")]
+    pub(super) throttled_until: Timestamp,
+    #[serde(rename = "lag_until_ms")]
+    pub(super) lag_until: Timestamp,
     pub(super) partial_listings: u32,
 }
 
@@ -105,8 +108,8 @@ impl SimCloud {
     ///
     /// # Errors
     /// When its target does not exist, or is in the wrong state.
-    pub fn inject(&mut self, fault: &CloudFault, now_ms: u64) -> Result<(), CloudFaultError> {
-        self.advance(now_ms);
+    pub fn inject(&mut self, fault: &CloudFault, now: Timestamp) -> Result<(), CloudFaultError> {
+        self.advance(now);
         self.touch();
         match fault {
             CloudFault::Kill(address) => {
@@ -114,7 +117,7 @@ impl SimCloud {
                 let oldest = self
                     .live_machines_at(address)
                     .next()
-                    .filter(|_| self.now_ms.is_multiple_of(2));
+                    .filter(|_| self.now.as_millis().is_multiple_of(2));
                 let key = oldest
                     .and_then(|it| crate::records::machine_key(&it.id))
                     .map_or_else(|| self.machine_at(address), Ok)?;
@@ -214,15 +217,15 @@ impl SimCloud {
                     self.ips.remove(ip);
                 }
             }
-            CloudFault::UnknownState(address, for_ms) => {
+            CloudFault::UnknownState(address, duration) => {
                 let key = self.machine_at(address)?;
-                let until = self.now_ms + for_ms;
-                self.with_machine(key, |machine| machine.unknown_until_ms = until);
+                let until = self.now + *duration;
+                self.with_machine(key, |machine| machine.unknown_until = until);
             }
             CloudFault::NoCapacity => self.faults.no_capacity = true,
             CloudFault::Capacity => self.faults.no_capacity = false,
-            CloudFault::Throttle(for_ms) => self.faults.throttled_until_ms = self.now_ms + for_ms,
-            CloudFault::Lag(for_ms) => self.faults.lag_until_ms = self.now_ms + for_ms,
+            CloudFault::Throttle(duration) => self.faults.throttled_until = self.now + *duration,
+            CloudFault::Lag(duration) => self.faults.lag_until = self.now + *duration,
             CloudFault::PartialListings(count) => self.faults.partial_listings = *count,
         }
         Ok(())
@@ -232,8 +235,8 @@ impl SimCloud {
     ///
     /// # Errors
     /// When the machine does not run.
-    pub fn stop_engine(&mut self, via: &Address, now_ms: u64) -> Result<(), String> {
-        self.advance(now_ms);
+    pub fn stop_engine(&mut self, via: &Address, now: Timestamp) -> Result<(), String> {
+        self.advance(now);
         let Some(key) = self.machine_of(via).filter(|_| self.machine_runs(via)) else {
             return Err(format!("the machine of {via} is not running"));
         };
@@ -245,8 +248,8 @@ impl SimCloud {
     ///
     /// # Errors
     /// When the machine does not run.
-    pub fn start_engine(&mut self, via: &Address, now_ms: u64) -> Result<(), String> {
-        self.advance(now_ms);
+    pub fn start_engine(&mut self, via: &Address, now: Timestamp) -> Result<(), String> {
+        self.advance(now);
         let Some(key) = self.machine_of(via).filter(|_| self.machine_runs(via)) else {
             return Err(format!("the machine of {via} is not running"));
         };
@@ -308,11 +311,11 @@ impl SimCloud {
     }
 
     fn move_to_island(&mut self, key: Key, island: u64, cloud_cut: bool) {
-        let now = self.now_ms;
+        let now = self.now;
         self.with_machine(key, |machine| {
             if machine.island != island {
                 machine.island = island;
-                machine.island_since_ms = now;
+                machine.island_since = now;
             }
             machine.cloud_cut = cloud_cut;
         });
@@ -347,7 +350,7 @@ impl SimCloud {
             .iter()
             .filter(|(_, volume)| volume.ownership.address == *address && !volume.retired);
         volumes
-            .max_by_key(|(_, volume)| volume.made_ms)
+            .max_by_key(|(_, volume)| volume.created_at)
             .map(|(key, _)| *key)
     }
 

@@ -3,11 +3,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
+use std::time::Duration;
 
 use kit_model::{
     Address, Attachment, ClusterClaim, ClusterUid, Details, Inventory, LiveResource, Machine,
-    MachineState, Now, OwnershipTags, ProviderError, Snapshot, UnmanagedResource, Volume, VolumeId,
-    VolumeState,
+    MachineState, Now, OwnershipTags, ProviderError, Snapshot, Timestamp, UnmanagedResource,
+    Volume, VolumeId, VolumeState, millis,
 };
 
 use super::SimCloud;
@@ -32,8 +33,13 @@ impl SimCloud {
     }
 
     /// Claims a cluster name. If it is already claimed, the existing claim is returned.
-    pub fn claim_cluster(&mut self, cluster: &str, uid: ClusterUid, now_ms: u64) -> ClusterClaim {
-        self.advance(now_ms);
+    pub fn claim_cluster(
+        &mut self,
+        cluster: &str,
+        uid: ClusterUid,
+        now: Timestamp,
+    ) -> ClusterClaim {
+        self.advance(now);
         if let Some(cluster_claim) = self.claims.get(cluster) {
             return cluster_claim.clone();
         }
@@ -52,9 +58,9 @@ impl SimCloud {
         &mut self,
         cluster: &str,
         uid: &ClusterUid,
-        now_ms: u64,
+        now: Timestamp,
     ) -> Result<(), ProviderError> {
-        self.advance(now_ms);
+        self.advance(now);
         match self.claims.get(cluster) {
             None => Ok(()),
             Some(cluster_claim) if cluster_claim.uid == *uid => {
@@ -80,12 +86,12 @@ impl SimCloud {
         uid: &ClusterUid,
         ips: &[IpAddr],
         at: Now,
-        now_ms: u64,
+        now: Timestamp,
     ) -> Result<Inventory, ProviderError> {
-        self.advance(now_ms);
+        self.advance(now);
         self.check_reachable(from)?;
-        let now = self.now_ms;
-        if now < self.faults.throttled_until_ms {
+        let now = self.now;
+        if now < self.faults.throttled_until {
             return Err(failed("RequestLimitExceeded", "too many requests"));
         }
         let complete = self.faults.partial_listings == 0;
@@ -96,23 +102,23 @@ impl SimCloud {
             self.touch();
         }
         let is_listed = |key: Key| complete || mix(key ^ draws) % 100 >= MISSING_PERCENT;
-        let lag = |key: Key, since_ms: u64| self.lags(key, since_ms);
+        let lag = |key: Key, since: Timestamp| self.lags(key, since);
         let listed_machines = self
             .machines
             .iter()
             .filter(|(key, machine)| {
-                machine.ownership.uid == *uid && is_listed(**key) && !lag(**key, machine.made_ms)
+                machine.ownership.uid == *uid && is_listed(**key) && !lag(**key, machine.created_at)
             })
-            .map(|(key, machine)| listed_machine(machine, now, lag(*key, machine.since_ms)));
+            .map(|(key, machine)| listed_machine(machine, now, lag(*key, machine.since)));
         let mut machines = Vec::with_capacity(self.machines.len());
         machines.extend(listed_machines);
         let volumes = |retired: bool| {
             let found = self.volumes.iter().filter(move |(key, volume)| {
                 let ours = volume.ownership.uid == *uid && volume.retired == retired;
-                ours && is_listed(**key) && !lag(**key, volume.made_ms)
+                ours && is_listed(**key) && !lag(**key, volume.created_at)
             });
             found
-                .map(|(key, volume)| self.listed_volume(volume, lag(*key, volume.since_ms)))
+                .map(|(key, volume)| self.listed_volume(volume, lag(*key, volume.since)))
                 .collect()
         };
         let resources = self
@@ -123,7 +129,7 @@ impl SimCloud {
                 id: resource.id.clone(),
                 address: resource.address.clone(),
                 content: resource.content.clone(),
-                ready: now >= resource.ready_ms,
+                ready: now >= resource.ready_at,
             })
             .collect();
         let unmanaged = ips.iter().filter_map(|ip| {
@@ -191,58 +197,54 @@ impl SimCloud {
             .map(|(key, snapshot)| Snapshot {
                 id: snapshot_id(*key),
                 volume: snapshot.volume.clone(),
-                at_wall_ms: self.wall_ms(snapshot.at_ms, at),
+                at: self.wall_time(snapshot.at, at),
                 complete: true,
             })
             .collect();
-        found.sort_by(|one, other| {
-            other
-                .at_wall_ms
-                .cmp(&one.at_wall_ms)
-                .then_with(|| one.id.cmp(&other.id))
-        });
+        found.sort_by(|one, other| other.at.cmp(&one.at).then_with(|| one.id.cmp(&other.id)));
         found
     }
 
     /// Time of the last snapshot of each volume, or else of its creation.
-    fn last_snapshots(&self, uid: &ClusterUid, at: Now) -> BTreeMap<VolumeId, u64> {
+    fn last_snapshots(&self, uid: &ClusterUid, at: Now) -> BTreeMap<VolumeId, Timestamp> {
         let volumes = self
             .volumes
             .values()
             .filter(|volume| volume.ownership.uid == *uid);
         let mut last = BTreeMap::new();
-        last.extend(volumes.map(|volume| (volume.id.clone(), self.wall_ms(volume.made_ms, at))));
+        last.extend(
+            volumes.map(|volume| (volume.id.clone(), self.wall_time(volume.created_at, at))),
+        );
         for snapshot in self.snapshots.values() {
-            if let Some(last_ms) = last.get_mut(&snapshot.volume) {
-                *last_ms = self.wall_ms(snapshot.at_ms, at).max(*last_ms);
+            if let Some(newest) = last.get_mut(&snapshot.volume) {
+                *newest = self.wall_time(snapshot.at, at).max(*newest);
             }
         }
         last
     }
 
     /// Converts a time of the cloud to one of the wall clock at `at`, which is now.
-    fn wall_ms(&self, time_ms: u64, at: Now) -> u64 {
-        at.wall_ms
-            .saturating_sub(self.now_ms.saturating_sub(time_ms))
+    fn wall_time(&self, time: Timestamp, at: Now) -> Timestamp {
+        at.wall - (self.now - time)
     }
 
     /// Returns [`Inventory::details`], which [`Self::list`] leaves out because no decision depends
     /// on them.
     #[must_use]
     pub fn details(&self, uid: &ClusterUid, at: Now) -> BTreeMap<String, Details> {
-        let created = |made_ms: u64| Some(self.wall_ms(made_ms, at));
+        let created = |created_at: Timestamp| Some(self.wall_time(created_at, at));
         let machines = self
             .machines
             .values()
             .filter(|machine| machine.ownership.uid == *uid)
             .map(|machine| {
-                let (type_name, created_wall_ms) =
-                    (machine.type_name.clone(), created(machine.made_ms));
+                let (type_name, created_at) =
+                    (machine.type_name.clone(), created(machine.created_at));
                 (
                     machine.id.to_string(),
                     Details {
                         type_name,
-                        created_wall_ms,
+                        created_at,
                         ..Details::default()
                     },
                 )
@@ -252,12 +254,12 @@ impl SimCloud {
             .values()
             .filter(|volume| volume.ownership.uid == *uid)
             .map(|volume| {
-                let (size, created_wall_ms) = (volume.size.clone(), created(volume.made_ms));
+                let (size, created_at) = (volume.size.clone(), created(volume.created_at));
                 (
                     volume.id.to_string(),
                     Details {
                         size,
-                        created_wall_ms,
+                        created_at,
                         ..Details::default()
                     },
                 )
@@ -265,41 +267,42 @@ impl SimCloud {
         machines.chain(volumes).collect()
     }
 
-    /// Returns true if a change at `since_ms` is not visible in listings yet.
-    fn lags(&self, key: Key, since_ms: u64) -> bool {
-        self.now_ms < self.visible_ms(key, since_ms)
+    /// Returns true if a change at `since` is not visible in listings yet.
+    fn lags(&self, key: Key, since: Timestamp) -> bool {
+        self.now < self.visible_at(key, since)
     }
 
-    /// Returns the time from which listings show a change at `since_ms`.
-    fn visible_ms(&self, key: Key, since_ms: u64) -> u64 {
-        let lag = self.settings.listing_lag_ms;
-        if lag == 0 || self.settings.strong_listings || since_ms + lag <= self.now_ms {
-            return 0;
+    /// Returns the time from which listings show a change at `since`.
+    fn visible_at(&self, key: Key, since: Timestamp) -> Timestamp {
+        let lag = self.settings.listing_lag;
+        if lag.is_zero() || self.settings.strong_listings || since + lag <= self.now {
+            return Timestamp::ZERO;
         }
         // Each change has its own delay, which is the same for all clients.
-        let extra = if self.now_ms < self.faults.lag_until_ms {
+        let extra = if self.now < self.faults.lag_until {
             lag
         } else {
-            0
+            Duration::ZERO
         };
-        since_ms + extra.max(mix(key ^ since_ms) % (lag + 1))
+        let delay = mix(key ^ since.as_millis()) % (millis(lag) + 1);
+        since + extra.max(Duration::from_millis(delay))
     }
 
     /// Calls `note` with each time at which listings change by themselves.
-    pub(super) fn note_listing_changes(&self, note: &mut impl FnMut(u64)) {
-        note(self.faults.throttled_until_ms);
-        note(self.faults.lag_until_ms);
+    pub(super) fn note_listing_changes(&self, note: &mut impl FnMut(Timestamp)) {
+        note(self.faults.throttled_until);
+        note(self.faults.lag_until);
         if self.faults.partial_listings > 0 {
-            note(self.now_ms + 1);
+            note(self.now + Duration::from_millis(1));
         }
         for (key, machine) in &self.machines {
-            note(self.visible_ms(*key, machine.made_ms));
-            note(self.visible_ms(*key, machine.since_ms));
-            note(machine.unknown_until_ms);
+            note(self.visible_at(*key, machine.created_at));
+            note(self.visible_at(*key, machine.since));
+            note(machine.unknown_until);
         }
         for (key, volume) in &self.volumes {
-            note(self.visible_ms(*key, volume.made_ms));
-            note(self.visible_ms(*key, volume.since_ms));
+            note(self.visible_at(*key, volume.created_at));
+            note(self.visible_at(*key, volume.since));
         }
     }
 
@@ -338,9 +341,9 @@ impl SimCloud {
         &mut self,
         uid: &ClusterUid,
         address: &kit_model::Address,
-        now_ms: u64,
+        now: Timestamp,
     ) -> Result<(), ProviderError> {
-        self.advance(now_ms);
+        self.advance(now);
         if self
             .resources
             .get(address)
@@ -371,9 +374,9 @@ impl SimCloud {
         &mut self,
         uid: &ClusterUid,
         volume: &VolumeId,
-        now_ms: u64,
+        now: Timestamp,
     ) -> Result<(), ProviderError> {
-        self.advance(now_ms);
+        self.advance(now);
         let found = volume_key(volume).filter(|key| {
             self.volumes
                 .get(key)
@@ -405,8 +408,8 @@ impl SimCloud {
     }
 }
 
-fn listed_machine(machine: &SimMachine, now: u64, lags: bool) -> Machine {
-    let state = if now < machine.unknown_until_ms {
+fn listed_machine(machine: &SimMachine, now: Timestamp, lags: bool) -> Machine {
+    let state = if now < machine.unknown_until {
         MachineState::Unknown
     } else {
         // `before` is an earlier true state, so a listing never shows a state that did not occur.

@@ -1,9 +1,10 @@
 //! Lifecycle of machines and volumes.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use kit_graph::Value;
-use kit_model::{Address, ClusterUid, MachineRequest, MachineState, OwnershipTags};
+use kit_model::{Address, ClusterUid, MachineRequest, MachineState, OwnershipTags, Timestamp};
 
 use super::{SimCloud, Timer};
 use crate::records::{
@@ -40,16 +41,16 @@ impl SimCloud {
             },
             ip,
             state: MachineState::Pending,
-            since_ms: self.now_ms,
+            since: self.now,
             before: None,
-            unknown_until_ms: 0,
+            unknown_until: Timestamp::ZERO,
             type_name: request
                 .machine
                 .properties
                 .get("type")
                 .and_then(Value::as_str)
                 .map(str::to_owned),
-            made_ms: self.now_ms,
+            created_at: self.now,
             boot: Arc::new(request.boot.clone()),
             boots: 0,
             booted: false,
@@ -57,7 +58,7 @@ impl SimCloud {
             frozen: false,
             home,
             island: home,
-            island_since_ms: 0,
+            island_since: Timestamp::ZERO,
             cloud_cut: false,
             broken: None,
             finding: None,
@@ -74,17 +75,17 @@ impl SimCloud {
         if let Some(ip) = ip {
             self.ips.insert(ip, IpHolder::Machine(key));
         }
-        let pending = self.jitter(self.settings.pending_ms);
+        let pending = self.jitter(self.settings.pending_time);
         self.schedule(pending, Timer::MachineRuns(key));
         key
     }
 
     pub(super) fn set_state(&mut self, key: Key, state: MachineState) {
-        let now = self.now_ms;
+        let now = self.now;
         if let Some(machine) = self.machines.get_mut(&key) {
             machine.before = Some(machine.state);
             machine.state = state;
-            machine.since_ms = now;
+            machine.since = now;
         }
         self.touch();
     }
@@ -103,7 +104,7 @@ impl SimCloud {
     /// Starts a stopped machine.
     pub(super) fn start_machine(&mut self, key: Key) {
         self.set_state(key, MachineState::Pending);
-        let pending = self.jitter(self.settings.pending_ms);
+        let pending = self.jitter(self.settings.pending_time);
         self.schedule(pending, Timer::MachineRuns(key));
     }
 
@@ -116,14 +117,14 @@ impl SimCloud {
     pub(super) fn stop_machine(&mut self, key: Key) {
         self.power_off(key);
         self.set_state(key, MachineState::Stopping);
-        let stopping = self.jitter(self.settings.stop_ms);
+        let stopping = self.jitter(self.settings.stop_time);
         self.schedule(stopping, Timer::MachineStopped(key));
     }
 
     pub(super) fn terminate_machine(&mut self, key: Key) {
         self.power_off(key);
         self.set_state(key, MachineState::ShuttingDown);
-        let shutdown = self.jitter(self.settings.shutdown_ms);
+        let shutdown = self.jitter(self.settings.shutdown_time);
         self.schedule(shutdown, Timer::MachineTerminated(key));
     }
 
@@ -174,7 +175,7 @@ impl SimCloud {
                 self.detach(volume, key);
             }
         }
-        self.schedule(self.settings.forget_ms, Timer::MachineForgotten(key));
+        self.schedule(self.settings.forget_after, Timer::MachineForgotten(key));
     }
 
     pub(super) fn machine_forgotten(&mut self, key: Key) {
@@ -204,45 +205,45 @@ impl SimCloud {
             id: volume_id(key),
             ownership,
             state: SimVolumeState::Creating,
-            since_ms: self.now_ms,
+            since: self.now,
             before: None,
             turn: 0,
             size: size.map(str::to_owned),
-            made_ms: self.now_ms,
+            created_at: self.now,
             formed: false,
             retired: false,
             disk,
         };
         self.volumes.insert(key, volume);
-        let creating = self.jitter(self.settings.volume_ms);
+        let creating = self.jitter(self.settings.volume_time);
         self.schedule(creating, Timer::VolumeSettles(key, 0));
         key
     }
 
     fn set_volume_state(&mut self, key: Key, state: SimVolumeState) {
-        let now = self.now_ms;
+        let now = self.now;
         if let Some(volume) = self.volumes.get_mut(&key) {
             volume.before = Some(std::mem::replace(&mut volume.state, state));
-            volume.since_ms = now;
+            volume.since = now;
             volume.turn += 1;
         }
         self.touch();
     }
 
     pub(super) fn attach(&mut self, volume: Key, machine: Key) {
-        let attaching = self.jitter(self.settings.attach_ms);
+        let attaching = self.jitter(self.settings.attach_time);
         self.begin_volume_change(volume, SimVolumeState::Attaching(machine), attaching);
     }
 
     pub(super) fn detach(&mut self, volume: Key, machine: Key) {
-        let detaching = self.jitter(self.settings.detach_ms);
+        let detaching = self.jitter(self.settings.detach_time);
         self.begin_volume_change(volume, SimVolumeState::Detaching(machine), detaching);
     }
 
-    fn begin_volume_change(&mut self, key: Key, state: SimVolumeState, takes_ms: u64) {
+    fn begin_volume_change(&mut self, key: Key, state: SimVolumeState, duration: Duration) {
         self.set_volume_state(key, state);
         if let Some(turn) = self.volumes.get(&key).map(|volume| volume.turn) {
-            self.schedule(takes_ms, Timer::VolumeSettles(key, turn));
+            self.schedule(duration, Timer::VolumeSettles(key, turn));
         }
     }
 

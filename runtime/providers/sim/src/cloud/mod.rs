@@ -11,8 +11,9 @@ mod truth;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::IpAddr;
+use std::time::Duration;
 
-use kit_model::{Address, ClusterClaim, Generation, Token};
+use kit_model::{Address, ClusterClaim, Generation, Timestamp, Token, millis};
 use serde::{Deserialize, Serialize};
 
 pub(crate) use faults::EXPIRED;
@@ -43,9 +44,10 @@ pub struct SimCloud {
     /// Number of created resources and nodes.
     #[serde(rename = "made")]
     created: u64,
-    now_ms: u64,
+    #[serde(rename = "now_ms")]
+    now: Timestamp,
     changes: u64,
-    timers: BTreeSet<(u64, Timer)>,
+    timers: BTreeSet<(Timestamp, Timer)>,
     #[serde(rename = "anchors")]
     claims: BTreeMap<String, ClusterClaim>,
     pub(crate) machines: BTreeMap<Key, SimMachine>,
@@ -88,7 +90,7 @@ pub(crate) enum Timer {
     MachineTerminated(Key),
     MachineForgotten(Key),
     VolumeSettles(Key, u32),
-    Election(u64),
+    Election(Timestamp),
     RoleSettles(Key),
     Join(Key),
     /// A resource is ready.
@@ -107,7 +109,7 @@ impl SimCloud {
             random: Random::new(seed),
             seed,
             created: 0,
-            now_ms: 0,
+            now: Timestamp::ZERO,
             changes: 0,
             timers: BTreeSet::new(),
             claims: BTreeMap::new(),
@@ -147,8 +149,8 @@ impl SimCloud {
 
     /// Time of the last request.
     #[must_use]
-    pub const fn now_ms(&self) -> u64 {
-        self.now_ms
+    pub const fn now(&self) -> Timestamp {
+        self.now
     }
 
     /// Number of changes. While it stays the same, the state does not have to be written.
@@ -164,39 +166,39 @@ impl SimCloud {
     /// Returns the time of the next timer. Nodes that go down have none: their state is computed
     /// from the time.
     #[must_use]
-    pub fn next_event_ms(&self) -> Option<u64> {
+    pub fn next_event_at(&self) -> Option<Timestamp> {
         self.timers.first().map(|(at, _)| *at)
     }
 
     /// Returns the first time at which a listing or an answer of the Swarm may differ from the
     /// present one, unless a request or a fault changes something before.
     #[must_use]
-    pub fn next_change_ms(&self) -> u64 {
-        let mut next_ms = self.next_event_ms().unwrap_or(u64::MAX);
-        let mut note = |at_ms: u64| {
-            if at_ms > self.now_ms {
-                next_ms = next_ms.min(at_ms);
+    pub fn next_change_at(&self) -> Timestamp {
+        let mut next = self.next_event_at().unwrap_or(Timestamp::MAX);
+        let mut note = |at: Timestamp| {
+            if at > self.now {
+                next = next.min(at);
             }
         };
         self.note_listing_changes(&mut note);
         self.note_swarm_changes(&mut note);
-        next_ms
+        next
     }
 
-    /// Processes all timers until `now_ms`. Time never goes back.
-    pub fn advance(&mut self, now_ms: u64) {
+    /// Processes all timers until `now`. Time never goes back.
+    pub fn advance(&mut self, now: Timestamp) {
         let mut steps = 0;
         while let Some(&(at, timer)) = self.timers.first() {
-            if at > now_ms || steps >= MAX_STEPS_PER_ADVANCE {
+            if at > now || steps >= MAX_STEPS_PER_ADVANCE {
                 break;
             }
             steps += 1;
             self.timers.pop_first();
-            self.now_ms = self.now_ms.max(at);
+            self.now = self.now.max(at);
             self.touch();
             self.fire(timer);
         }
-        self.now_ms = self.now_ms.max(now_ms);
+        self.now = self.now.max(now);
     }
 
     fn fire(&mut self, timer: Timer) {
@@ -207,28 +209,26 @@ impl SimCloud {
             Timer::MachineTerminated(machine) => self.machine_terminated(machine),
             Timer::MachineForgotten(machine) => self.machine_forgotten(machine),
             Timer::VolumeSettles(volume, turn) => self.volume_settles(volume, turn),
-            Timer::Election(due_ms) => self.election(due_ms),
+            Timer::Election(due) => self.election(due),
             Timer::RoleSettles(node) => self.role_settles(node),
             Timer::Join(machine) => self.try_join(machine),
             Timer::Wake => {}
         }
     }
 
-    pub(crate) fn schedule(&mut self, in_ms: u64, timer: Timer) {
-        self.timers
-            .insert((self.now_ms.saturating_add(in_ms), timer));
+    pub(crate) fn schedule(&mut self, delay: Duration, timer: Timer) {
+        self.timers.insert((self.now + delay, timer));
         self.touch();
     }
 
-    /// Returns `base_ms` with the jitter of the settings.
-    pub(crate) fn jitter(&mut self, base_ms: u64) -> u64 {
-        let most = base_ms * u64::from(self.settings.jitter_percent) / 100;
-        base_ms
-            + if most == 0 {
-                0
-            } else {
-                self.random.below(most + 1)
-            }
+    /// Returns `base` with the jitter of the settings.
+    pub(crate) fn jitter(&mut self, base: Duration) -> Duration {
+        let most = millis(base) * u64::from(self.settings.jitter_percent) / 100;
+        if most == 0 {
+            base
+        } else {
+            base + Duration::from_millis(self.random.below(most + 1))
+        }
     }
 
     /// Uses another seed from now on.

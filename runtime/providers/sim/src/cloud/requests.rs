@@ -8,7 +8,7 @@ use ipnet::IpNet;
 use kit_graph::{Instance, Properties, Value};
 use kit_model::{
     Action, Address, Call, CallError, ClusterUid, ContentHash, ErrorClass, Generation, MachineId,
-    MachineRequest, MachineState, Outcome, OwnershipTags, SnapshotId, Token, VolumeId,
+    MachineRequest, MachineState, Outcome, OwnershipTags, SnapshotId, Timestamp, Token, VolumeId,
 };
 
 use super::{SimCloud, Timer};
@@ -28,9 +28,9 @@ impl SimCloud {
         from: &Sender,
         uid: &ClusterUid,
         call: &Call,
-        now_ms: u64,
+        now: Timestamp,
     ) -> Outcome {
-        self.advance(now_ms);
+        self.advance(now);
         self.touch();
         if call.action.is_for_swarm() {
             return self.swarm_call(from, &call.action);
@@ -62,7 +62,7 @@ impl SimCloud {
     }
 
     pub(super) fn check_rate_limit(&self) -> Result<(), CallError> {
-        if self.now_ms < self.faults.throttled_until_ms {
+        if self.now < self.faults.throttled_until {
             return Err(refusal(
                 ErrorClass::Throttled,
                 "RequestLimitExceeded",
@@ -190,18 +190,18 @@ impl SimCloud {
             ));
         }
         let key = self.next_key();
-        let ready_ms = self.now_ms + self.jitter(self.settings.resource_ms);
+        let ready_at = self.now + self.jitter(self.settings.resource_time);
         let resource = SimResource {
             id: resource_id(key),
             uid: uid.clone(),
             address: address.clone(),
             instance: instance.clone(),
             content: content.clone(),
-            ready_ms,
+            ready_at,
         };
         let id = resource.id.to_string();
         self.resources.insert(address.clone(), resource);
-        self.schedule(ready_ms - self.now_ms, Timer::Wake);
+        self.schedule(ready_at - self.now, Timer::Wake);
         self.note_token(token, content.clone(), id);
         Ok(())
     }
@@ -268,7 +268,7 @@ impl SimCloud {
                 ))
             });
             match found.filter(|resource| resource.uid == *uid) {
-                Some(resource) if self.now_ms >= resource.ready_ms => {
+                Some(resource) if self.now >= resource.ready_at => {
                     let fields = &resource.instance.properties;
                     let text = fields
                         .get("subnet")
@@ -542,7 +542,7 @@ impl SimCloud {
         let snapshot = SimSnapshot {
             volume: volume.clone(),
             ownership,
-            at_ms: self.now_ms,
+            at: self.now,
             disk,
         };
         let key = self.next_key();
@@ -551,7 +551,8 @@ impl SimCloud {
             .snapshots
             .iter()
             .filter(|(_, snapshot)| snapshot.volume == *volume);
-        let mut own: Vec<(u64, Key)> = own.map(|(key, snapshot)| (snapshot.at_ms, *key)).collect();
+        let mut own: Vec<(Timestamp, Key)> =
+            own.map(|(key, snapshot)| (snapshot.at, *key)).collect();
         own.sort_unstable();
         for (_, key) in own.iter().rev().skip(keep as usize) {
             self.snapshots.remove(key);
@@ -631,15 +632,9 @@ impl SimCloud {
                 made: created_id,
             },
         );
-        self.token_ends.push_back((
-            self.now_ms.saturating_add(self.settings.token_ms),
-            token.clone(),
-        ));
-        while let Some((_, token)) = self
-            .token_ends
-            .front()
-            .filter(|(end, _)| *end <= self.now_ms)
-        {
+        self.token_ends
+            .push_back((self.now + self.settings.token_lifetime, token.clone()));
+        while let Some((_, token)) = self.token_ends.front().filter(|(end, _)| *end <= self.now) {
             self.tokens.remove(token);
             self.token_ends.pop_front();
         }

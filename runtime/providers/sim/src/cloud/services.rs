@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use kit_model::{Address, BootReport, Membership, ServiceReport};
+use kit_model::{Address, BootReport, Membership, ServiceReport, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use super::SimCloud;
@@ -52,8 +52,8 @@ impl ServiceCluster<'_> {
 
 impl SimCloud {
     /// Lets the machines of stateful services follow the orders of the Swarm leader.
-    pub fn order_services(&mut self, orders: &BTreeMap<Address, Membership>, now_ms: u64) {
-        self.advance(now_ms);
+    pub fn order_services(&mut self, orders: &BTreeMap<Address, Membership>, now: Timestamp) {
+        self.advance(now);
         for (address, membership) in orders {
             let Some((key, volume)) = self.service_machine(address) else {
                 continue;

@@ -4,8 +4,8 @@
 //! puts it into use. This follows `kit_provider::CloudProvider`, which sends them to real clouds.
 
 use kit_model::{
-    Action, Address, CallError, ClusterUid, ErrorClass, Generation, MachineId, Outcome, Token,
-    UnfinishedMachine,
+    Action, Address, CallError, ClusterUid, ErrorClass, Generation, MachineId, Outcome, Timestamp,
+    Token, UnfinishedMachine,
 };
 use serde::{Deserialize, Serialize};
 
@@ -52,13 +52,13 @@ impl Unfinished {
 impl SimCloud {
     /// Returns the next request of a call, as its sender decides after a listing. Discards what
     /// other creations have left unfinished for the same member.
-    pub fn next_step(&mut self, action: &Action, now_ms: u64) -> CallStep {
+    pub fn next_step(&mut self, action: &Action, now: Timestamp) -> CallStep {
         let Some(wanted) =
             Unfinished::from_action(action).filter(|_| self.settings.creates_in_steps)
         else {
             return CallStep::Whole;
         };
-        self.advance(now_ms);
+        self.advance(now);
         if self.is_finished(&wanted) {
             return CallStep::Known(Outcome::Done);
         }
@@ -83,19 +83,19 @@ impl SimCloud {
         uid: &ClusterUid,
         action: &Action,
         step: &CallStep,
-        now_ms: u64,
+        now: Timestamp,
     ) -> Option<Outcome> {
         let result = match step {
             CallStep::Whole => return None,
             CallStep::Known(outcome) => return Some(outcome.clone()),
-            CallStep::Create => self.create_unfinished(Unfinished::from_action(action)?, now_ms),
-            CallStep::Finish(key) => self.finish(uid, action, *key, now_ms),
+            CallStep::Create => self.create_unfinished(Unfinished::from_action(action)?, now),
+            CallStep::Finish(key) => self.finish(uid, action, *key, now),
         };
         Some(result.map_or_else(Outcome::Refused, |()| Outcome::Done))
     }
 
-    fn create_unfinished(&mut self, wanted: Unfinished, now_ms: u64) -> Result<(), CallError> {
-        self.advance(now_ms);
+    fn create_unfinished(&mut self, wanted: Unfinished, now: Timestamp) -> Result<(), CallError> {
+        self.advance(now);
         self.check_rate_limit()?;
         if !self.is_finished(&wanted) && self.key_of(&wanted).is_none() {
             let key = self.next_key();
@@ -111,9 +111,9 @@ impl SimCloud {
         uid: &ClusterUid,
         action: &Action,
         key: Key,
-        now_ms: u64,
+        now: Timestamp,
     ) -> Result<(), CallError> {
-        self.advance(now_ms);
+        self.advance(now);
         if !self.unfinished.contains_key(&key) {
             let why = "another request has finished or discarded it".to_owned();
             return Err(refusal(ErrorClass::NotYet, "NotFound", why));

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use kit_model::{
     Address, Availability, BootDocument, BootId, ClusterState, ClusterUid, Generation, MachineId,
-    NodeId, NodeRole, NodeState, VolumeId,
+    NodeId, NodeRole, NodeState, Timestamp, VolumeId,
 };
 
 use super::SimCloud;
@@ -55,7 +55,7 @@ pub struct SimNode {
     /// True if it accepts tasks.
     pub availability: Availability,
     /// Time of the last change of the availability.
-    pub availability_ms: u64,
+    pub availability_since: Timestamp,
     /// Running tasks.
     pub tasks: u32,
 }
@@ -205,8 +205,10 @@ impl SimCloud {
 
     /// Returns the time of the last election.
     #[must_use]
-    pub fn elected_ms(&self) -> u64 {
-        self.swarm.as_ref().map_or(0, |swarm| swarm.elected_ms)
+    pub fn elected_at(&self) -> Timestamp {
+        self.swarm
+            .as_ref()
+            .map_or(Timestamp::ZERO, |swarm| swarm.elected_at)
     }
 
     /// Returns all voters, stale ones too.
@@ -273,7 +275,7 @@ impl SimCloud {
             runs: island.is_some(),
             healthy: island == Some(swarm.home),
             availability: entry.availability,
-            availability_ms: entry.availability_ms,
+            availability_since: entry.availability_since,
             tasks: if island.is_some() {
                 self.tasks_of(entry, NodeState::Ready)
             } else {

@@ -15,7 +15,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use kit_model::Now;
+use kit_model::{BootInstant, Now, Timestamp};
 use serde::{Deserialize, Serialize};
 pub use traits::{SimMember, SimProvider};
 
@@ -243,7 +243,7 @@ impl SimFile {
                 },
             };
             let before = cached.cloud.changes();
-            cached.cloud.advance(inner.clock.now_ms());
+            cached.cloud.advance(inner.clock.now());
             let answer = change(&mut cached.cloud);
             if cached.cloud.changes() != before {
                 cached.stamp = inner.write(&cached.cloud)?;
@@ -259,14 +259,14 @@ impl SimFile {
     pub fn now(&self) -> Now {
         match &self.inner.clock {
             SimClock::Wall => Now {
-                boot_ms: boot_clock_ms(),
-                wall_ms: wall_ms(),
+                boot: boot_clock(),
+                wall: wall_clock(),
             },
             SimClock::Manual(ms) => {
                 let ms = ms.load(Ordering::SeqCst);
                 Now {
-                    boot_ms: ms,
-                    wall_ms: ms,
+                    boot: BootInstant::from_millis(ms),
+                    wall: Timestamp::from_millis(ms),
                 }
             }
         }
@@ -372,27 +372,25 @@ impl Inner {
 }
 
 impl SimClock {
-    fn now_ms(&self) -> u64 {
+    fn now(&self) -> Timestamp {
         match self {
-            Self::Wall => wall_ms(),
-            Self::Manual(ms) => ms.load(Ordering::SeqCst),
+            Self::Wall => wall_clock(),
+            Self::Manual(ms) => Timestamp::from_millis(ms.load(Ordering::SeqCst)),
         }
     }
 }
 
-fn wall_ms() -> u64 {
+fn wall_clock() -> Timestamp {
     let since = SystemTime::now()
         .duration_since(UNIX_EPOCH)
         .unwrap_or_default();
-    u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
+    Timestamp::ZERO + since
 }
 
-fn boot_clock_ms() -> u64 {
+fn boot_clock() -> BootInstant {
     #[cfg(target_os = "linux")]
     let time = rustix::time::clock_gettime(rustix::time::ClockId::Boottime);
     #[cfg(not(target_os = "linux"))]
     let time = rustix::time::clock_gettime(rustix::time::ClockId::Monotonic);
-    let seconds = u64::try_from(time.tv_sec).unwrap_or(0);
-    let milliseconds = u64::try_from(time.tv_nsec / 1_000_000).unwrap_or(0);
-    seconds.saturating_mul(1000).saturating_add(milliseconds)
+    BootInstant::ZERO + Duration::try_from(time).unwrap_or_default()
 }

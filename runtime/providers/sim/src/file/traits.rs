@@ -7,9 +7,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use kit_model::{
     Address, Admission, BootDocument, BootId, BootReport, Call, ClusterClaim, ClusterState,
-    ClusterUid, CommitResult, EffectError, Inventory, LeaderDetector, Leadership, Membership,
-    Outcome, Provider, ProviderError, RevisionId, Snapshot, Snapshots, StateStore, StateVersion,
-    StoreError, SwarmControl, SwarmView, Versioned, VolumeId,
+    ClusterUid, CommitResult, EffectError, Inventory, LeaderDetector, Leadership, Membership, Outcome, Provider, ProviderError, RevisionId, Snapshot, Snapshots, StateStore, StateVersion, StoreError, SwarmControl, SwarmView, Timestamp, Versioned, VolumeId,
 };
 
 use super::{SimFile, SimFileError};
@@ -73,28 +71,28 @@ impl SimProvider {
     /// Sends a request, if the sender can reach the cloud.
     fn request<T>(
         &self,
-        request: impl FnOnce(&mut SimCloud, u64) -> Result<T, ProviderError>,
+        request: impl FnOnce(&mut SimCloud, Timestamp) -> Result<T, ProviderError>,
     ) -> Result<T, ProviderError> {
         self.file.with(|cloud| {
             cloud.check_reachable(&self.sender)?;
-            let now_ms = cloud.now_ms();
-            request(cloud, now_ms)
+            let now = cloud.now();
+            request(cloud, now)
         })?
     }
 
     fn send_if(
         &self,
         admission: Admission<'_>,
-        send: impl FnOnce(&mut SimCloud, u64) -> Outcome,
+        send: impl FnOnce(&mut SimCloud, Timestamp) -> Outcome,
     ) -> Outcome {
         let sent = self.file.with(|cloud| {
             // The last step before the request takes effect.
             if let Err(why) = admission() {
                 return Outcome::NotSent(why);
             }
-            let now_ms = cloud.now_ms();
+            let now = cloud.now();
             match cloud.check_reachable(&self.sender) {
-                Ok(()) => send(cloud, now_ms),
+                Ok(()) => send(cloud, now),
                 Err(error) => Outcome::Unknown(error.message),
             }
         });
@@ -113,17 +111,17 @@ impl Provider for SimProvider {
         cluster: &str,
         uid: ClusterUid,
     ) -> Result<ClusterClaim, ProviderError> {
-        self.request(|cloud, now_ms| Ok(cloud.claim_cluster(cluster, uid, now_ms)))
+        self.request(|cloud, now| Ok(cloud.claim_cluster(cluster, uid, now)))
     }
 
     async fn release_cluster(&self, cluster: &str, uid: &ClusterUid) -> Result<(), ProviderError> {
-        self.request(|cloud, now_ms| cloud.release_cluster(cluster, uid, now_ms))
+        self.request(|cloud, now| cloud.release_cluster(cluster, uid, now))
     }
 
     async fn list(&self, uid: &ClusterUid, ips: &[IpAddr]) -> Result<Inventory, ProviderError> {
         let at = self.file.now();
-        self.request(|cloud, now_ms| {
-            let inventory = cloud.list(&self.sender, uid, ips, at, now_ms)?;
+        self.request(|cloud, now| {
+            let inventory = cloud.list(&self.sender, uid, ips, at, now)?;
             Ok(Inventory {
                 details: cloud.details(uid, at),
                 ..inventory
@@ -132,8 +130,8 @@ impl Provider for SimProvider {
     }
 
     async fn send(&self, uid: &ClusterUid, call: &Call, admission: Admission<'_>) -> Outcome {
-        self.send_if(admission, |cloud, now_ms| {
-            cloud.execute(&self.sender, uid, call, now_ms)
+        self.send_if(admission, |cloud, now| {
+            cloud.execute(&self.sender, uid, call, now)
         })
     }
 
@@ -142,7 +140,7 @@ impl Provider for SimProvider {
         uid: &ClusterUid,
         address: &Address,
     ) -> Result<(), ProviderError> {
-        self.request(|cloud, now_ms| cloud.remove_resource(uid, address, now_ms))
+        self.request(|cloud, now| cloud.remove_resource(uid, address, now))
     }
 
     async fn remove_volume(
@@ -150,7 +148,7 @@ impl Provider for SimProvider {
         uid: &ClusterUid,
         volume: &VolumeId,
     ) -> Result<(), ProviderError> {
-        self.request(|cloud, now_ms| cloud.remove_volume(uid, volume, now_ms))
+        self.request(|cloud, now| cloud.remove_volume(uid, volume, now))
     }
 
     fn snapshots(&self) -> Option<&dyn Snapshots> {
@@ -225,16 +223,16 @@ impl SimMember {
         &self,
         orders: &BTreeMap<Address, Membership>,
     ) -> Result<(), SimFileError> {
-        self.query_cloud(|cloud, _, now_ms| cloud.order_services(orders, now_ms))
+        self.query_cloud(|cloud, _, now| cloud.order_services(orders, now))
     }
 
     fn query_cloud<T>(
         &self,
-        question: impl FnOnce(&mut SimCloud, &Address, u64) -> T,
+        question: impl FnOnce(&mut SimCloud, &Address, Timestamp) -> T,
     ) -> Result<T, SimFileError> {
         self.provider.file.with(|cloud| {
-            let now_ms = cloud.now_ms();
-            question(cloud, &self.member, now_ms)
+            let now = cloud.now();
+            question(cloud, &self.member, now)
         })
     }
 }
@@ -307,14 +305,13 @@ impl SwarmControl for SimMember {
     }
 
     async fn send(&self, call: &Call, admission: Admission<'_>) -> Outcome {
-        self.provider.send_if(admission, |cloud, now_ms| {
-            match cloud.swarm_uid().cloned() {
-                Some(uid) => cloud.execute(&self.provider.sender, &uid, call, now_ms),
+        self.provider
+            .send_if(admission, |cloud, now| match cloud.swarm_uid().cloned() {
+                Some(uid) => cloud.execute(&self.provider.sender, &uid, call, now),
                 None => {
                     Outcome::Unknown(format!("Docker on {} is not part of a Swarm", self.member))
                 }
-            }
-        })
+            })
     }
 
     async fn stop_local_engine(&self) -> Result<(), EffectError> {
@@ -337,25 +334,21 @@ impl StateStore for SimMember {
     }
 
     async fn create_state(&self, cluster_state: &ClusterState) -> CommitResult {
-        self.query_cloud(|cloud, member, now_ms| cloud.create_state(member, cluster_state, now_ms))
+        self.query_cloud(|cloud, member, now| cloud.create_state(member, cluster_state, now))
             .unwrap_or_else(|error| CommitResult::Unknown(error.to_string()))
     }
 
     async fn update_state(&self, base: StateVersion, cluster_state: &ClusterState) -> CommitResult {
-        self.query_cloud(|cloud, member, now_ms| {
-            cloud.update_state(member, base, cluster_state, now_ms)
-        })
-        .unwrap_or_else(|error| CommitResult::Unknown(error.to_string()))
+        self.query_cloud(|cloud, member, now| cloud.update_state(member, base, cluster_state, now))
+            .unwrap_or_else(|error| CommitResult::Unknown(error.to_string()))
     }
 
     async fn revision(&self, revision: &RevisionId) -> Result<Arc<[u8]>, StoreError> {
-        self.query_cloud(|cloud, member, now_ms| cloud.revision(member, revision, now_ms))?
+        self.query_cloud(|cloud, member, now| cloud.revision(member, revision, now))?
     }
 
     async fn put_revision(&self, revision: &RevisionId, bytes: &[u8]) -> Result<(), StoreError> {
-        self.query_cloud(|cloud, member, now_ms| {
-            cloud.put_revision(member, revision, bytes, now_ms)
-        })?
+        self.query_cloud(|cloud, member, now| cloud.put_revision(member, revision, bytes, now))?
     }
 
     async fn revisions(&self) -> Result<Vec<RevisionId>, StoreError> {

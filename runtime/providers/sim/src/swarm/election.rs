@@ -1,8 +1,9 @@
 //! Leader elections of the Raft group, and leaders that do not know yet that they were replaced.
 
 use std::sync::Arc;
+use std::time::Duration;
 
-use kit_model::{Address, NodeState};
+use kit_model::{Address, NodeState, Timestamp, millis};
 
 use super::{Link, StaleLeader, Swarm};
 use crate::cloud::{SimCloud, Timer};
@@ -73,26 +74,26 @@ impl SimCloud {
         {
             return RaftState::NotManager;
         }
-        let now = self.now_ms();
+        let now = self.now();
         if swarm.leader == Some(key) {
             return RaftState::Leader;
         }
         if swarm
             .stale_leaders
             .get(&key)
-            .is_some_and(|claim| now < claim.until_ms)
+            .is_some_and(|claim| now < claim.until)
         {
             return RaftState::StaleLeader;
         }
         if swarm.leader.is_some() && swarm.home == machine.island {
             return RaftState::Follower;
         }
-        let lost_ms = machine.island_since_ms.max(if swarm.leader.is_none() {
-            swarm.lost_ms
+        let lost_at = machine.island_since.max(if swarm.leader.is_none() {
+            swarm.lost_at
         } else {
-            0
+            Timestamp::ZERO
         });
-        if now < lost_ms.saturating_add(self.settings.belief.to_ms) {
+        if now < lost_at + self.settings.belief.max {
             RaftState::StaleFollower
         } else {
             RaftState::NoLeader
@@ -111,7 +112,7 @@ impl SimCloud {
                 .as_ref()
                 .is_some_and(|swarm| swarm.waiting.contains(&key))
         {
-            let join = self.jitter(self.settings.join_ms);
+            let join = self.jitter(self.settings.join_time);
             self.schedule(join, Timer::Join(key));
         }
         let Some(node) = self.machines.get(&key).and_then(|machine| machine.node) else {
@@ -129,7 +130,7 @@ impl SimCloud {
 
     /// Updates the connection between a node and the leader.
     pub(crate) fn update_link(&mut self, node: Key) {
-        let now = self.now_ms();
+        let now = self.now();
         let island = self.node_island(node);
         let Some(swarm) = &mut self.swarm else { return };
         let up = island == Some(swarm.home);
@@ -140,10 +141,10 @@ impl SimCloud {
         {
             let before = entry
                 .link
-                .state(node, swarm.elected_ms, now, &self.settings);
+                .state(node, swarm.elected_at, now, &self.settings);
             entry.link = Link {
                 up,
-                since_ms: now,
+                since: now,
                 before,
             };
         }
@@ -151,7 +152,7 @@ impl SimCloud {
 
     /// Removes a leader without a majority, and starts an election if one is possible.
     pub(crate) fn update_raft(&mut self) {
-        let now = self.now_ms();
+        let now = self.now();
         let Some(swarm) = &self.swarm else { return };
         let needed = swarm.majority();
         if let Some(leader) = swarm.leader {
@@ -176,7 +177,7 @@ impl SimCloud {
             .stale_leaders
             .iter()
             .find(|(key, claim)| {
-                now < claim.until_ms && due.is_some() && self.leader_votes(**key) >= needed
+                now < claim.until && due.is_some() && self.leader_votes(**key) >= needed
             })
             .map(|(key, _)| *key);
         if let Some(leader) = again {
@@ -209,34 +210,34 @@ impl SimCloud {
     }
 
     fn remove_leader(&mut self, leader: Key) {
-        let now = self.now_ms();
+        let now = self.now();
         let is_partitioned = self.machines.get(&leader).is_some_and(|machine| {
             (machine.engine_runs() || machine.frozen) && machine.booted && machine.broken.is_none()
         });
         let nodes = Arc::new(self.true_nodes());
-        let claim_ms = self.settings.claim.pick(&mut self.random);
+        let claim_time = self.settings.claim.pick(&mut self.random);
         if let Some(swarm) = &mut self.swarm {
             if is_partitioned {
                 let claim = StaleLeader {
-                    until_ms: now + claim_ms,
+                    until: now + claim_time,
                     cluster_state: swarm.cluster_state.clone(),
                     nodes,
                 };
                 swarm.stale_leaders.insert(leader, claim);
             }
             swarm.leader = None;
-            swarm.lost_ms = now;
+            swarm.lost_at = now;
         }
         let delay = self.settings.election.pick(&mut self.random);
         self.schedule_election(delay);
     }
 
-    fn schedule_election(&mut self, in_ms: u64) {
-        let due = self.now_ms() + in_ms;
+    fn schedule_election(&mut self, delay: Duration) {
+        let due = self.now() + delay;
         if let Some(swarm) = &mut self.swarm {
             swarm.election_due = Some(due);
         }
-        self.schedule(in_ms, Timer::Election(due));
+        self.schedule(delay, Timer::Election(due));
     }
 
     /// Returns the network partition with a majority of the voters.
@@ -250,9 +251,9 @@ impl SimCloud {
             .find(|island| self.voters_on(*island) >= needed)
     }
 
-    pub(crate) fn election(&mut self, due_ms: u64) {
+    pub(crate) fn election(&mut self, due: Timestamp) {
         let Some(swarm) = &mut self.swarm else { return };
-        if swarm.election_due != Some(due_ms) {
+        if swarm.election_due != Some(due) {
             return;
         }
         swarm.election_due = None;
@@ -281,7 +282,7 @@ impl SimCloud {
 
     /// Makes the machine the leader, with or without an election.
     pub(crate) fn set_leader(&mut self, leader: Key, elected: bool) {
-        let now = self.now_ms();
+        let now = self.now();
         let Some(island) = self.machines.get(&leader).map(|machine| machine.island) else {
             return;
         };
@@ -301,9 +302,9 @@ impl SimCloud {
         let frozen = |key: &Key| machines.get(key).is_some_and(|machine| machine.frozen);
         swarm
             .stale_leaders
-            .retain(|key, claim| now < claim.until_ms || frozen(key));
+            .retain(|key, claim| now < claim.until || frozen(key));
         if elected {
-            swarm.elected_ms = now;
+            swarm.elected_at = now;
         }
         // Docker rewrites all nodes that are not down. Only the leader's matters to the planner.
         let mut entries = swarm.entries.values_mut();
@@ -325,13 +326,13 @@ impl SimCloud {
     /// Lets a partitioned or frozen leader report itself as leader a little longer after its
     /// repair.
     pub(crate) fn extend_claim(&mut self, key: Key) {
-        let now = self.now_ms();
+        let now = self.now();
         let belief = self.settings.belief.pick(&mut self.random);
         if let Some(swarm) = &mut self.swarm
             && swarm.leader.is_some_and(|leader| leader != key)
             && let Some(claim) = swarm.stale_leaders.get_mut(&key)
         {
-            claim.until_ms = now + belief;
+            claim.until = now + belief;
         }
     }
 }
@@ -339,36 +340,41 @@ impl SimCloud {
 impl Link {
     /// Returns the time from which the leader reports a node without a connection as down. It
     /// differs between nodes.
-    pub(crate) fn down_ms(self, node: Key, elected_ms: u64, settings: &crate::SimSettings) -> u64 {
-        let spread = settings.down.to_ms.saturating_sub(settings.down.from_ms) + 1;
-        self.since_ms.max(elected_ms) + settings.down.from_ms + node % spread
+    pub(crate) fn down_at(
+        self,
+        node: Key,
+        elected_at: Timestamp,
+        settings: &crate::SimSettings,
+    ) -> Timestamp {
+        let spread = millis(settings.down.max.saturating_sub(settings.down.min)) + 1;
+        self.since.max(elected_at) + settings.down.min + Duration::from_millis(node % spread)
     }
 
     /// Returns the state of a node that the leader reports.
     pub(crate) fn state(
         self,
         node: Key,
-        elected_ms: u64,
-        now: u64,
+        elected_at: Timestamp,
+        now: Timestamp,
         settings: &crate::SimSettings,
     ) -> NodeState {
         if self.up {
-            if self.since_ms < elected_ms {
+            if self.since < elected_at {
                 // A new leader has not heard from it yet.
-                return if now >= elected_ms + settings.unknown_ms {
+                return if now >= elected_at + settings.unknown_for {
                     NodeState::Ready
                 } else {
                     NodeState::Unknown
                 };
             }
-            if self.before == NodeState::Ready || now >= self.since_ms + settings.ready_ms {
+            if self.before == NodeState::Ready || now >= self.since + settings.ready_after {
                 return NodeState::Ready;
             }
             return self.before;
         }
-        if now >= self.down_ms(node, elected_ms, settings) {
+        if now >= self.down_at(node, elected_at, settings) {
             NodeState::Down
-        } else if self.since_ms < elected_ms {
+        } else if self.since < elected_at {
             NodeState::Unknown
         } else {
             self.before

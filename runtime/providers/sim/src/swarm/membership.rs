@@ -11,7 +11,7 @@ use crate::records::{DiskSwarm, Key, node_id};
 impl SimCloud {
     /// Initializes the Swarm on the first manager.
     pub(crate) fn init_swarm(&mut self, key: Key) {
-        let now = self.now_ms();
+        let now = self.now();
         let Some(machine) = self.machines.get(&key) else {
             return;
         };
@@ -42,8 +42,8 @@ impl SimCloud {
             leader: None,
             last_leader: None,
             home: self.machines.get(&key).map_or(0, |machine| machine.island),
-            elected_ms: now,
-            lost_ms: now,
+            elected_at: now,
+            lost_at: now,
             election_due: None,
             stale_leaders: BTreeMap::new(),
             uncommitted: Vec::new(),
@@ -63,7 +63,7 @@ impl SimCloud {
     /// Adds the machine as a new node and writes the node's state to its disk.
     fn add_entry(&mut self, key: Key, role: NodeRole) -> Option<Key> {
         let node = self.next_key();
-        let now = self.now_ms();
+        let now = self.now();
         let machine = self.machines.get_mut(&key)?;
         machine.node = Some(node);
         let (address, generation, ip) = (
@@ -83,12 +83,12 @@ impl SimCloud {
             ip,
             role,
             availability: Availability::Active,
-            availability_ms: now,
+            availability_since: now,
             labels: std::sync::Arc::default(),
             version: swarm.next_version,
             link: Link {
                 up: true,
-                since_ms: now,
+                since: now,
                 before: NodeState::Unknown,
             },
         };
@@ -176,7 +176,7 @@ impl SimCloud {
     pub(crate) fn wait_to_join(&mut self, key: Key) {
         if let Some(swarm) = &mut self.swarm {
             swarm.waiting.insert(key);
-            let join = self.jitter(self.settings.join_ms);
+            let join = self.jitter(self.settings.join_time);
             self.schedule(join, Timer::Join(key));
         }
     }
@@ -189,14 +189,14 @@ impl SimCloud {
             .map(|swarm| swarm.waiting.iter().copied().collect())
             .unwrap_or_default();
         for key in waiting {
-            let join = self.jitter(self.settings.join_ms);
+            let join = self.jitter(self.settings.join_time);
             self.schedule(join, Timer::Join(key));
         }
     }
 
     pub(crate) fn try_join(&mut self, key: Key) {
-        let now = self.now_ms();
-        let ticket_ms = self.settings.ticket_ms;
+        let now = self.now();
+        let ticket_lifetime = self.settings.ticket_lifetime;
         let may = self.may_join_now(key);
         let formed = self
             .attached_volume(key)
@@ -224,8 +224,8 @@ impl SimCloud {
         let intent = cluster_state.value.intent(&address).filter(|it| {
             it.generation == generation && it.kind != kit_model::OperationKind::Remove
         });
-        let begun = intent.map(|intent| intent.begun_wall_ms);
-        if begun.is_none_or(|begun_ms| now > begun_ms.saturating_add(ticket_ms)) {
+        let begun = intent.map(|intent| intent.begun_at);
+        if begun.is_none_or(|begun_at| now > begun_at + ticket_lifetime) {
             return;
         }
         if formed
@@ -297,7 +297,7 @@ impl SimCloud {
     /// Applies a changed role to the Raft group, unless the remaining managers would have no
     /// majority.
     pub(crate) fn role_settles(&mut self, node: Key) {
-        let (role_ms, now) = (self.settings.role_ms, self.now_ms());
+        let (role_time, now) = (self.settings.role_time, self.now());
         let Some(swarm) = &self.swarm else { return };
         let Some(entry) = swarm.entries.get(&node) else {
             return;
@@ -306,7 +306,7 @@ impl SimCloud {
         match (entry.role, votes) {
             (NodeRole::Manager, false) => {
                 if swarm.leader.is_none() || self.machine_runs_node(node).is_none() {
-                    self.schedule(role_ms, Timer::RoleSettles(node));
+                    self.schedule(role_time, Timer::RoleSettles(node));
                     return;
                 }
                 if let Some(swarm) = &mut self.swarm {
@@ -318,7 +318,7 @@ impl SimCloud {
                 let home = swarm.home;
                 let up = self.voters_on(home) - usize::from(self.node_island(node) == Some(home));
                 if swarm.leader.is_none() || up < rest / 2 + 1 {
-                    self.schedule(role_ms, Timer::RoleSettles(node));
+                    self.schedule(role_time, Timer::RoleSettles(node));
                     return;
                 }
                 let machine = entry.machine;
@@ -326,7 +326,7 @@ impl SimCloud {
                     swarm.voters.remove(&node);
                     if machine.is_some() && swarm.leader == machine {
                         swarm.leader = None;
-                        swarm.lost_ms = now;
+                        swarm.lost_at = now;
                     }
                 }
             }

@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use kit_model::{
     Action, Address, Availability, ClusterState, ClusterUid, Generation, MachineId, NodeId,
-    NodeRole, NodeState, RevisionId, StateVersion, SwarmView, Versioned,
+    NodeRole, NodeState, RevisionId, StateVersion, SwarmView, Timestamp, Versioned,
 };
 use serde::{Deserialize, Serialize};
 
@@ -40,10 +40,12 @@ pub(crate) struct Swarm {
     pub(crate) last_leader: Option<Address>,
     /// Network partition of the leader.
     pub(crate) home: u64,
-    pub(crate) elected_ms: u64,
+    #[serde(rename = "elected_ms")]
+    pub(crate) elected_at: Timestamp,
     /// Time when the last leader was lost.
-    pub(crate) lost_ms: u64,
-    pub(crate) election_due: Option<u64>,
+    #[serde(rename = "lost_ms")]
+    pub(crate) lost_at: Timestamp,
+    pub(crate) election_due: Option<Timestamp>,
     /// Machines that report themselves as leader, but cannot commit.
     #[serde(rename = "claims")]
     pub(crate) stale_leaders: BTreeMap<Key, StaleLeader>,
@@ -78,7 +80,8 @@ pub(crate) struct Entry {
     pub(crate) role: NodeRole,
     pub(crate) availability: Availability,
     /// Time of the last change of the availability.
-    pub(crate) availability_ms: u64,
+    #[serde(rename = "availability_ms")]
+    pub(crate) availability_since: Timestamp,
     pub(crate) labels: Arc<BTreeMap<String, String>>,
     pub(crate) version: u64,
     pub(crate) link: Link,
@@ -88,7 +91,8 @@ pub(crate) struct Entry {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Link {
     pub(crate) up: bool,
-    pub(crate) since_ms: u64,
+    #[serde(rename = "since_ms")]
+    pub(crate) since: Timestamp,
     /// State of the node before the last change.
     pub(crate) before: NodeState,
 }
@@ -96,7 +100,8 @@ pub(crate) struct Link {
 /// State that a partitioned leader still reports.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct StaleLeader {
-    pub(crate) until_ms: u64,
+    #[serde(rename = "until_ms")]
+    pub(crate) until: Timestamp,
     #[serde(rename = "head")]
     pub(crate) cluster_state: Option<Versioned<Arc<ClusterState>>>,
     pub(crate) nodes: Arc<SwarmView>,
@@ -109,15 +114,16 @@ pub(crate) struct UncommittedWrite {
     /// True if another voter has it in its log, or the engine that accepted it retries it.
     pub(crate) survives: bool,
     /// End of the retries, if there was already another leader.
-    #[serde(default)]
-    pub(crate) tries_until_ms: Option<u64>,
+    #[serde(rename = "tries_until_ms", default)]
+    pub(crate) tries_until: Option<Timestamp>,
     pub(crate) write: Write,
 }
 
 /// Revision in the store.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct StoredRevision {
-    pub(crate) kept_ms: u64,
+    #[serde(rename = "kept_ms")]
+    pub(crate) stored_at: Timestamp,
     #[serde(with = "store::bytes_as_text")]
     pub(crate) bytes: Arc<[u8]>,
 }

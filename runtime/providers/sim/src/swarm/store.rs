@@ -2,10 +2,11 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
 use kit_model::{
     Address, ClusterState, CommitResult, RevisionId, StateError, StateVersion, StoreError,
-    Versioned,
+    Timestamp, Versioned,
 };
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
@@ -24,11 +25,11 @@ pub(crate) const TIMED_OUT: &str =
     "the write timed out: the leader cannot reach a majority of the managers";
 
 /// Minimum age of deleted revisions, because a commit stores its revision before the cluster state.
-const PRUNE_AFTER_MS: u64 = 3_600_000;
+const PRUNE_AFTER: Duration = Duration::from_hours(1);
 
 /// Time in milliseconds that an engine retries an accepted write, even after the client has
 /// disconnected.
-const ENGINE_TRIES_MS: u64 = 20_000;
+const ENGINE_TRIES_FOR: Duration = Duration::from_secs(20);
 
 /// Maximum number of writes that wait for a later leader, more than a partitioned controller sends.
 const MAX_UNCOMMITTED: usize = 32;
@@ -41,10 +42,10 @@ impl SimCloud {
     pub fn cluster_state(
         &mut self,
         via: &Address,
-        now_ms: u64,
+        now: Timestamp,
     ) -> Result<Option<Versioned<ClusterState>>, StoreError> {
         Ok(self
-            .shared_state(via, now_ms)?
+            .shared_state(via, now)?
             .map(|state| state.map(Arc::unwrap_or_clone)))
     }
 
@@ -55,9 +56,9 @@ impl SimCloud {
     pub fn shared_state(
         &mut self,
         via: &Address,
-        now_ms: u64,
+        now: Timestamp,
     ) -> Result<Option<Versioned<Arc<ClusterState>>>, StoreError> {
-        self.advance(now_ms);
+        self.advance(now);
         let stale_leader = self.readable_state(via)?;
         Ok(self.swarm.as_ref().and_then(|swarm| match stale_leader {
             // A partitioned leader answers with its outdated state.
@@ -73,9 +74,9 @@ impl SimCloud {
     pub fn state_version(
         &mut self,
         via: &Address,
-        now_ms: u64,
+        now: Timestamp,
     ) -> Result<Option<StateVersion>, StoreError> {
-        Ok(self.shared_state(via, now_ms)?.map(|state| state.version))
+        Ok(self.shared_state(via, now)?.map(|state| state.version))
     }
 
     /// Returns the key of the leader if it is partitioned and answers reads with outdated state.
@@ -103,9 +104,9 @@ impl SimCloud {
         &mut self,
         via: &Address,
         cluster_state: &ClusterState,
-        now_ms: u64,
+        now: Timestamp,
     ) -> CommitResult {
-        self.advance(now_ms);
+        self.advance(now);
         self.write_state(via, None, cluster_state)
     }
 
@@ -115,9 +116,9 @@ impl SimCloud {
         via: &Address,
         base: StateVersion,
         cluster_state: &ClusterState,
-        now_ms: u64,
+        now: Timestamp,
     ) -> CommitResult {
-        self.advance(now_ms);
+        self.advance(now);
         self.write_state(via, Some(base), cluster_state)
     }
 
@@ -188,18 +189,15 @@ impl SimCloud {
     /// leader.
     pub(crate) fn store_uncommitted(&mut self, via: &Address, write: Write) {
         let survives = self.random.chance(self.settings.late_commit_permille);
-        let now = self.now_ms();
+        let now = self.now();
         if let Some(swarm) = &mut self.swarm
             && swarm.uncommitted.len() < MAX_UNCOMMITTED
         {
-            let tries_until_ms = swarm
-                .leader
-                .is_some()
-                .then(|| now.saturating_add(ENGINE_TRIES_MS));
+            let tries_until = swarm.leader.is_some().then(|| now + ENGINE_TRIES_FOR);
             swarm.uncommitted.push(UncommittedWrite {
                 by: via.clone(),
                 survives,
-                tries_until_ms,
+                tries_until,
                 write,
             });
         }
@@ -208,7 +206,7 @@ impl SimCloud {
     /// Commits the writes that a machine's engine still retries, in order, after it reaches the
     /// leader again.
     pub(crate) fn retry_uncommitted(&mut self, key: u64) {
-        let now = self.now_ms();
+        let now = self.now();
         let Some(machine) = self.machines.get(&key) else {
             return;
         };
@@ -216,16 +214,14 @@ impl SimCloud {
         let Some(swarm) = &mut self.swarm else { return };
         let reaches = swarm.home == island && swarm.leader.is_some_and(|leader| leader != key);
         let mut due = Vec::new();
-        swarm
-            .uncommitted
-            .retain(|entry| match entry.tries_until_ms {
-                Some(until_ms) if now > until_ms => false,
-                Some(_) if reaches && entry.by == *by => {
-                    due.extend(entry.survives.then(|| entry.clone()));
-                    false
-                }
-                _ => true,
-            });
+        swarm.uncommitted.retain(|entry| match entry.tries_until {
+            Some(until) if now > until => false,
+            Some(_) if reaches && entry.by == *by => {
+                due.extend(entry.survives.then(|| entry.clone()));
+                false
+            }
+            _ => true,
+        });
         due.into_iter().for_each(|entry| self.commit_late(entry));
     }
 
@@ -234,7 +230,7 @@ impl SimCloud {
         let Some(swarm) = &mut self.swarm else { return };
         let (in_log, tried) = std::mem::take(&mut swarm.uncommitted)
             .into_iter()
-            .partition(|one| one.tries_until_ms.is_none());
+            .partition(|one| one.tries_until.is_none());
         swarm.uncommitted = tried;
         let in_log: Vec<UncommittedWrite> = in_log;
         for entry in in_log {
@@ -267,9 +263,9 @@ impl SimCloud {
         &mut self,
         via: &Address,
         revision: &RevisionId,
-        now_ms: u64,
+        now: Timestamp,
     ) -> Result<Arc<[u8]>, StoreError> {
-        self.advance(now_ms);
+        self.advance(now);
         self.readable_state(via)?;
         self.swarm
             .as_ref()
@@ -286,9 +282,9 @@ impl SimCloud {
         via: &Address,
         revision: &RevisionId,
         bytes: &[u8],
-        now_ms: u64,
+        now: Timestamp,
     ) -> Result<(), StoreError> {
-        self.advance(now_ms);
+        self.advance(now);
         if bytes.len() > MAX_REVISION_BYTES {
             return Err(StoreError::TooLarge {
                 bytes: bytes.len(),
@@ -298,7 +294,7 @@ impl SimCloud {
         if self.readable_state(via)?.is_some() {
             return Err(StoreError::Unavailable(TIMED_OUT.to_owned()));
         }
-        let kept_ms = self.now_ms();
+        let stored_at = self.now();
         let is_graph = |bytes: &[u8]| kit_graph::Graph::from_bytes(bytes).is_ok();
         let Some(swarm) = &mut self.swarm else {
             return Ok(());
@@ -306,7 +302,7 @@ impl SimCloud {
         match swarm.revisions.get_mut(revision) {
             Some(stored) if *stored.bytes == *bytes => {
                 // Its minimum age starts again.
-                stored.kept_ms = kept_ms;
+                stored.stored_at = stored_at;
                 self.touch();
                 Ok(())
             }
@@ -318,11 +314,11 @@ impl SimCloud {
             }
             Some(_) | None => {
                 let stored = StoredRevision {
-                    kept_ms,
+                    stored_at,
                     bytes: Arc::from(bytes),
                 };
                 swarm.revisions.insert(revision.clone(), stored);
-                swarm.prune(kept_ms);
+                swarm.prune(stored_at);
                 self.touch();
                 Ok(())
             }
@@ -333,8 +329,12 @@ impl SimCloud {
     ///
     /// # Errors
     /// When the store does not answer.
-    pub fn revisions(&mut self, via: &Address, now_ms: u64) -> Result<Vec<RevisionId>, StoreError> {
-        self.advance(now_ms);
+    pub fn revisions(
+        &mut self,
+        via: &Address,
+        now: Timestamp,
+    ) -> Result<Vec<RevisionId>, StoreError> {
+        self.advance(now);
         self.readable_state(via)?;
         Ok(self
             .swarm
@@ -347,19 +347,17 @@ impl SimCloud {
 impl Swarm {
     /// Deletes the oldest revisions that the cluster state does not reference, down to the minimum
     /// number.
-    fn prune(&mut self, now_ms: u64) {
+    fn prune(&mut self, now: Timestamp) {
         let named: BTreeSet<&RevisionId> = self
             .cluster_state
             .iter()
             .flat_map(|cluster_state| cluster_state.value.revisions())
             .collect();
-        let mut old: Vec<(u64, RevisionId)> = self
+        let mut old: Vec<(Timestamp, RevisionId)> = self
             .revisions
             .iter()
-            .filter(|(id, stored)| {
-                now_ms >= stored.kept_ms.saturating_add(PRUNE_AFTER_MS) && !named.contains(id)
-            })
-            .map(|(id, stored)| (stored.kept_ms, id.clone()))
+            .filter(|(id, stored)| now >= stored.stored_at + PRUNE_AFTER && !named.contains(id))
+            .map(|(id, stored)| (stored.stored_at, id.clone()))
             .collect();
         old.sort();
         let surplus = self.revisions.len().saturating_sub(RETAINED_REVISIONS);

@@ -1,10 +1,11 @@
 //! The Swarm's API: leadership, nodes, and changes to nodes.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use kit_model::{
     Action, Address, Availability, BootReport, CallError, ErrorClass, Leadership, ManagerStatus,
-    Node, NodeId, NodeRole, NodeState, Reachability, SwarmView, Workload,
+    Node, NodeId, NodeRole, NodeState, Reachability, SwarmView, Timestamp, Workload, millis,
 };
 
 use super::Entry;
@@ -14,8 +15,8 @@ use crate::records::{Key, node_key};
 
 impl SimCloud {
     /// Returns the leadership as reported by Docker on `via`.
-    pub fn leadership(&mut self, via: &Address, now_ms: u64) -> Leadership {
-        self.advance(now_ms);
+    pub fn leadership(&mut self, via: &Address, now: Timestamp) -> Leadership {
+        self.advance(now);
         let last = || {
             self.swarm
                 .as_ref()
@@ -36,8 +37,8 @@ impl SimCloud {
     ///
     /// # Errors
     /// When Docker on `via` does not answer, is not a manager, or has no leader.
-    pub fn nodes(&mut self, via: &Address, now_ms: u64) -> Result<SwarmView, String> {
-        self.advance(now_ms);
+    pub fn nodes(&mut self, via: &Address, now: Timestamp) -> Result<SwarmView, String> {
+        self.advance(now);
         match self
             .readable_state(via)
             .map_err(|error| error.to_string())?
@@ -72,44 +73,36 @@ impl SimCloud {
     }
 
     /// Calls `note` with each time at which the leadership or the list of nodes changes by itself.
-    pub(crate) fn note_swarm_changes(&self, note: &mut impl FnMut(u64)) {
+    pub(crate) fn note_swarm_changes(&self, note: &mut impl FnMut(Timestamp)) {
         let (Some(swarm), settings) = (&self.swarm, &self.settings) else {
             return;
         };
-        note(
-            swarm
-                .elected_ms
-                .saturating_add(settings.reachability_unknown_ms),
-        );
-        note(swarm.elected_ms + settings.unknown_ms);
+        note(swarm.elected_at + settings.reachability_unknown_for);
+        note(swarm.elected_at + settings.unknown_for);
         if swarm.leader.is_none() {
-            note(swarm.lost_ms.saturating_add(settings.belief.to_ms));
+            note(swarm.lost_at + settings.belief.max);
         }
         swarm
             .stale_leaders
             .values()
-            .for_each(|claim| note(claim.until_ms));
-        self.machines.values().for_each(|machine| {
-            note(
-                machine
-                    .island_since_ms
-                    .saturating_add(settings.belief.to_ms),
-            )
-        });
+            .for_each(|claim| note(claim.until));
+        self.machines
+            .values()
+            .for_each(|machine| note(machine.island_since + settings.belief.max));
         for (node, entry) in &swarm.entries {
             if entry.link.up {
-                note(entry.link.since_ms + settings.ready_ms);
+                note(entry.link.since + settings.ready_after);
             } else {
-                note(entry.link.down_ms(*node, swarm.elected_ms, settings));
-                note(entry.link.since_ms + settings.unreachable_ms);
+                note(entry.link.down_at(*node, swarm.elected_at, settings));
+                note(entry.link.since + settings.unreachable_after);
             }
             if entry.availability == Availability::Drain {
                 // The tasks end at equal intervals.
                 let tasks = u64::from(settings.tasks_per_node);
                 (0..tasks).for_each(|left| {
                     note(
-                        entry.availability_ms + settings.task_stop_ms
-                            - left * settings.task_stop_ms / tasks,
+                        entry.availability_since + settings.task_stop_time
+                            - Duration::from_millis(left * millis(settings.task_stop_time) / tasks),
                     )
                 });
             }
@@ -117,10 +110,10 @@ impl SimCloud {
     }
 
     fn node_of(&self, node: Key, entry: &Entry) -> Node {
-        let now = self.now_ms();
+        let now = self.now();
         let swarm = self.swarm.as_ref();
-        let elected_ms = swarm.map_or(0, |swarm| swarm.elected_ms);
-        let state = entry.link.state(node, elected_ms, now, &self.settings);
+        let elected_at = swarm.map_or(Timestamp::ZERO, |swarm| swarm.elected_at);
+        let state = entry.link.state(node, elected_at, now, &self.settings);
         let votes = swarm.is_some_and(|swarm| swarm.voters.contains(&node));
         let manager = votes.then(|| ManagerStatus {
             leader: entry.machine.is_some()
@@ -153,12 +146,7 @@ impl SimCloud {
             return Reachability::Unknown;
         };
         let leads = entry.machine.is_some() && swarm.leader == entry.machine;
-        if !leads
-            && self.now_ms()
-                < swarm
-                    .elected_ms
-                    .saturating_add(self.settings.reachability_unknown_ms)
-        {
+        if !leads && self.now() < swarm.elected_at + self.settings.reachability_unknown_for {
             return Reachability::Unknown;
         }
         let answers = entry.link.up
@@ -170,7 +158,7 @@ impl SimCloud {
                     other.link.up && other.address == entry.address && other.ip == entry.ip
                 });
         let recent = entry.machine.is_some()
-            && self.now_ms() < entry.link.since_ms + self.settings.unreachable_ms;
+            && self.now() < entry.link.since + self.settings.unreachable_after;
         if answers || recent {
             Reachability::Reachable
         } else {
@@ -183,12 +171,13 @@ impl SimCloud {
             return 0;
         }
         let tasks = self.settings.tasks_per_node;
-        let passed = self.now_ms().saturating_sub(entry.availability_ms);
+        let passed = self.now() - entry.availability_since;
         match entry.availability {
             Availability::Active | Availability::Pause => tasks,
             Availability::Drain => {
-                let left = self.settings.task_stop_ms.saturating_sub(passed);
-                let share = (u64::from(tasks) * left).div_ceil(self.settings.task_stop_ms.max(1));
+                let left = self.settings.task_stop_time.saturating_sub(passed);
+                let share = (u64::from(tasks) * millis(left))
+                    .div_ceil(millis(self.settings.task_stop_time).max(1));
                 u32::try_from(share).unwrap_or(tasks)
             }
         }
@@ -196,8 +185,8 @@ impl SimCloud {
 
     /// Returns the boot reports that the leader received from machines that did not join, and from
     /// machines with a volume.
-    pub fn boot_reports(&mut self, via: &Address, now_ms: u64) -> Vec<(Address, BootReport)> {
-        self.advance(now_ms);
+    pub fn boot_reports(&mut self, via: &Address, now: Timestamp) -> Vec<(Address, BootReport)> {
+        self.advance(now);
         if self.readable_state(via) != Ok(None) {
             return Vec::new();
         }
@@ -244,13 +233,13 @@ impl SimCloud {
                 version,
                 availability,
             } => {
-                let now = self.now_ms();
+                let now = self.now();
                 self.change_node(node, *version, |entry| {
                     if entry.availability == *availability {
                         return false;
                     }
                     entry.availability = *availability;
-                    entry.availability_ms = now;
+                    entry.availability_since = now;
                     true
                 })
                 .map(drop)
@@ -278,8 +267,8 @@ impl SimCloud {
                     differs
                 })?;
                 if has_changed {
-                    let role_ms = self.jitter(self.settings.role_ms);
-                    self.schedule(role_ms, Timer::RoleSettles(key));
+                    let role_time = self.jitter(self.settings.role_time);
+                    self.schedule(role_time, Timer::RoleSettles(key));
                 }
                 Ok(())
             }
@@ -295,7 +284,7 @@ impl SimCloud {
                 let down = swarm.entries.get(&key).is_some_and(|entry| {
                     entry
                         .link
-                        .state(key, swarm.elected_ms, self.now_ms(), &self.settings)
+                        .state(key, swarm.elected_at, self.now(), &self.settings)
                         == NodeState::Down
                 });
                 if !down {

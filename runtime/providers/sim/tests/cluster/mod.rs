@@ -8,22 +8,23 @@
 
 use std::net::IpAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use kit_graph::{Instance, Properties, Value};
 use kit_model::{
-    Action, Address, Authority, BootDocument, Call, CallError, CallId, ClusterState, ClusterUid,
-    CommitResult, ContentHash, Epoch, Generation, Inventory, MachineId, MachineRequest,
-    MachineState, Node, NodeState, Now, Operation, OperationKind, Outcome, RevisionId, Token,
-    VolumeId,
+    Action, Address, Authority, BootDocument, BootInstant, Call, CallError, CallId, ClusterState,
+    ClusterUid, CommitResult, ContentHash, Epoch, Generation, Inventory, MachineId, MachineRequest,
+    MachineState, Node, NodeState, Now, Operation, OperationKind, Outcome, RevisionId, Timestamp,
+    Token, VolumeId,
 };
 use kit_sim::{CloudFault, Sender, SimCloud, SimSettings, Span};
 
-pub const MINUTE: u64 = 60_000;
+pub const MINUTE: Duration = Duration::from_mins(1);
 
 /// Simulated cloud with managers, and its time.
 pub struct TestCluster {
     pub cloud: SimCloud,
-    pub now: u64,
+    pub now: Timestamp,
     pub uid: ClusterUid,
     pub calls: u64,
     pub size: u8,
@@ -63,14 +64,14 @@ impl TestCluster {
     pub fn new(settings: SimSettings) -> Self {
         let mut cluster = Self {
             cloud: SimCloud::new(settings, 7),
-            now: 1_000_000,
+            now: Timestamp::from_millis(1_000_000),
             uid: "uid-1".into(),
             calls: 0,
             size: 3,
         };
         let network = cluster.network();
         assert_eq!(cluster.call("net", network), Outcome::Done);
-        cluster.pass(1_000);
+        cluster.pass(Duration::from_secs(1));
         cluster
     }
 
@@ -120,13 +121,13 @@ impl TestCluster {
             self.call(address.as_str(), Action::CreateMachine(Arc::new(request))),
             Outcome::Done
         );
-        self.pass(5_000);
+        self.pass(Duration::from_secs(5));
         let (volume, machine) = (self.volume(number), self.machine(number));
         assert_eq!(
             self.call(address.as_str(), Action::AttachVolume { volume, machine }),
             Outcome::Done
         );
-        self.pass(5_000);
+        self.pass(Duration::from_secs(5));
     }
 
     pub fn network(&self) -> Action {
@@ -215,8 +216,8 @@ impl TestCluster {
         }
     }
 
-    pub fn pass(&mut self, ms: u64) {
-        self.now += ms;
+    pub fn pass(&mut self, duration: Duration) {
+        self.now += duration;
         self.cloud.advance(self.now);
     }
 
@@ -231,7 +232,7 @@ impl TestCluster {
             id: CallId(self.calls),
             address: address.into(),
             authority: Authority::Lease(Epoch(1)),
-            not_after_boot_ms: self.now + 10_000,
+            not_after: self.now + Duration::from_secs(10),
             action,
         };
         self.cloud.execute(from, &self.uid.clone(), &call, self.now)
@@ -271,7 +272,7 @@ impl TestCluster {
                 rebooted: false,
                 reboot_confirmed: false,
                 availability: None,
-                begun_wall_ms: self.now,
+                begun_at: self.now,
             },
         );
         let result = self
@@ -283,8 +284,8 @@ impl TestCluster {
     pub fn list(&mut self) -> Inventory {
         let ips: Vec<IpAddr> = (1..=self.size).map(ip).collect();
         let at = Now {
-            boot_ms: self.now,
-            wall_ms: self.now,
+            boot: BootInstant::from_millis(self.now.as_millis()),
+            wall: self.now,
         };
         self.cloud
             .list(&Sender::Operator, &self.uid.clone(), &ips, at, self.now)
