@@ -4,6 +4,12 @@
 //! The compiler does no I/O. The caller loads the texts into [`Sources`] and queries the data
 //! sources that [`compile`] returns as lookups. [`check`] needs neither parameters nor data
 //! sources.
+//!
+//! ```
+//! let mut sources = kit_compiler::Sources::new();
+//! let root = sources.add("cluster.kit", r#"param size: int = "three""#);
+//! assert!(kit_compiler::check(&mut sources, root).has_errors());
+//! ```
 
 mod check;
 mod cluster_tests;

@@ -1,4 +1,13 @@
 //! Sources, grammar, lossless tree, AST, diagnostics and formatter of the Kit language.
+//!
+//! ```
+//! // Parsing never fails, and the tree keeps every byte, also of a file with errors.
+//! let parse = kit_lang::parse("let size = ");
+//! assert!(parse.has_errors());
+//! assert_eq!(parse.syntax().to_string(), "let size = ");
+//!
+//! assert_eq!(kit_lang::format("let  size=3").unwrap(), "let size = 3\n");
+//! ```
 
 pub mod ast;
 pub mod codes;

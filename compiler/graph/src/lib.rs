@@ -3,6 +3,13 @@
 //! A [`Graph`] is pure data: literals, references to runtime fields, concatenations, names of
 //! secrets, and scripts. The runtime needs no evaluator. The same input gives the same bytes on
 //! every machine.
+//!
+//! ```
+//! // Each graph comes from `kitc compile`. Other bytes give an error, never a part of a graph.
+//! assert!(kit_graph::Graph::from_bytes(b"{}").is_err());
+//! // Sizes and durations are stored as text.
+//! assert_eq!(kit_graph::parse_bytes("20GiB"), Ok(20 << 30));
+//! ```
 
 mod binding;
 mod canonical;

@@ -3,6 +3,22 @@
 //! The compiler reads no files: it follows links between the texts in its
 //! [`Sources`](kit_compiler::Sources). This crate reads the module for each `use "…"`, directly or
 //! indirectly, and creates these links.
+//!
+//! ```
+//! let directory = tempfile::tempdir()?;
+//! let path = directory.path().join("cluster.kit");
+//! let text = r#"use "./sizes.kit" as sizes"#;
+//! std::fs::write(&path, text)?;
+//! std::fs::write(directory.path().join("sizes.kit"), "let small = 3")?;
+//!
+//! let mut sources = kit_compiler::Sources::new();
+//! let root = sources.add("cluster.kit", text);
+//! // Remote modules come only from their locked copies.
+//! let mut remotes = kit_loader::Locked::for_root(Some(&path));
+//! let findings = kit_loader::load(&mut sources, root, Some(&path), &kit_loader::Disk, &mut remotes);
+//! assert!(!findings.has_errors() && sources.is_linked(root, "./sizes.kit"));
+//! # Ok::<(), std::io::Error>(())
+//! ```
 
 mod codes;
 mod disk;

@@ -3,6 +3,14 @@
 //! Diagnostics come from the same compiler entry points as in `kitc check`, so the editor and CI
 //! always agree. [`serve`] speaks the protocol over any connection; `kitc lsp` uses standard input
 //! and output.
+//!
+//! ```
+//! let (server, editor) = lsp_server::Connection::memory();
+//! // An editor that disconnects without `shutdown` ends the session with an error.
+//! drop(editor);
+//! let ended = kit_lsp::serve(&server, kit_lsp::Pages::default());
+//! assert!(matches!(ended, kit_lsp::Ended::Abruptly(_)));
+//! ```
 
 mod actions;
 mod calls;

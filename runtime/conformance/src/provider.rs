@@ -570,7 +570,7 @@ pub async fn late_termination_spares_the_next_machine(world: &impl CloudWorld) {
     terminated(world, &machine).await;
     let next = runs(world, "a", &request(world, "a", 2, 1)).await;
     done(world, Action::TerminateMachine { machine }).await;
-    world.pass(world.timeout_ms()).await;
+    world.pass(world.timeout()).await;
     let machine = live(&list(world).await, "a", MachineState::Running);
     assert_eq!(machine.map(|it| it.id), Some(next));
 }

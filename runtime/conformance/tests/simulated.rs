@@ -28,7 +28,7 @@ struct Simulated {
 impl Simulated {
     fn new(cluster: TestCluster) -> Self {
         let directory = tempfile::tempdir().expect("a directory");
-        let clock = Arc::new(AtomicU64::new(cluster.now));
+        let clock = Arc::new(AtomicU64::new(cluster.now.as_millis()));
         let settings = cluster.cloud.settings().clone();
         let file = SimFile::open_with(
             directory.path(),

@@ -10,7 +10,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kit_model::{
-    Action, Address, Authority, BootId, BootInstant, Call, ClusterState, ClusterUid, CommitResult, ControllerIdentity, Effect, EffectError, EffectId, Event, Host, HostState, Inventory,
+    Action, Address, Authority, BootId, BootInstant, Call, ClusterState, ClusterUid, CommitResult,
+    ControllerIdentity, Effect, EffectError, EffectId, Event, Host, HostState, Inventory,
     LeaderDetector, Leadership, Level, MachineRequest, Now, Observation, Outcome, Policy, Provider,
     Report, RevisionId, Spec, StateError, StateStore, StateVersion, StoreError, SwarmControl,
     SwarmView, Versioned,
@@ -378,12 +379,12 @@ impl RunningEffects {
             Effect::StopLocalEngine { id } => (
                 self.tasks
                     .spawn(async move { executor.stop_engine(id).await }),
-                Event::EngineStopped(id, Err(died())),
+                Event::EngineStopped(id, Err(died().into())),
             ),
             Effect::StartLocalEngine { id } => (
                 self.tasks
                     .spawn(async move { executor.start_engine(id).await }),
-                Event::EngineStarted(id, Err(died())),
+                Event::EngineStarted(id, Err(died().into())),
             ),
             Effect::RunHook { id, run } => {
                 let limit = kit_model::HOOK_TIMEOUT;
@@ -831,7 +832,7 @@ impl Executor {
         let request = self.context.swarm.stop_local_engine();
         let stopped = self.answer_of("Docker", request).await;
         fail_point(Point::EngineStopped, "");
-        Event::EngineStopped(id, stopped.map_err(String::from))
+        Event::EngineStopped(id, stopped)
     }
 
     /// Starts the Docker Engine of this machine, if it does not run.
@@ -840,7 +841,7 @@ impl Executor {
         let request = self.context.swarm.start_local_engine();
         let started = self.answer_of("Docker", request).await;
         fail_point(Point::EngineStarted, "");
-        Event::EngineStarted(id, started.map_err(String::from))
+        Event::EngineStarted(id, started)
     }
 }
 

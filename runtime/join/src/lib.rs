@@ -4,6 +4,20 @@
 //! machine sends its ticket only to a server that proves three facts: its certificate comes from
 //! that CA, it is a manager, and it belongs to that Swarm. The [`JoinHandler`] decides about
 //! requests. This module stores nothing.
+//!
+//! ```
+//! # #[tokio::main(flavor = "current_thread")]
+//! # async fn main() {
+//! use kit_model::{Generation, Nonce, Request, SwarmPin, Ticket, TicketKey};
+//!
+//! let pin = SwarmPin { swarm: "id".into(), ca: vec![], managers: vec![], ips: vec![] };
+//! let (uid, slot, generation) = ("uid".into(), "workers.1".into(), Generation(1));
+//! let ticket = Ticket::of(&TicketKey::new([1; 32]), &uid, &slot, generation);
+//! let request = Request::new(uid, slot, generation, ticket, Nonce::new([2; 16]));
+//! // No manager listens here, so the ticket stays on this machine.
+//! assert!(kit_join::ask(([127, 0, 0, 1], 1).into(), None, &pin, &request).await.is_err());
+//! # }
+//! ```
 
 mod certificate;
 mod client;

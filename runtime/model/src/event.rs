@@ -57,9 +57,9 @@ pub enum Event {
     /// Answer to [`Effect::Mutate`].
     Called(CallId, Outcome),
     /// Answer to [`Effect::StopLocalEngine`].
-    EngineStopped(EffectId, Result<(), String>),
+    EngineStopped(EffectId, Result<(), EffectError>),
     /// Answer to [`Effect::StartLocalEngine`].
-    EngineStarted(EffectId, Result<(), String>),
+    EngineStarted(EffectId, Result<(), EffectError>),
     /// Answer to [`Effect::RunHook`]: the value as the hook wrote it, or its error.
     HookAnswered(EffectId, Result<String, EffectError>),
 }

@@ -1,6 +1,16 @@
 //! Data types and traits of the runtime.
 //!
 //! The crate has no I/O, no clock and no provider names.
+//!
+//! ```
+//! use kit_model::{Address, Generation, Token};
+//!
+//! let (uid, member) = ("uid".into(), Address::new("managers.m1"));
+//! assert_eq!(member.group(), "managers");
+//! // Every leader derives the same token for one creation of a machine.
+//! let token = |generation| Token::of_generation(&uid, &member, Generation(generation));
+//! assert!(token(7) == token(7) && token(7) != token(8));
+//! ```
 
 mod action;
 mod autoscale;

@@ -705,8 +705,8 @@ pub struct ControllerStatus {
     pub role: Option<ControllerRole>,
     /// True if its manager is the Swarm leader, from its last report.
     pub leads: bool,
-    /// Age of its last report in milliseconds.
-    #[serde(rename = "age_ms", with = "serde_millis::option")]
+    /// Age of its last report.
+    #[serde(default, rename = "age_ms", with = "serde_millis::option")]
     pub age: Option<Duration>,
 }
 

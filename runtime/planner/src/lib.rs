@@ -3,6 +3,17 @@
 //!
 //! The crate has no clock, no randomness and no provider names. The same input gives the same
 //! output.
+//!
+//! ```
+//! use kit_model::{ControllerIdentity, Effect, Event, Now, Policy};
+//!
+//! let (member, boot_id) = ("managers.m1".into(), "boot".into());
+//! let identity = ControllerIdentity { member, boot_id, uid: None };
+//! let mut reconciler = kit_planner::Reconciler::new(identity, Policy::default());
+//! // The caller executes each effect, and returns its result as the next event.
+//! let effects = reconciler.handle(Event::Tick, Now::default());
+//! assert!(matches!(effects[..], [Effect::Observe { .. }, Effect::WakeAt { .. }]));
+//! ```
 
 mod boot;
 mod budget;

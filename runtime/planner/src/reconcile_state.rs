@@ -6,10 +6,10 @@ use std::mem::take;
 use std::time::Duration;
 
 use kit_model::{
-    Action, Address, Availability, Batch, BootInstant, BootReport, Call, ClusterState, ContentHash, EffectError,
-    ErrorClass, Generation, HostWork, Inventory, Machine, MachineId, MachineState, Node, NodeId,
-    Now, Outcome, Policy, RevisionId, Role, Spec, SwarmService, SwarmView, TaskState, Token,
-    WaveStage, Workload,
+    Action, Address, Availability, Batch, BootInstant, BootReport, Call, ClusterState, ContentHash,
+    EffectError, ErrorClass, Generation, HostWork, Inventory, Machine, MachineId, MachineState,
+    Node, NodeId, Now, Outcome, Policy, RevisionId, Role, Spec, SwarmService, SwarmView, TaskState,
+    Token, WaveStage, Workload,
 };
 use serde::{Deserialize, Serialize};
 

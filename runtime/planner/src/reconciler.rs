@@ -10,10 +10,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kit_model::{
-    Address, Approval, Authority, BlockedCondition, BootInstant, Call, CallId, ClusterState, CommitResult, Condition, ControllerIdentity, Effect, EffectError, EffectId, Epoch, Event, Inventory,
-    Leadership, Lease, LeaseHolder, LeaseState, Level, MAX_STATE_BYTES, Machine, Now, Observation,
-    OperationKind, Outcome, Plan, Policy, Report, RevisionId, Spec, StateError, StateVersion, Step,
-    StoreError, SwarmView, Versioned, Workload,
+    Address, Approval, Authority, BlockedCondition, BootInstant, Call, CallId, ClusterState,
+    CommitResult, Condition, ControllerIdentity, Effect, EffectError, EffectId, Epoch, Event,
+    Inventory, Leadership, Lease, LeaseHolder, LeaseState, Level, MAX_STATE_BYTES, Machine, Now,
+    Observation, OperationKind, Outcome, Plan, Policy, Report, RevisionId, Spec, StateError,
+    StateVersion, Step, StoreError, SwarmView, Versioned, Workload,
 };
 
 use self::hooks::count_changes;
@@ -318,7 +319,7 @@ impl Reconciler {
             .filter(|stopping| is_lost(stopping))
             .map(|it| it.id)
         {
-            self.on_engine_stopped(id, Err("no answer".to_owned()), now, out);
+            self.on_engine_stopped(id, Err(EffectError::new("no answer")), now, out);
         }
     }
 
@@ -1385,7 +1386,7 @@ impl Reconciler {
     fn on_engine_stopped(
         &mut self,
         id: EffectId,
-        answer: Result<(), String>,
+        answer: Result<(), EffectError>,
         now: Now,
         out: &mut Vec<Effect>,
     ) {

@@ -241,10 +241,8 @@ fn weak_listings_need_a_minute_to_prove_absence() {
             .is_some_and(|address| address.as_str() == M2)
             && matches!(
                 blocked.reason,
-                Condition::ConfirmingAbsence {
-                    until: 151_000..BootInstant::from_millis(154_000),
-                    ..
-                }
+                Condition::ConfirmingAbsence { until, .. }
+                    if (151_000..154_000).contains(&until.as_millis())
             )
     };
     assert!(

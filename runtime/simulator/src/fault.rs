@@ -385,6 +385,8 @@ pub fn parse_time(text: &str) -> Result<Duration, String> {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use super::{FAULTS, Fault, FaultKind, Origin, Target};
 
     #[test]

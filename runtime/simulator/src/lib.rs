@@ -1,5 +1,14 @@
 //! Runs the production reconciler in virtual time on the simulated cloud, with faults, and checks
 //! the invariants.
+//!
+//! ```
+//! use kit_simulator::{Fault, FaultKind, SimulatedCluster, Simulator};
+//!
+//! let cluster = SimulatedCluster::of_size(3, 1).unwrap();
+//! let simulator = Simulator::new(cluster, kit_model::Policy::default());
+//! let kill = Fault::parse(FaultKind::named("kill").unwrap(), "leader@1min").unwrap();
+//! assert_eq!(simulator.run(7, &[kill], Default::default(), false).violation, None);
+//! ```
 
 mod cluster;
 mod fault;

@@ -604,7 +604,7 @@ mod tests {
                         FaultKind::Lag
                     },
                     Duration::from_millis(10_123 + n * 7_001),
-                    90_777,
+                    Duration::from_millis(90_777),
                 )
             })
             .collect();
@@ -627,7 +627,10 @@ mod tests {
 
     #[test]
     fn shrinking_is_bounded() {
-        let schedule: Vec<Fault> = (0..500).map(|n| fault(FaultKind::Lag, n, n)).collect();
+        let schedule: Vec<Fault> = (0..500)
+            .map(Duration::from_millis)
+            .map(|time| fault(FaultKind::Lag, time, time))
+            .collect();
         let mut trials = 0;
         shrink(&schedule, |_| {
             trials += 1;

@@ -3,6 +3,16 @@
 //!
 //! All requests use a unix socket. Each has a timeout and is sent once. This crate makes no
 //! decisions.
+//!
+//! ```
+//! # #[tokio::main(flavor = "current_thread")]
+//! # async fn main() {
+//! let engine = kit_swarm::Engine::at("/no/docker.sock");
+//! let identity = engine.identity(std::time::Duration::from_secs(1)).await;
+//! // Without an answer, a request may still have had an effect. `Refused` proves that it had none.
+//! assert!(matches!(identity, Err(kit_swarm::EngineError::Silent(_))));
+//! # }
+//! ```
 
 mod control;
 mod engine;

@@ -6,7 +6,10 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use kit_model::{
-    Action, Address, Admission, Authority, BootDocument, BootInstant, BootReport, CaDigest, CallId, ClusterClaim, ContentHash, EffectError, Epoch, Generation, JoinCredentials, LeaderDetector, Lease, MachineId, Provider, ProviderError, SwarmControl, SwarmPin, Ticket, TicketKey, Timestamp, Token, VolumeId,
+    Action, Address, Admission, Authority, BootDocument, BootInstant, BootReport, CaDigest, CallId,
+    ClusterClaim, ContentHash, EffectError, Epoch, Generation, JoinCredentials, LeaderDetector,
+    Lease, MachineId, Provider, ProviderError, SwarmControl, SwarmPin, Ticket, TicketKey,
+    Timestamp, Token, VolumeId,
 };
 
 use super::*;

@@ -11,7 +11,12 @@ use kit_graph::{
     Cluster, FORMAT_VERSION, Graph, Group, Instance, Member, Population, Properties, Script, Value,
 };
 use kit_model::{
-    Admission, Attachment, Availability, BootDocument, BootInstant, BootReport, Call, Claim, ClusterClaim, ClusterState, ClusterUid, CommitResult, EffectError, Generation, Host, HostState, Inventory, LeaderDetector, Leadership, Machine, MachineState, Node, NodeState, Nonce, Now, Operation, Outcome, OwnershipTags, Provider, ProviderError, RevisionId, StateStore, StateVersion, StoreError, SwarmControl, SwarmPin, SwarmView, Ticket, Timestamp, Token, Versioned, Volume, VolumeId, VolumeState, millis,
+    Admission, Attachment, Availability, BootDocument, BootInstant, BootReport, Call, Claim,
+    ClusterClaim, ClusterState, ClusterUid, CommitResult, EffectError, Generation, Host, HostState,
+    Inventory, LeaderDetector, Leadership, Machine, MachineState, Node, NodeState, Nonce, Now,
+    Operation, Outcome, OwnershipTags, Provider, ProviderError, RevisionId, StateStore,
+    StateVersion, StoreError, SwarmControl, SwarmPin, SwarmView, Ticket, Timestamp, Token,
+    Versioned, Volume, VolumeId, VolumeState, millis,
 };
 use kit_system::clock::Clock;
 use tokio::task::JoinHandle;

@@ -4,7 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kit_model::{
-    Address, BootInstant, ClusterState, Effect, EffectError, EffectId, HookRun, Level, Now, RevisionId,
+    Address, BootInstant, ClusterState, Effect, EffectError, EffectId, HookRun, Level, Now,
+    RevisionId,
 };
 
 use super::{ControllerRole, Reconciler, report};

@@ -3,6 +3,15 @@
 //! Tags identify everything that Kit created. Four things that AWS keeps unique serve as locks: the
 //! name of an IAM role, the client token of a call, the private IP address of a machine, and the
 //! attachment of a volume.
+//!
+//! ```
+//! use kit_aws::{ErrorMeaning, meaning_of};
+//!
+//! // EC2 reports a lack of capacity as a server error, but it is a definite refusal.
+//! let meaning = meaning_of("InsufficientInstanceCapacity", 500, "");
+//! assert_eq!(meaning, ErrorMeaning::Refused(kit_model::ErrorClass::Capacity));
+//! assert_eq!(meaning_of("InternalError", 500, ""), ErrorMeaning::Unknown);
+//! ```
 
 mod account;
 mod addresses;

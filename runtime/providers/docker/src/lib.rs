@@ -2,6 +2,17 @@
 //!
 //! Labels identify everything that Kit created. Names serve as locks: they depend on the cluster
 //! and the address, and Docker gives each name to one container, volume or network.
+//!
+//! ```
+//! # #[tokio::main(flavor = "current_thread")]
+//! # async fn main() {
+//! use kit_provider::Cloud as _;
+//!
+//! let cloud = kit_docker::DockerCloud::at("/no/docker.sock".into());
+//! // A listing that fails is never an empty one.
+//! assert!(cloud.machines().await.is_err());
+//! # }
+//! ```
 
 mod boot_method;
 mod commands;

@@ -3,6 +3,14 @@
 //! [`SimCloud`] is a state machine without I/O: every request has its time, and random numbers come
 //! from a seed. With the feature `file`, [`SimFile`] keeps one in a file that several processes
 //! share, and implements the traits of `kit-model`.
+//!
+//! ```
+//! let mut cloud = kit_sim::SimCloud::new(kit_sim::SimSettings::default(), 7);
+//! let now = Default::default();
+//! cloud.claim_cluster("shop", "first".into(), now);
+//! // The loser of a race gets the claim of the winner.
+//! assert_eq!(cloud.claim_cluster("shop", "second".into(), now).uid, "first".into());
+//! ```
 
 mod cloud;
 #[cfg(feature = "file")]

@@ -18,6 +18,12 @@
 //! | `protocol.rs`, `connection.rs` | requests to a host, over `ssh` |
 //! | `agent.rs`, `authorized_keys.rs` | `kitc host`, which executes them |
 //! | `provider.rs`, `operator.rs` | access of controllers and of operators |
+//!
+//! ```
+//! // No API lists the hosts, so they come from the cluster's file.
+//! assert_eq!(kit_ssh::DEFINITION.kind(), "ssh.Provider");
+//! assert!(kit_ssh::DEFINITION.hosts.is_some());
+//! ```
 
 mod agent;
 mod authorized_keys;

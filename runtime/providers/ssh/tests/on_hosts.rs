@@ -97,12 +97,12 @@ impl CloudWorld for World {
         member.and_then(|it| it.ip).expect("a host")
     }
 
-    async fn pass(&self, ms: u64) {
-        tokio::time::sleep(Duration::from_millis(ms)).await;
+    async fn pass(&self, duration: Duration) {
+        tokio::time::sleep(duration).await;
     }
 
-    fn timeout_ms(&self) -> u64 {
-        1_000
+    fn timeout(&self) -> Duration {
+        Duration::from_secs(1)
     }
 }
 

@@ -5,7 +5,9 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use kit_model::{
-    Action, Address, Authority, Call, CallId, ClusterState, CommitResult, Effect, EffectError, EffectId, Event, Inventory, Leadership, Now, Observation, Outcome, RevisionId, Spec, StateVersion, StoreError, Timestamp,
+    Action, Address, Authority, Call, CallId, ClusterState, CommitResult, Effect, EffectError,
+    EffectId, Event, Inventory, Leadership, Now, Observation, Outcome, RevisionId, Spec,
+    StateVersion, StoreError, Timestamp,
 };
 use kit_planner::service_reports;
 use kit_sim::{CallStep, CloudFault, Sender};
@@ -88,7 +90,7 @@ impl Simulation {
                     member,
                     process,
                     Duration::from_millis(500),
-                    Event::EngineStopped(id, result),
+                    Event::EngineStopped(id, result.map_err(EffectError::new)),
                 );
             }
             Effect::StartLocalEngine { id } => {
@@ -97,7 +99,7 @@ impl Simulation {
                     member,
                     process,
                     Duration::from_millis(500),
-                    Event::EngineStarted(id, result),
+                    Event::EngineStarted(id, result.map_err(EffectError::new)),
                 );
             }
             // Simulated clusters have fixed counts.

@@ -7,7 +7,9 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use kit_model::{
     Address, Admission, BootDocument, BootId, BootReport, Call, ClusterClaim, ClusterState,
-    ClusterUid, CommitResult, EffectError, Inventory, LeaderDetector, Leadership, Membership, Outcome, Provider, ProviderError, RevisionId, Snapshot, Snapshots, StateStore, StateVersion, StoreError, SwarmControl, SwarmView, Timestamp, Versioned, VolumeId,
+    ClusterUid, CommitResult, EffectError, Inventory, LeaderDetector, Leadership, Membership,
+    Outcome, Provider, ProviderError, RevisionId, Snapshot, Snapshots, StateStore, StateVersion,
+    StoreError, SwarmControl, SwarmView, Timestamp, Versioned, VolumeId,
 };
 
 use super::{SimFile, SimFileError};

@@ -35,8 +35,8 @@ pub fn exact() -> SimSettings {
     SimSettings {
         jitter_percent: 0,
         freed_permille: 0,
-        election: Span::new(15_000, 15_000),
-        claim: Span::new(18_000, 18_000),
+        election: Span::from_millis(15_000, 15_000),
+        claim: Span::from_millis(18_000, 18_000),
         ..SimSettings::default()
     }
 }
@@ -232,7 +232,7 @@ impl TestCluster {
             id: CallId(self.calls),
             address: address.into(),
             authority: Authority::Lease(Epoch(1)),
-            not_after: self.now + Duration::from_secs(10),
+            not_after: kit_model::BootInstant::MAX,
             action,
         };
         self.cloud.execute(from, &self.uid.clone(), &call, self.now)
