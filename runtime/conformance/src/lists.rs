@@ -68,6 +68,7 @@ macro_rules! provider_promises {
             listing_has_only_its_own_cluster,
             machine_of_another_cluster_is_unmanaged,
             declared_resource_is_created_once,
+            snapshot_is_listed_and_taken_once,
         );
     };
 }

@@ -13,13 +13,12 @@ use kit_graph::{Instance, Properties};
 use kit_model::{
     Action, Address, Authority, BootDocument, BootInstant, Call, CallError, CallId, ClusterUid,
     ContentHash, ErrorClass, Generation, Inventory, Machine, MachineId, MachineRequest,
-    MachineState, Outcome, Provider, Token, Volume, VolumeState,
+    MachineState, Outcome, Provider, Timestamp, Token, Volume, VolumeState,
 };
 
 /// Cloud for one test, with a network for machines.
 #[async_trait]
 pub trait CloudWorld: Send + Sync {
-    /// Returns the provider.
     fn provider(&self) -> &dyn Provider;
     /// Returns a cluster name that is not claimed.
     fn cluster(&self) -> String;
@@ -781,4 +780,26 @@ pub async fn declared_resource_is_created_once(world: &impl CloudWorld) {
             .then_some(())
     })
     .await;
+}
+
+/// A snapshot that no listing shows would be due forever. Providers without snapshots pass.
+pub async fn snapshot_is_listed_and_taken_once(world: &impl CloudWorld) {
+    let Some(snapshots) = world.provider().snapshots() else {
+        return;
+    };
+    let volume = volume(world, "m1").await;
+    let action = Action::TakeSnapshot {
+        volume: volume.id.clone(),
+        since: Timestamp::ZERO,
+        keep: 5,
+    };
+    for _ in 0..2 {
+        done(world, action.clone()).await;
+        world.pass(Duration::from_millis(1_100)).await;
+    }
+    let listed = snapshots
+        .snapshots_of(&world.uid(), &volume.ownership.address)
+        .await;
+    let volumes = Vec::from_iter(listed.expect("snapshots").into_iter().map(|it| it.volume));
+    assert_eq!(volumes, [volume.id]);
 }

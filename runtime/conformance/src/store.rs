@@ -9,7 +9,6 @@ use kit_model::{
 
 /// New store for one test.
 pub trait StoreWorld: Send + Sync {
-    /// The store.
     fn store(&self) -> &dyn StateStore;
 }
 

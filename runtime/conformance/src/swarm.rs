@@ -12,7 +12,6 @@ use kit_model::{
 /// Swarm for one test: three managers and a worker, all ready, with a cluster state.
 #[async_trait]
 pub trait SwarmWorld: Send + Sync {
-    /// Connection to a manager.
     type ManagerConnection: LeaderDetector + SwarmControl + StateStore;
     /// Returns the three managers.
     fn managers(&self) -> &[(Address, Self::ManagerConnection)];

@@ -116,6 +116,11 @@ pub trait Cloud: Send + Sync {
         Ok(())
     }
 
+    /// Checks that machines can use a declared resource. Changes nothing.
+    async fn check_resource(&self, _resource: &Instance) -> CloudResult {
+        Ok(())
+    }
+
     /// Checks that the cloud accepts new credentials of the managers, before they are committed.
     async fn check_credentials(&self, _secret: &SecretText) -> CloudResult {
         Ok(())
@@ -138,7 +143,6 @@ pub trait CloudSnapshots: Send + Sync {
     /// Takes a snapshot of a volume in use.
     async fn take_snapshot(&self, volume: &CloudVolume) -> CloudResult;
 
-    /// Deletes a snapshot.
     async fn delete_snapshot(&self, volume: &CloudVolume, snapshot: &SnapshotId) -> CloudResult;
 }
 
@@ -206,7 +210,6 @@ pub struct CloudResource {
     pub name: ResourceId,
     /// The value of its runtime field `id`.
     pub id: String,
-    /// Its labels.
     pub labels: Labels,
     /// For a network: the addresses for machines.
     pub subnet: Option<Ipv4Net>,
@@ -217,7 +220,6 @@ pub struct CloudResource {
 pub struct NewObject {
     /// A name that only this request has: at most 63 lower-case letters, digits and hyphens.
     pub name: String,
-    /// Its owner.
     pub ownership: OwnershipTags,
     /// Its labels. The request that creates it must set them.
     pub labels: Labels,

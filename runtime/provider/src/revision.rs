@@ -9,7 +9,6 @@ use kit_system::{OperatorError, codes};
 /// A revision ready to be committed.
 #[derive(Debug, Clone)]
 pub struct Revision {
-    /// The specification.
     pub spec: Arc<Spec>,
     /// The graph's canonical bytes.
     pub bytes: Arc<[u8]>,

@@ -287,9 +287,20 @@ impl Provider for CloudProvider {
 
     async fn check_machines(
         &self,
-        _spec: &Spec,
+        spec: &Spec,
         machines: &[MachineRequest],
     ) -> Result<(), (Address, String)> {
+        let Some(first) = machines.first() else {
+            return Ok(());
+        };
+        for resource in &spec.resources {
+            let result = read(
+                "check resource",
+                self.cloud.check_resource(&resource.instance),
+            )
+            .await;
+            result.map_err(|error| (first.address.clone(), error.to_string()))?;
+        }
         let mut checked = BTreeSet::new();
         for request in machines.iter().filter(|it| checked.insert(&it.content)) {
             let result = read("check machine", self.cloud.check_machine(&request.machine)).await;

@@ -190,13 +190,16 @@ impl CloudProvider {
             .snapshots()
             .ok_or_else(|| CloudError::unsupported("snapshots"))?;
         let mut volume = self.volume(uid, id).await?;
-        if volume
-            .snapshots
-            .iter()
-            .all(|(_, time)| timestamp(*time) <= since)
-        {
+        let is_due = |it: &CloudVolume| it.snapshots.iter().all(|(_, at)| timestamp(*at) <= since);
+        if is_due(&volume) {
+            let former = volume.snapshots.clone();
             change("take snapshot", lease, snapshots.take_snapshot(&volume)).await?;
             volume = self.volume(uid, id).await?;
+            // After a success, the planner would request the next one at once.
+            if volume.snapshots.iter().all(|it| former.contains(it)) {
+                let why = format!("the provider does not list the new snapshot of {id}");
+                return Err(CloudError::refused(ErrorClass::Fatal, "NotListed", why));
+            }
         }
         volume.snapshots.sort_by_key(|(_, time)| Reverse(*time));
         for (snapshot, _) in volume.snapshots.iter().skip(keep) {

@@ -1,7 +1,7 @@
 //! Checks for `kitc plan` and `kitc apply`. Each finds a mistake that Incus would accept, or would
 //! refuse only after the first machine exists.
 
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, SocketAddr};
 
 use ipnet::Ipv4Net;
 use kit_graph::SecretText;
@@ -105,6 +105,17 @@ impl Incus {
         }
     }
 
+    /// Incus hides the networks that a project may not use.
+    pub(crate) async fn check_network(&self, fields: &NetworkFields) -> CloudResult {
+        let (name, project) = (&fields.name, &self.settings.project);
+        match self.get::<IgnoredAny>(&["networks", name]).await {
+            Err(CloudError::NotFound(_)) => fatal(format!(
+                "Incus has no network {name}, or the project's `restricted.networks.access` lacks it; `incus network list --project {project}` shows the usable ones"
+            )),
+            result => result.map(drop),
+        }
+    }
+
     /// Checks the managers' certificate in the trust store, because an operator may not reach their
     /// `url`.
     pub(crate) async fn check_certificate(&self, secret: &SecretText) -> CloudResult {
@@ -116,7 +127,7 @@ impl Incus {
             .await
         {
             Ok(trusted) if trusted.restricted && !trusted.projects.contains(project) => fatal(
-                format!("Incus trusts this certificate only for other projects than {project}"),
+                format!("Incus does not trust this certificate for the project {project}"),
             ),
             Err(CloudError::NotFound(_)) => fatal(format!(
                 "Incus does not trust this certificate; run `incus config trust add-certificate --restricted --projects {project} FILE.crt`"
@@ -136,19 +147,20 @@ impl Incus {
             warnings.push(format!("the project forbids snapshots; run `incus project set {project} restricted.snapshots=allow`"));
         }
         let server = self.get::<Described>(&[]).await.unwrap_or_default();
-        if !server.config.is_empty() && !server.config.contains_key("core.https_address") {
-            let address = self.settings.url.trim_start_matches("https://");
-            warnings.push(format!("the managers cannot reach Incus; run `incus config set core.https_address={address}`"));
+        if !server.config.is_empty() {
+            let listener = server.config.get("core.https_address");
+            warnings.extend(url_warning(
+                &self.settings.url,
+                listener.map(String::as_str),
+            ));
         }
         for resource in &spec.resources {
             let Ok(fields) = parse_fields::<NetworkFields>(&resource.instance.properties) else {
                 continue;
             };
-            match self.get::<Described>(&["networks", &fields.name]).await {
-                Ok(network) => warnings.extend(network_warning(&fields, &network.config)),
-                Err(error) => {
-                    warnings.push(format!("cannot read the network {}: {error}", fields.name))
-                }
+            // `check_network` reports a failure.
+            if let Ok(network) = self.get::<Described>(&["networks", &fields.name]).await {
+                warnings.extend(network_warning(&fields, &network.config));
             }
         }
         warnings
@@ -182,6 +194,25 @@ fn forbids(restrictions: &Option<Config>, key: &str) -> bool {
         .is_some_and(|config| config.get(key).is_none_or(|it| it != "allow"))
 }
 
+/// Compares the managers' `url` with the server's `core.https_address`. A proxy may be between them.
+fn url_warning(url: &str, listener: Option<&str>) -> Option<String> {
+    let address = url.trim_start_matches("https://").trim_end_matches('/');
+    let Some(listener) = listener else {
+        return Some(format!(
+            "the managers cannot reach Incus; run `incus config set core.https_address={address}`"
+        ));
+    };
+    let wanted: SocketAddr = address.parse().ok()?;
+    let real: SocketAddr = match listener.starts_with(':') {
+        true => format!("0.0.0.0{listener}").parse().ok()?,
+        false => listener.parse().ok()?,
+    };
+    let has_ip = real.ip().is_unspecified() || real.ip() == wanted.ip();
+    (!has_ip || real.port() != wanted.port()).then(|| {
+        format!("the managers may not reach Incus: `url` is {url}, but Incus listens on {listener}")
+    })
+}
+
 /// Compares a declared network with the real one. An instance whose address is leased to another
 /// one silently gets a different address.
 fn network_warning(fields: &NetworkFields, config: &Config) -> Option<String> {
@@ -208,6 +239,17 @@ fn network_warning(fields: &NetworkFields, config: &Config) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn url_must_be_the_address_of_the_server() {
+        let warns = |listener| url_warning("https://10.77.0.1:8443", listener).is_some();
+        for listener in ["10.77.0.1:8443", ":8443", "0.0.0.0:8443", "[::]:8443"] {
+            assert!(!warns(Some(listener)), "{listener}");
+        }
+        for listener in [None, Some("10.77.0.2:8443"), Some(":9443")] {
+            assert!(warns(listener), "{listener:?}");
+        }
+    }
 
     #[test]
     fn leases_must_leave_out_the_subnet() {

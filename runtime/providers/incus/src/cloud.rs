@@ -66,8 +66,8 @@ impl Cloud for Incus {
         self.instances().await
     }
 
-    async fn volumes(&self, _uid: &ClusterUid) -> CloudResult<Vec<CloudVolume>> {
-        self.custom_volumes().await
+    async fn volumes(&self, uid: &ClusterUid) -> CloudResult<Vec<CloudVolume>> {
+        self.custom_volumes(uid).await
     }
 
     async fn resources(&self, _uid: &ClusterUid) -> CloudResult<Vec<CloudResource>> {
@@ -153,6 +153,11 @@ impl Cloud for Incus {
 
     async fn check_machine(&self, machine: &Instance) -> CloudResult {
         self.check_instance(&parse_fields(&machine.properties)?)
+            .await
+    }
+
+    async fn check_resource(&self, resource: &Instance) -> CloudResult {
+        self.check_network(&parse_fields(&resource.properties)?)
             .await
     }
 

@@ -4,9 +4,11 @@ use std::time::SystemTime;
 
 use async_trait::async_trait;
 use kit_graph::Properties;
-use kit_model::SnapshotId;
-use kit_provider::labels::{FORMED, Labels, RETIRED};
-use kit_provider::{Bytes, CloudResult, CloudSnapshots, CloudVolume, NewVolume, parse_fields};
+use kit_model::{ClusterUid, SnapshotId};
+use kit_provider::labels::{FORMED, Labels, RETIRED, UID};
+use kit_provider::{
+    Bytes, CloudError, CloudResult, CloudSnapshots, CloudVolume, NewVolume, parse_fields,
+};
 use reqwest::Method;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -40,26 +42,34 @@ impl Incus {
         .concat()
     }
 
-    pub(crate) async fn custom_volumes(&self) -> CloudResult<Vec<CloudVolume>> {
-        let all: Vec<Volume> = self.get(&self.volume_path(&[])).await?;
-        let (snapshots, volumes): (Vec<_>, Vec<_>) =
-            all.into_iter().partition(|it| it.name.contains('/'));
-        let snapshots_of = |volume: &str| {
-            let own = snapshots
-                .iter()
-                .filter(|it| it.name.split('/').next() == Some(volume));
-            own.filter_map(|it| Some((it.name.as_str().into(), time_of(&it.created_at)?)))
-                .collect()
-        };
-        let listed = volumes.into_iter().map(|volume| CloudVolume {
-            id: volume.name.as_str().into(),
-            labels: to_labels(&volume.config),
-            bytes: volume.config.get("size").and_then(|it| it.parse().ok()),
-            created: time_of(&volume.created_at),
-            snapshots: snapshots_of(&volume.name),
-            zone: zone_of(volume.location),
-        });
-        Ok(listed.collect())
+    pub(crate) async fn custom_volumes(&self, uid: &ClusterUid) -> CloudResult<Vec<CloudVolume>> {
+        let mut volumes = Vec::new();
+        // Incus 6.0.4 lists snapshots among the volumes, and 7.0 does not.
+        for volume in self.get::<Vec<Volume>>(&self.volume_path(&[])).await? {
+            let labels = to_labels(&volume.config);
+            if volume.name.contains('/') || labels.get(UID).is_none_or(|it| it != uid.as_str()) {
+                continue;
+            }
+            let path = self.volume_path(&[&volume.name, "snapshots"]);
+            let snapshots = match self.get::<Option<Vec<Volume>>>(&path).await {
+                Err(CloudError::NotFound(_)) => None,
+                result => result?,
+            };
+            let with_time = |it: Volume| Some((it.name.as_str().into(), time_of(&it.created_at)?));
+            volumes.push(CloudVolume {
+                id: volume.name.as_str().into(),
+                labels,
+                bytes: volume.config.get("size").and_then(|it| it.parse().ok()),
+                created: time_of(&volume.created_at),
+                snapshots: snapshots
+                    .into_iter()
+                    .flatten()
+                    .filter_map(with_time)
+                    .collect(),
+                zone: zone_of(volume.location),
+            });
+        }
+        Ok(volumes)
     }
 
     pub(crate) async fn create_custom_volume(&self, new: &NewVolume<'_>) -> CloudResult {
@@ -82,7 +92,12 @@ impl Incus {
             let settings = &self.settings;
             volume["source"] = json!({ "type": "copy", "name": snapshot, "pool": settings.pool, "project": settings.project });
             let has_it = |it: &CloudVolume| it.snapshots.iter().any(|(id, _)| id == snapshot);
-            if let Some(original) = self.custom_volumes().await?.into_iter().find(has_it) {
+            if let Some(original) = self
+                .custom_volumes(&new.object.ownership.uid)
+                .await?
+                .into_iter()
+                .find(has_it)
+            {
                 zone = original.zone;
                 // A container shifts the owners of the files from this map to its own.
                 let path =
