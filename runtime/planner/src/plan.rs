@@ -704,6 +704,10 @@ impl<'s> Planner<'s> {
     fn finish(mut self) -> Plan {
         if !self.steps.is_empty()
             && let Some(address) = self.transfer_leadership.take()
+            && !self
+                .blocked
+                .iter()
+                .any(|it| it.reason == Condition::TransferringLeadership)
         {
             // A leader that steps down can send nothing more, so its requests go first.
             self.wait(Some(&address), Condition::TransferringLeadership);

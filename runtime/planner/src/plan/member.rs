@@ -113,6 +113,9 @@ impl<'s> Planner<'s> {
         machine: &Machine,
         why: &str,
     ) -> StepResult {
+        if machine.state == MachineState::Unknown {
+            return repair::check_running(machine);
+        }
         if it.address == *self.input.me {
             return Err(self.replace_leader(it));
         }
