@@ -59,7 +59,6 @@ impl Findings {
 /// A compiled file.
 #[derive(Debug)]
 pub struct Compiled {
-    /// The graph.
     pub graph: Graph,
     /// The canonical bytes of the graph, from which its hash is computed.
     pub bytes: Vec<u8>,
@@ -68,7 +67,6 @@ pub struct Compiled {
     pub secrets: BTreeMap<String, SecretText>,
     /// The values of the file's parameters, in the order of the file.
     pub parameters: Vec<ParameterValue>,
-    /// Warnings.
     pub warnings: Vec<Diagnostic>,
 }
 
@@ -77,7 +75,6 @@ pub struct Compiled {
 pub struct ParameterValue {
     /// The parameter's name.
     pub name: String,
-    /// Its value.
     pub value: kit_graph::Value,
     /// Source of the value: a flag, a file or a variable. None for a default.
     pub source: Option<InputSource>,
@@ -371,7 +368,6 @@ pub(crate) fn load_into(
 pub struct Identity {
     /// The name of the cluster.
     pub name: Option<String>,
-    /// Its provider.
     pub provider: Option<Instance>,
     /// Lookups that the settings of the provider need.
     pub needed: Vec<Lookup>,

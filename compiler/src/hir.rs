@@ -421,7 +421,6 @@ pub(crate) struct MemberDecl {
     pub(crate) items: Vec<Item>,
 }
 
-/// The ID of a member.
 #[derive(Debug)]
 pub(crate) enum MemberId {
     Name(Name),
@@ -565,7 +564,6 @@ pub(crate) enum Pattern {
     Type(Ty, TextSpan),
 }
 
-/// An expression.
 #[derive(Debug)]
 pub(crate) enum Expr {
     /// An expression with an error, which is reported.

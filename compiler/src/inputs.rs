@@ -45,7 +45,6 @@ impl fmt::Debug for ParamValue {
 /// A parameter with its source.
 #[derive(Debug, Clone, PartialEq)]
 pub struct ParamInput {
-    /// The value.
     pub value: ParamValue,
     /// The place of the name.
     pub name: Span,
@@ -64,7 +63,6 @@ pub enum InputSource {
     Flag,
     /// An environment variable. It may be for another file.
     Variable,
-    /// A file.
     File {
         /// True if only its owner can read it.
         private: bool,
@@ -111,7 +109,6 @@ pub struct Inputs {
     pub(crate) files: Vec<SourceId>,
     /// With a snapshot, no data source is queried.
     pub(crate) has_snapshot: bool,
-    /// The time of the snapshot.
     pub(crate) snapshot_time: Option<String>,
 }
 

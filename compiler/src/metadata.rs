@@ -24,7 +24,6 @@ pub struct MetadataNode {
     pub name: String,
     /// The path, such as `aws.image`.
     pub path: String,
-    /// The documentation.
     pub doc: Option<String>,
     /// Its contents.
     pub kind: MetadataKind,
@@ -51,9 +50,7 @@ pub enum MetadataKind {
 /// A parameter of a data source.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MetadataParam {
-    /// Its name.
     pub name: String,
-    /// Its type.
     pub ty: String,
     /// The source text of its default.
     pub default: Option<String>,

@@ -32,7 +32,6 @@ impl std::fmt::Display for Code {
 /// Documentation of a code, which `kitc explain CODE` prints.
 #[derive(Clone, Copy, Debug)]
 pub struct CodeInfo {
-    /// The code.
     pub code: Code,
     /// Title in one line.
     pub title: &'static str,
@@ -62,9 +61,7 @@ impl Severity {
 /// An additional position with a message.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Label {
-    /// Position.
     pub span: Span,
-    /// Message.
     pub message: String,
 }
 
@@ -93,22 +90,17 @@ pub struct Fix {
 pub struct Diagnostic {
     /// Stable code.
     pub code: Code,
-    /// Severity.
     pub severity: Severity,
-    /// Message.
     pub message: String,
-    /// Position.
     pub span: Span,
     /// Additional positions, such as the other side of a conflict.
     pub labels: Vec<Label>,
-    /// Advice.
     pub help: Option<String>,
     /// Fix. It is boxed because few diagnostics have one.
     pub fix: Option<Box<Fix>>,
 }
 
 impl Diagnostic {
-    /// Creates an error.
     pub fn error(code: Code, span: Span, message: impl Into<String>) -> Diagnostic {
         let message = message.into();
         Diagnostic {
@@ -122,7 +114,6 @@ impl Diagnostic {
         }
     }
 
-    /// Creates a warning.
     pub fn warning(code: Code, span: Span, message: impl Into<String>) -> Diagnostic {
         Diagnostic {
             severity: Severity::Warning,

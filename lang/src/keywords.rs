@@ -16,10 +16,8 @@ pub enum KeywordClass {
     Constant,
 }
 
-/// A keyword.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Keyword {
-    /// The word.
     pub word: &'static str,
     /// Its kind.
     pub class: KeywordClass,

@@ -17,7 +17,6 @@ ast_nodes! {
 }
 
 impl LiteralExpr {
-    /// Returns the token.
     pub fn token(&self) -> Option<SyntaxToken> {
         self.syntax().first_token()
     }
@@ -36,7 +35,6 @@ impl LiteralExpr {
     }
 }
 
-/// The value of a literal.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum LiteralValue {
     /// `true`, `false`
@@ -78,11 +76,9 @@ impl LiteralValue {
 /// the same way.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LiteralProblem {
-    /// Error code.
     pub code: Code,
     /// The cause, with the text.
     pub message: String,
-    /// Advice.
     pub help: Option<String>,
     /// The literal that was probably meant, and true if that is certain.
     pub instead: Option<(String, bool)>,

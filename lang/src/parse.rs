@@ -14,7 +14,7 @@ use crate::syntax_kind::{SyntaxKind, SyntaxNode};
 use crate::tree_builder::{Part, TreeBuilder, unparsed};
 
 // pest exports its rules.
-#[allow(missing_docs, unreachable_pub)]
+#[allow(unreachable_pub)]
 mod grammar {
     #[derive(pest_derive::Parser)]
     #[grammar = "kit.pest"]

@@ -5,7 +5,7 @@ macro_rules! syntax_kinds {
         /// Kind of a token or node.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
         #[repr(u16)]
-        #[allow(missing_docs, non_camel_case_types, clippy::upper_case_acronyms)]
+        #[allow(non_camel_case_types, clippy::upper_case_acronyms)]
         pub enum SyntaxKind { $($(#[$doc])* $name,)* }
 
         /// All kinds by number, to convert rowan's numbers without `unsafe`.

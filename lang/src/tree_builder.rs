@@ -23,7 +23,6 @@ pub(crate) const MAX_HEIGHT: u32 = 512;
 /// The meaning of a captured rule for the tree.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Part {
-    /// A node.
     Node(SyntaxKind),
     /// A token of a kind that the grammar knows.
     Token(SyntaxKind),

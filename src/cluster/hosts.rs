@@ -21,7 +21,6 @@ pub(crate) struct Hosts {
     pub(crate) running: Vec<Host>,
 }
 
-/// Running machine.
 pub(crate) struct Host {
     pub(crate) address: Address,
     pub(crate) machine: MachineId,

@@ -72,10 +72,10 @@ impl Destroy {
         progress.finish();
         let destroyed = destroyed??;
         let summary = format!(
-            "{} is destroyed: {} machines terminated, {} volumes deleted, {} kept",
+            "{} is destroyed: {} terminated, {} deleted, {} kept",
             printable(name),
-            destroyed.machines,
-            destroyed.removed.len(),
+            count(destroyed.machines, "machine"),
+            count(destroyed.removed.len(), "volume"),
             destroyed.kept.len()
         );
         writeln!(console.out(), "{}", operator.translate(&summary))?;

@@ -32,7 +32,6 @@ enum Unknown {
     OfATest,
 }
 
-/// Origin of an answer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct AnswerOrigin {
     /// Name of the source.

@@ -282,7 +282,6 @@ impl SourceCode for Text<'_> {
     }
 }
 
-/// A report for miette.
 struct MietteReport<'a> {
     text: &'a Text<'a>,
     report: Report,

@@ -9,7 +9,7 @@ pub(crate) fn now_rfc3339() -> String {
         .to_string()
 }
 
-/// Returns the current time in milliseconds since 1970.
+/// Returns the current time.
 pub(crate) fn now() -> Timestamp {
     Timestamp::from_millis(
         u64::try_from(jiff::Timestamp::now().as_millisecond()).unwrap_or_default(),

@@ -28,7 +28,7 @@ pub(super) struct Live<'a> {
     controller_error: Option<String>,
     /// Why the last observation failed.
     failed: Option<&'a str>,
-    /// Age in milliseconds at which the data counts as old.
+    /// Age at which the data counts as old.
     #[serde(rename = "old_after_ms", with = "serde_millis")]
     old_after: Duration,
     /// The state of the cluster.
@@ -39,7 +39,7 @@ pub(super) struct Live<'a> {
 
 #[derive(Serialize)]
 struct State<'a> {
-    /// Time since the observation began, in milliseconds.
+    /// Time since the observation began.
     #[serde(rename = "age_ms", with = "serde_millis")]
     age: Duration,
     /// The manager that answered.

@@ -14,7 +14,6 @@ pub struct Module {
     pub path: &'static str,
     /// Name of the module in the file that uses it, such as `aws`.
     pub name: &'static str,
-    /// Source text.
     pub text: &'static str,
 }
 

@@ -9,7 +9,6 @@ use crate::value::{Properties, Value};
 pub struct Explained {
     /// Full address, such as `managers.m1.ip`.
     pub address: String,
-    /// The value.
     pub value: Value,
     /// Place in the source that determined the value, if recorded.
     pub origin: Option<Origin>,

@@ -107,12 +107,7 @@ pub enum Population {
     Count(u32),
     /// Bounds of such a number, which the role's `autoscale` chooses at run time. Older versions
     /// reject a graph with it.
-    Range {
-        /// Minimum.
-        min: u32,
-        /// Maximum.
-        max: u32,
-    },
+    Range { min: u32, max: u32 },
 }
 
 /// A named member, which owns one private IP and one volume for life.
@@ -151,7 +146,6 @@ pub struct Origin {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum OriginKind {
-    /// A literal.
     Literal,
     /// Computed from other values.
     Computed,

@@ -72,7 +72,6 @@ pub enum ScriptError {
     Name {
         /// Name of the variable.
         name: String,
-        /// The reason.
         why: String,
     },
     /// The value contains a NUL character, which shell variables cannot hold.

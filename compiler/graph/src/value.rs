@@ -81,13 +81,10 @@ impl Serialize for Properties {
 pub enum Value {
     /// `none`.
     Null,
-    /// A Boolean.
     Bool(bool),
-    /// An integer.
     Int(i64),
     /// A string, also for IP addresses, sizes and the other types in canonical form.
     String(String),
-    /// A list.
     List(Vec<Value>),
     /// A record or a map.
     Map(Properties),

@@ -31,9 +31,7 @@ pub(crate) enum Location {
 /// An invalid module path, with a suggested correction.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct InvalidPath {
-    /// The reason.
     pub(crate) message: String,
-    /// The suggestion.
     pub(crate) help: String,
 }
 

@@ -17,7 +17,6 @@ pub trait Remotes {
 /// Error of loading a remote module.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Refusal {
-    /// Error code.
     pub code: Code,
     /// The cause, for the user.
     pub message: String,

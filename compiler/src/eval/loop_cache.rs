@@ -12,7 +12,6 @@ type Cache = indexmap::IndexMap<
     std::hash::BuildHasherDefault<rustc_hash::FxHasher>,
 >;
 
-/// Cache of one loop.
 #[derive(Default)]
 pub(crate) struct LoopCache {
     /// The first variable of the body that has the loop. Called functions have other variables.

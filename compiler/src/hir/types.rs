@@ -40,7 +40,6 @@ pub(crate) enum Ty {
     /// A declared resource.
     Ref(DefRef),
     Secret(Rc<Ty>),
-    /// A group.
     Group(DefRef),
     /// `managers.members`
     Members(DefRef),

@@ -7,9 +7,7 @@ use crate::hir::{BuiltIn, DefKind, DefRef, Expr, ExprId, MetaKind, Program, Targ
 use crate::types::{Ty, general};
 use crate::value::{Data, RuntimeValue, Unknown, Value, show_value};
 
-/// The kind of a symbol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[allow(missing_docs, reason = "each is what it is called")]
 pub enum SymbolKind {
     Parameter,
     Constant,
@@ -34,7 +32,6 @@ pub enum SymbolKind {
 /// A symbol.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Named {
-    /// Its kind.
     pub kind: SymbolKind,
     /// Its name, with the module if it is another one. Empty for variables and built-in names.
     pub path: String,
@@ -59,7 +56,6 @@ pub enum Known {
     Nothing,
 }
 
-/// A value for display.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DisplayValue {
     /// The source text of the value, shortened if it is long.
@@ -68,12 +64,10 @@ pub struct DisplayValue {
     pub is_single: bool,
 }
 
-/// An expression.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Seen {
     /// The place of the expression.
     pub span: Span,
-    /// Its type.
     pub ty: String,
     /// True for literals.
     pub is_literal: bool,

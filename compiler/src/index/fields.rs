@@ -11,11 +11,8 @@ use crate::types::{FieldTy, Lit, RecordTy, Ty, base};
 /// A field that can be set or read.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Field {
-    /// Its name.
     pub name: String,
-    /// Its type.
     pub ty: String,
-    /// Its kind.
     pub kind: SymbolKind,
     /// True if it must be set.
     pub is_required: bool,

@@ -10,10 +10,8 @@ use crate::eval::RecordedGroup;
 use crate::hir::{DefKind, DefRef};
 use crate::value::{Data, ResourceKind};
 
-/// A group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupDescription {
-    /// Its name.
     pub name: String,
     /// The place of its name.
     pub span: Span,
@@ -23,7 +21,6 @@ pub struct GroupDescription {
     pub count: Option<i64>,
     /// True if the number is a literal or follows from the members.
     pub has_members: bool,
-    /// Its members.
     pub members: Vec<MemberDescription>,
     /// The networks of its machines, if they are known.
     pub networks: Vec<IpNet>,
@@ -32,7 +29,6 @@ pub struct GroupDescription {
 /// A member of a group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MemberDescription {
-    /// Its ID.
     pub id: String,
     /// The place of the ID. Members of a `for` have the same place.
     pub span: Span,

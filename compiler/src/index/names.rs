@@ -12,9 +12,7 @@ use crate::types::general;
 pub struct Completed {
     /// Its text.
     pub name: String,
-    /// Its kind.
     pub kind: SymbolKind,
-    /// Its type.
     pub ty: Option<String>,
     /// The place of its declaration.
     pub declared: Option<Span>,

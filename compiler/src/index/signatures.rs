@@ -7,23 +7,19 @@ use crate::check::method_of;
 use crate::hir::{DefKind, FnParam, MetaKind};
 use crate::types::{base, general};
 
-/// A signature.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Signature {
     /// The name of the function.
     pub name: String,
-    /// Its parameters.
     pub params: Vec<Parameter>,
     /// The type of its result.
     pub result: Option<String>,
 }
 
-/// A parameter.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Parameter {
     /// Its name. Empty for methods.
     pub name: String,
-    /// Its type.
     pub ty: String,
     /// The place of its default, if it has one.
     pub default: Option<Span>,

@@ -1,7 +1,6 @@
 //! Tests of the language: examples with their diagnostics, pages of error codes, expected output,
 //! and random input.
 #![allow(
-    missing_docs,
     unreachable_pub,
     clippy::disallowed_methods,
     clippy::unwrap_used,

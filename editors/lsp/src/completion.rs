@@ -28,7 +28,6 @@ enum Rank {
     Fitting = 1,
     /// Other names that are valid here.
     Possible = 2,
-    /// Keywords.
     Keyword = 3,
 }
 

@@ -72,7 +72,6 @@ impl AstNode for Element {
 }
 
 impl Block {
-    /// Returns the items.
     pub fn items(&self) -> impl Iterator<Item = Item> + use<> {
         children(self.syntax())
     }
@@ -84,7 +83,6 @@ impl Block {
 }
 
 impl ElementBlock {
-    /// Returns the elements.
     pub fn elements(&self) -> impl Iterator<Item = Element> + use<> {
         children(self.syntax())
     }
@@ -169,7 +167,6 @@ impl Field {
 }
 
 impl Member {
-    /// Returns the ID.
     pub fn id(&self) -> Option<FieldKey> {
         key(self.syntax())
     }
@@ -226,7 +223,6 @@ impl For {
 }
 
 impl If {
-    /// Returns the condition.
     pub fn condition(&self) -> Option<Expr> {
         nth_child(self.syntax(), 0)
     }

@@ -8,7 +8,6 @@ use crate::source::{SourceId, Span};
 use crate::syntax_kind::{SyntaxKind, SyntaxToken};
 
 ast_nodes! {
-    /// A file.
     File = FILE,
     /// `use std/aws`
     Use = USE,
@@ -57,7 +56,6 @@ ast_nodes! {
 }
 
 ast_enum! {
-    /// Any declaration.
     Decl {
         /// `use`
         Use(Use) = USE,
@@ -275,7 +273,6 @@ impl Fn {
         child(self.syntax())
     }
 
-    /// Returns the body.
     pub fn body(&self) -> Option<Expr> {
         child(self.syntax())
     }
@@ -296,7 +293,6 @@ impl Cluster {
 }
 
 impl Group {
-    /// Returns the role.
     pub fn role(&self) -> Option<TypePath> {
         child(self.syntax())
     }
@@ -308,7 +304,6 @@ impl Group {
 }
 
 impl Component {
-    /// Returns the declarations.
     pub fn declarations(&self) -> impl Iterator<Item = Decl> + use<> {
         child::<DeclBlock>(self.syntax())
             .into_iter()
@@ -317,14 +312,12 @@ impl Component {
 }
 
 impl DeclBlock {
-    /// Returns the declarations.
     pub fn declarations(&self) -> impl Iterator<Item = Decl> + use<> {
         children(self.syntax())
     }
 }
 
 impl Metadata {
-    /// Returns the entries.
     pub fn entries(&self) -> impl Iterator<Item = MetadataEntry> + use<> {
         child::<MetadataBlock>(self.syntax())
             .into_iter()
@@ -333,7 +326,6 @@ impl Metadata {
 }
 
 impl MetadataBlock {
-    /// Returns the entries.
     pub fn entries(&self) -> impl Iterator<Item = MetadataEntry> + use<> {
         children(self.syntax())
     }
@@ -371,7 +363,6 @@ impl Require {
             .is_some_and(|token| token.text() == "prefer")
     }
 
-    /// Returns the condition.
     pub fn condition(&self) -> Option<Expr> {
         nth_child(self.syntax(), 0)
     }
@@ -395,7 +386,6 @@ impl Refinement {
 }
 
 impl Test {
-    /// Returns the name.
     pub fn name(&self) -> Option<StringExpr> {
         child(self.syntax())
     }
@@ -409,7 +399,6 @@ impl Test {
         }
     }
 
-    /// Returns the items.
     pub fn items(&self) -> impl Iterator<Item = TestItem> + use<> {
         let block: Option<Block> = nth_child(self.syntax(), usize::from(self.is_given()));
         block.into_iter().flat_map(|block| children(block.syntax()))
@@ -448,7 +437,6 @@ impl FieldDecls {
         children(self.syntax())
     }
 
-    /// Returns the fields.
     pub fn fields(&self) -> impl Iterator<Item = FieldDecl> + use<> {
         children(self.syntax())
     }

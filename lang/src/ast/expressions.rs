@@ -45,7 +45,6 @@ ast_nodes! {
 }
 
 ast_enum! {
-    /// Any expression.
     Expr {
         /// A number, an address, `true`, `none`, …
         Literal(LiteralExpr) = LITERAL_EXPR,
@@ -85,21 +84,18 @@ ast_enum! {
 impl Expr {}
 
 impl NameExpr {
-    /// Returns the name.
     pub fn name(&self) -> Option<Name> {
         name(self.syntax())
     }
 }
 
 impl RecordExpr {
-    /// Returns the block.
     pub fn block(&self) -> Option<Block> {
         child(self.syntax())
     }
 }
 
 impl ListExpr {
-    /// Returns the elements.
     pub fn elements(&self) -> impl Iterator<Item = Element> + use<> {
         children(self.syntax())
     }
@@ -113,7 +109,6 @@ impl ParenExpr {
 }
 
 impl ConstructExpr {
-    /// Returns the type.
     pub fn type_path(&self) -> Option<TypePath> {
         child(self.syntax())
     }
@@ -157,7 +152,6 @@ impl UnaryExpr {
         })
     }
 
-    /// Returns the operand.
     pub fn operand(&self) -> Option<Expr> {
         child(self.syntax())
     }
@@ -165,7 +159,6 @@ impl UnaryExpr {
 
 /// A binary operator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-#[allow(missing_docs)]
 pub enum BinaryOp {
     Add,
     Subtract,
@@ -314,7 +307,6 @@ impl WithExpr {
 }
 
 impl IfExpr {
-    /// Returns the condition.
     pub fn condition(&self) -> Option<Expr> {
         nth_child(self.syntax(), 0)
     }
@@ -336,7 +328,6 @@ impl MatchExpr {
         child(self.syntax())
     }
 
-    /// Returns the arms.
     pub fn arms(&self) -> impl Iterator<Item = MatchArm> + use<> {
         self.syntax()
             .children()
@@ -346,18 +337,15 @@ impl MatchExpr {
 }
 
 impl MatchArm {
-    /// Returns the pattern.
     pub fn pattern(&self) -> Option<Pattern> {
         child(self.syntax())
     }
 
-    /// Returns the value.
     pub fn value(&self) -> Option<Expr> {
         child(self.syntax())
     }
 }
 
-/// One alternative of a pattern.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum PatternAlternative {
     /// A literal, a string or a range of literals.
@@ -367,7 +355,6 @@ pub enum PatternAlternative {
 }
 
 impl Pattern {
-    /// Returns the alternatives.
     pub fn alternatives(&self) -> impl Iterator<Item = PatternAlternative> + use<> {
         children::<Expr>(self.syntax()).filter_map(|expr| match expr {
             Expr::Name(rest) => rest.name().map(PatternAlternative::Rest),

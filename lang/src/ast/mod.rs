@@ -65,7 +65,6 @@ impl Name {
         Span::new(source, self.0.text_range())
     }
 
-    /// Returns the token.
     pub fn token(&self) -> &SyntaxToken {
         &self.0
     }

@@ -14,7 +14,6 @@ ast_nodes! {
     Script = SCRIPT,
 }
 
-/// A part of a string.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum StringPart {
     /// Text without escape sequences.

@@ -22,7 +22,6 @@ ast_nodes! {
 }
 
 ast_enum! {
-    /// Any type.
     Type {
         /// `int`, `list<T>`, `aws.Machine`
         Named(NamedType) = NAMED_TYPE,
@@ -72,14 +71,12 @@ impl ParenType {
 }
 
 impl UnionType {
-    /// Returns the alternatives.
     pub fn alternatives(&self) -> impl Iterator<Item = Type> + use<> {
         children(self.syntax())
     }
 }
 
 impl RecordType {
-    /// Returns the fields.
     pub fn fields(&self) -> Option<FieldDecls> {
         nth_child(self.syntax(), 0)
     }
@@ -88,7 +85,6 @@ impl RecordType {
 /// The value that a literal type allows.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum LiteralTypeValue {
-    /// A string.
     String(StringExpr),
     /// Another literal.
     Literal(LiteralExpr),

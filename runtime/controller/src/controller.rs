@@ -68,7 +68,6 @@ pub enum ControllerExit {
 /// Behavior of a controller if another process runs its member's controller.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum IfRunning {
-    /// Exit.
     Exit,
     /// Wait until the other process ends, then take over.
     Wait,
@@ -467,7 +466,6 @@ async fn pause(how_long: Duration, stop: &mut watch::Receiver<bool>) -> std::ops
 pub struct Context {
     /// The cluster's name.
     pub cluster: String,
-    /// The provider.
     pub provider: Arc<dyn Provider>,
     /// Reports the Swarm leader, as the Docker Engine of this member sees it.
     pub detector: Arc<dyn LeaderDetector>,

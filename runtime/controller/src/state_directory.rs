@@ -38,7 +38,6 @@ impl StateDirectory {
         })
     }
 
-    /// Returns its path.
     #[must_use]
     pub fn path(&self) -> &Path {
         &self.path

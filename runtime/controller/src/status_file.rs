@@ -37,13 +37,12 @@ pub struct PublishedStatus {
     pub boot_id: BootId,
     /// Process ID.
     pub process: u32,
-    /// Time of the last write, in milliseconds since 1970.
+    /// Time of the last write.
     #[serde(rename = "wall_ms")]
     pub at: Timestamp,
     /// Newest format of the cluster state that it reads. 0 for versions up to format 4.
     #[serde(default)]
     pub state_format: u32,
-    /// Its status.
     pub status: Status,
 }
 
@@ -55,7 +54,7 @@ pub struct PublishedState {
     pub controller: Address,
     /// Boot ID of its machine. The times in the state are those of its boot clock.
     pub boot_id: BootId,
-    /// Time of the last write, in milliseconds since 1970.
+    /// Time of the last write.
     #[serde(rename = "wall_ms")]
     pub at: Timestamp,
     /// The reconcile state.

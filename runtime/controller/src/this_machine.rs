@@ -12,7 +12,6 @@ use kit_system::machine::{self, boot_document_at};
 
 use crate::join_service::BootReports;
 
-/// This machine.
 #[derive(Debug, Clone)]
 pub struct ThisMachine {
     document: PathBuf,

@@ -121,7 +121,6 @@ pub enum Answer {
     Refused {
         /// A stable code.
         code: String,
-        /// The reason.
         message: String,
         /// True if a later request may succeed.
         passes: bool,

@@ -38,7 +38,6 @@ pub enum Action {
     },
     /// Creates a volume for a member.
     CreateVolume {
-        /// The member.
         address: Address,
         /// Generation. It is above 0 only if an operator approved the loss of the former volume.
         generation: Generation,
@@ -56,60 +55,49 @@ pub enum Action {
     },
     /// Takes a snapshot of a volume in use, and deletes its oldest ones.
     TakeSnapshot {
-        /// The volume.
         volume: VolumeId,
-        /// Time in milliseconds since 1970. With a later snapshot, none is taken, so that the
+        /// With a later snapshot, none is taken, so that the
         /// request may be repeated.
         #[serde(rename = "since_wall_ms")]
         since: Timestamp,
         /// Number of complete snapshots that the volume keeps.
         keep: u32,
     },
-    /// Creates a machine.
     CreateMachine(Arc<MachineRequest>),
     /// Starts a stopped machine.
     StartMachine {
-        /// The machine.
         machine: MachineId,
     },
     /// Reboots a running machine with a node that is down. A provider may stop it instead; it is
     /// then started on another host.
     RebootMachine {
-        /// The machine.
         machine: MachineId,
     },
     /// Terminates a machine that the cluster state lists as pending termination.
     TerminateMachine {
-        /// The machine.
         machine: MachineId,
     },
     /// Deletes an [`crate::UnfinishedMachine`]. It has no effect on a machine that has run.
     DiscardMachine {
-        /// The machine.
         machine: MachineId,
     },
     /// Attaches a member's volume to its machine.
     AttachVolume {
-        /// The volume.
         volume: VolumeId,
-        /// The machine.
         machine: MachineId,
     },
     /// Detaches a volume from a terminated machine.
     ForceDetach {
-        /// The volume.
         volume: VolumeId,
         /// The terminated machine.
         machine: MachineId,
     },
     /// Sets the write-once tag of a volume with the state of a formed Swarm.
     MarkFormed {
-        /// The volume.
         volume: VolumeId,
     },
     /// Changes the size, type or speed of a volume in use. Only operators send it.
     ChangeVolume {
-        /// The volume.
         volume: VolumeId,
         /// New fields of the volume.
         properties: Arc<Properties>,
@@ -117,58 +105,46 @@ pub enum Action {
     /// Removes a volume from its member, after an operator approved its loss. The volume keeps its
     /// data and gets a tag.
     RetireVolume {
-        /// The volume.
         volume: VolumeId,
     },
     /// Gives a retired volume back to its member, which has no other one, after an operator ordered
     /// that.
     ReturnVolume {
-        /// The volume.
         volume: VolumeId,
     },
     /// Changes the `tags` of machines, which are never ownership tags. Only operators send it.
     ChangeTags {
-        /// The machines.
         machines: Vec<MachineId>,
         /// New values by name. `None` removes the tag.
         tags: BTreeMap<String, Option<String>>,
     },
     /// Adds running machines to a load balancer.
     RegisterTargets {
-        /// The load balancer.
         load_balancer: ResourceId,
-        /// The machines.
         machines: Vec<MachineId>,
     },
     /// Removes machines from a load balancer. If it arrives late, the next plan registers those
     /// that stayed.
     DeregisterTargets {
-        /// The load balancer.
         load_balancer: ResourceId,
-        /// The machines.
         machines: Vec<MachineId>,
     },
     /// Sets the availability of a node.
     SetAvailability {
-        /// The node.
         node: NodeId,
         /// Expected version of the node.
         version: u64,
-        /// New availability.
         availability: Availability,
     },
     /// Sets the role of a node. A demotion removes its vote.
     SetRole {
-        /// The node.
         node: NodeId,
         /// Expected version of the node.
         version: u64,
-        /// New role.
         role: NodeRole,
     },
     /// Sets the labels of a node.
     SetLabels {
-        /// The node.
         node: NodeId,
         /// Expected version of the node.
         version: u64,
@@ -177,7 +153,6 @@ pub enum Action {
     },
     /// Removes a node from the Swarm. It has no vote, and its machine no longer exists.
     RemoveNode {
-        /// The node.
         node: NodeId,
     },
     /// Gives a service of the Swarm temporary settings that move its tasks, or takes them back.
@@ -186,7 +161,6 @@ pub enum Action {
         service: String,
         /// Expected version of the service, so that a change by its owner wins.
         version: u64,
-        /// The change.
         change: ServiceChange,
     },
 }
@@ -210,12 +184,10 @@ pub enum ServiceChange {
     Restore,
 }
 
-/// Request for a new machine.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MachineRequest {
     /// Member or slot.
     pub address: Address,
-    /// Generation.
     pub generation: Generation,
     /// Idempotency token.
     pub token: Token,
@@ -229,7 +201,6 @@ pub struct MachineRequest {
     /// IP addresses of members, which no other machine may get. They are not part of the hash.
     #[serde(rename = "pinned", default, skip_serializing_if = "BTreeSet::is_empty")]
     pub reserved_ips: Arc<BTreeSet<IpAddr>>,
-    /// Boot document.
     pub boot: BootDocument,
     /// Hash of the request, as recorded in the cluster state.
     #[serde(rename = "request")]
@@ -281,20 +252,19 @@ pub enum Authority {
 pub struct Lease {
     /// Epoch of the write that opened it.
     pub epoch: Epoch,
-    /// Expiry, in milliseconds of the boot clock.
+    /// Expiry.
     pub not_after: BootInstant,
 }
 
 /// Request with its permission. It is sent once; the next plan decides about a repetition.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Call {
-    /// Number.
     pub id: CallId,
     /// Member, slot or resource.
     pub address: Address,
     /// Permission.
     pub authority: Authority,
-    /// Time until which it may be sent, in milliseconds of the boot clock.
+    /// Time until which it may be sent.
     #[serde(rename = "not_after_boot_ms")]
     pub not_after: BootInstant,
     /// The request.
@@ -320,7 +290,6 @@ pub enum Outcome {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[error("{code}: {message}")]
 pub struct CallError {
-    /// Class.
     pub class: ErrorClass,
     /// Provider's error code.
     pub code: String,
@@ -328,7 +297,6 @@ pub struct CallError {
     pub message: String,
 }
 
-/// Class of an error.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum ErrorClass {

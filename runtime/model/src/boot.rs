@@ -13,13 +13,10 @@ use crate::ticket::{JoinCredentials, SwarmPin};
 /// Boot document. It has no time and no leader address, so every controller renders the same bytes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BootDocument {
-    /// Cluster.
     pub uid: ClusterUid,
     /// Member or slot.
     pub address: Address,
-    /// Generation.
     pub generation: Generation,
-    /// Revision.
     pub revision: RevisionId,
     /// True for a manager.
     pub manager: bool,
@@ -86,7 +83,6 @@ pub struct BootDisk {
 /// Disk of a member's data volume.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DataDisk {
-    /// The disk.
     pub disk: BootDisk,
     /// Directory where it is mounted.
     pub mount: String,
@@ -201,7 +197,6 @@ impl ManagerState {
 pub enum NewNodeReason {
     /// The disk has no Swarm state.
     NoState,
-    /// The certificate expired.
     CertificateExpired,
     /// The CA of the Swarm was rotated.
     CaRotated,

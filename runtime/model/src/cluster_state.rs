@@ -30,9 +30,7 @@ pub const MAX_STATE_BYTES: usize = 16 << 10;
 /// A value with the version that an update must name.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Versioned<T> {
-    /// Version.
     pub version: StateVersion,
-    /// Value.
     pub value: T,
 }
 
@@ -53,7 +51,6 @@ impl<T> Versioned<T> {
 pub struct ClusterState {
     /// Format, at most [`STATE_FORMAT`]. A controller that does not know it stops acting.
     pub format: u32,
-    /// Cluster.
     pub uid: ClusterUid,
     /// Fencing token: the number of writes that opened a lease.
     pub epoch: Epoch,
@@ -158,7 +155,7 @@ pub enum ServiceStage {
 pub struct Commit {
     /// User and host, for information only.
     pub by: String,
-    /// Time in milliseconds since 1970, by the author's clock.
+    /// Time by the author's clock.
     #[serde(rename = "at_wall_ms")]
     pub at: Timestamp,
 }
@@ -172,13 +169,11 @@ pub struct LeaseHolder {
     pub boot_id: BootId,
 }
 
-/// State of a lease.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum LeaseState {
     /// Open for [`crate::Policy::lease_duration`] from the start of the write, by the holder's clock.
     Open,
-    /// Closed.
     Closed,
 }
 
@@ -197,7 +192,6 @@ impl LeaseState {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Operation {
-    /// Kind.
     pub kind: OperationKind,
     /// Generation of the machine that it creates: the epoch of the write that started it.
     pub generation: Generation,
@@ -224,7 +218,7 @@ pub struct Operation {
     /// Availability of the node before it was drained.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub availability: Option<Availability>,
-    /// Start in milliseconds since 1970, by the clock of the controller.
+    /// Start by the clock of the controller.
     #[serde(rename = "begun_wall_ms")]
     pub begun_at: Timestamp,
 }
@@ -240,7 +234,6 @@ pub struct Batch {
     /// kinds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stage: Option<WaveStage>,
-    /// Group.
     pub group: String,
     /// Ascending ranges of slots that include both ends.
     pub slots: Vec<(u32, u32)>,
@@ -252,7 +245,7 @@ pub struct Batch {
     pub request: ContentHash,
     /// The slot of `request`.
     pub request_slot: u32,
-    /// Start in milliseconds since 1970, by the clock of the controller.
+    /// Start by the clock of the controller.
     #[serde(rename = "begun_wall_ms")]
     pub begun_at: Timestamp,
 }
@@ -289,17 +282,15 @@ pub struct StoppedUpdate {
 /// Operation of one address, in `operations` or in a batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Intent<'a> {
-    /// Kind.
     pub kind: OperationKind,
     /// Generation of the machine.
     pub generation: Generation,
     /// Revision of the machine.
     pub revision: &'a RevisionId,
-    /// Start in milliseconds since 1970, by the clock of the controller.
+    /// Start by the clock of the controller.
     pub begun_at: Timestamp,
 }
 
-/// Kind of an operation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum OperationKind {
@@ -318,7 +309,6 @@ pub enum OperationKind {
 /// Failed replacements in a row.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Failures {
-    /// Number.
     pub count: u32,
     /// Last error.
     pub last: String,
@@ -345,16 +335,13 @@ pub enum Approval {
     },
     /// The member must get a new volume with the data of a snapshot.
     Restore {
-        /// The member.
         address: Address,
         /// First generation that is new enough.
         after: Generation,
-        /// The snapshot.
         snapshot: SnapshotId,
     },
     /// The member must get one of its retired volumes back.
     ReturnVolume {
-        /// The member.
         address: Address,
         /// First generation of an operation that is new enough.
         after: Generation,
@@ -457,10 +444,7 @@ pub enum StateError {
     #[error(
         "the cluster state has format {format}, and this kitc supports only {STATE_FORMAT}: upgrade kitc on this machine"
     )]
-    TooNew {
-        /// Its format.
-        format: u64,
-    },
+    TooNew { format: u64 },
     /// It cannot be parsed.
     #[error("cannot parse the cluster state: {0}")]
     Malformed(String),

@@ -5,7 +5,6 @@
 pub struct ConditionPage {
     /// Stable code, such as `KIT7001`.
     pub code: &'static str,
-    /// Title.
     pub title: &'static str,
     /// Page in Markdown.
     pub page: &'static str,

@@ -69,7 +69,6 @@ pub enum Event {
 pub enum Effect {
     /// Observes the cluster.
     Observe {
-        /// Number.
         id: EffectId,
         /// True to list machines and nodes too.
         full: bool,
@@ -77,46 +76,30 @@ pub enum Effect {
         tasks: bool,
     },
     /// Loads a revision from the store or its cache.
-    LoadRevision {
-        /// Number.
-        id: EffectId,
-        /// The revision.
-        revision: RevisionId,
-    },
+    LoadRevision { id: EffectId, revision: RevisionId },
     /// Writes the first cluster state. Only the first manager does.
     CreateState {
-        /// Number.
         id: EffectId,
-        /// New cluster state.
         cluster_state: Box<ClusterState>,
         /// Revision of the boot document, to be stored first.
         revision: RevisionId,
     },
     /// Replaces the cluster state.
     CommitState {
-        /// Number.
         id: EffectId,
         /// Version to replace.
         base: StateVersion,
-        /// New cluster state.
         cluster_state: Box<ClusterState>,
     },
     /// Sends a request, if the lease guard still allows it.
     Mutate(Call),
     /// Stops the local Docker Engine, so that another manager becomes leader.
-    StopLocalEngine {
-        /// Number.
-        id: EffectId,
-    },
+    StopLocalEngine { id: EffectId },
     /// Starts the local Docker Engine if it does not run, because the Swarm has no leader.
-    StartLocalEngine {
-        /// Number.
-        id: EffectId,
-    },
+    StartLocalEngine { id: EffectId },
     /// Runs the autoscaling hook of a group. The driver always answers, at the latest after
     /// [`crate::HOOK_TIMEOUT`].
     RunHook {
-        /// Number.
         id: EffectId,
         /// The hook and its input.
         run: HookRun,
@@ -124,13 +107,9 @@ pub enum Effect {
     /// Logs an entry.
     Report(Report),
     /// Sends [`Event::Tick`] at this time. The latest such effect replaces earlier ones.
-    WakeAt {
-        /// Milliseconds of the boot clock.
-        at: BootInstant,
-    },
+    WakeAt { at: BootInstant },
 }
 
-/// Log level.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Level {
@@ -147,19 +126,16 @@ pub enum Level {
 /// Log entry.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Report {
-    /// Level.
     pub level: Level,
     /// Stable name of the event, such as `took-over`, `step`, `outcome` or `pending`.
     pub kind: String,
     /// Member, slot or resource.
     pub address: Option<Address>,
-    /// Message.
     pub message: String,
     /// Condition, if the entry reports one.
     pub reason: Option<Condition>,
 }
 
-/// Identity of a controller.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ControllerIdentity {
     /// Member on which it runs.

@@ -122,7 +122,7 @@ pub struct Details {
     pub type_name: Option<String>,
     /// Size of a volume, such as `20GiB`.
     pub size: Option<String>,
-    /// Creation time in milliseconds since 1970.
+    /// Creation time.
     #[serde(rename = "created_wall_ms")]
     pub created_at: Option<Timestamp>,
     /// Public address of a running machine.
@@ -136,11 +136,9 @@ pub struct Details {
 /// Write-once tags of a machine or volume, set when it is created.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OwnershipTags {
-    /// Cluster.
     pub uid: ClusterUid,
     /// Member or slot.
     pub address: Address,
-    /// Generation.
     pub generation: Generation,
     /// Hash of its configuration.
     pub content: ContentHash,
@@ -148,15 +146,12 @@ pub struct OwnershipTags {
     pub token: Token,
 }
 
-/// Machine.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Machine {
     /// Provider's ID.
     pub id: MachineId,
-    /// Ownership tags.
     #[serde(rename = "marks")]
     pub ownership: OwnershipTags,
-    /// State.
     pub state: MachineState,
     /// Private IP address, which it keeps until it is terminated.
     pub ip: Option<IpAddr>,
@@ -171,7 +166,6 @@ pub struct UnfinishedMachine {
     pub address: Address,
 }
 
-/// State of a machine.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum MachineState {
@@ -199,21 +193,17 @@ impl MachineState {
     }
 }
 
-/// Volume.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Volume {
     /// Provider's ID.
     pub id: VolumeId,
-    /// Ownership tags.
     #[serde(rename = "marks")]
     pub ownership: OwnershipTags,
-    /// State.
     pub state: VolumeState,
     /// True if it has the write-once tag of a formed Swarm.
     pub formed: bool,
 }
 
-/// State of a volume.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum VolumeState {
@@ -230,7 +220,6 @@ pub enum VolumeState {
 /// Attachment of a volume.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Attachment {
-    /// Machine.
     pub machine: MachineId,
     /// True if the machine can use it; false while it is being attached or detached.
     pub attached: bool,
@@ -243,7 +232,7 @@ pub struct Snapshot {
     pub id: SnapshotId,
     /// The volume, which may no longer exist.
     pub volume: VolumeId,
-    /// Time of the data in it, in milliseconds since 1970.
+    /// Time of the data in it.
     #[serde(rename = "at_wall_ms")]
     pub at: Timestamp,
     /// True if a volume can be created from it.
@@ -296,7 +285,6 @@ pub enum TargetState {
 /// Unmanaged resource at an IP address of the cluster. It is reported and never changed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UnmanagedResource {
-    /// IP address.
     pub ip: IpAddr,
     /// Name with the provider.
     pub what: String,

@@ -18,7 +18,6 @@ pub struct MetadataQuery {
 /// Answer of a data source.
 #[derive(Debug, Clone, PartialEq)]
 pub struct MetadataAnswer {
-    /// Value.
     pub value: MetadataValue,
     /// Description of the source, such as "the environment".
     pub by: String,
@@ -70,9 +69,7 @@ impl MetadataAnswer {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{why}")]
 pub struct MetadataError {
-    /// Cause.
     pub why: String,
-    /// Suggestion.
     pub help: Option<String>,
 }
 

@@ -26,7 +26,7 @@ pub struct Plan {
     pub transfer_leadership: Option<Address>,
     /// Voters before, during and after the plan.
     pub risk: Risk,
-    /// Milliseconds until the first timer ends that the plan depends on. Until then, the same
+    /// Time until the first timer ends that the plan depends on. Until then, the same
     /// observation leads to the same decisions.
     pub next_timer: Option<Duration>,
     /// True if a decision depends on the Swarm's tasks, so that the next observation must read
@@ -72,10 +72,6 @@ pub struct Risk {
 /// Condition that a change waits for. `kitc explain` describes each code.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-#[allow(
-    missing_docs,
-    reason = "the message of each variant explains its fields"
-)]
 pub enum Condition {
     Paused {
         why: String,
@@ -560,7 +556,7 @@ impl Condition {
     }
 }
 
-/// Formats a duration in milliseconds as `12s`, `4m` or `3h`, rounded up.
+/// Formats a duration as `12s`, `4m` or `3h`, rounded up.
 #[must_use]
 pub fn short_duration(duration: Duration) -> String {
     match millis(duration).div_ceil(1000) {

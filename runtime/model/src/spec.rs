@@ -23,9 +23,7 @@ type Fingerprints = BTreeMap<String, String>;
 /// Desired state of one revision.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Spec {
-    /// Cluster name.
     pub cluster: String,
-    /// Revision.
     pub revision: RevisionId,
     /// Provider settings.
     pub provider: Instance,
@@ -53,10 +51,8 @@ pub fn overlap(one: &IpNet, other: &IpNet) -> bool {
     one.contains(other) || other.contains(one)
 }
 
-/// Declared resource.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ResourceSpec {
-    /// Address.
     pub address: Address,
     /// Type and fields.
     pub instance: Arc<Instance>,
@@ -103,14 +99,10 @@ pub enum Amount {
     Percent(u32),
 }
 
-/// Group.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GroupSpec {
-    /// Name.
     pub name: String,
-    /// Role.
     pub role: Role,
-    /// Machine configuration.
     pub machine: Arc<Instance>,
     /// Hash of the configuration of a machine without own fields.
     pub content: ContentHash,
@@ -136,7 +128,6 @@ pub struct GroupSpec {
     /// Time that a machine may need to start and join. `None` for the default,
     /// [`crate::Policy::join_timeout`].
     pub start_timeout: Option<Duration>,
-    /// Node labels.
     pub labels: BTreeMap<String, String>,
     /// True if its nodes run tasks.
     pub tasks: bool,
@@ -152,7 +143,6 @@ pub struct GroupSpec {
 pub struct ServiceSpec {
     /// Directory where each member's volume is mounted.
     pub data: String,
-    /// Its scripts.
     pub scripts: ServiceScripts,
 }
 
@@ -189,12 +179,9 @@ impl ServiceScripts {
     }
 }
 
-/// Member.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MemberSpec {
-    /// Address.
     pub address: Address,
-    /// Group name.
     pub group: String,
     /// Fixed private IP address.
     pub ip: Option<IpAddr>,
@@ -213,11 +200,9 @@ pub struct MemberSpec {
 pub struct VolumeSpec<'s> {
     /// Address of the member, or [`Address::data_volume`].
     pub address: Address,
-    /// The member.
     pub member: &'s MemberSpec,
     /// Fields of the volume.
     pub properties: &'s Properties,
-    /// Its snapshots.
     pub snapshots: Option<SnapshotPolicy>,
 }
 
@@ -261,7 +246,6 @@ pub struct SnapshotPolicy {
 pub struct SpecError {
     /// Group or member.
     pub address: String,
-    /// Problem.
     pub why: String,
 }
 
@@ -388,7 +372,6 @@ impl Spec {
         })
     }
 
-    /// Returns the group of managers.
     #[must_use]
     pub fn manager_group(&self) -> Option<&GroupSpec> {
         self.leader.as_ref().and_then(|name| self.groups.get(name))

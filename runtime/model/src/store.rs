@@ -27,7 +27,6 @@ pub enum CommitResult {
     Unknown(String),
 }
 
-/// Error of the store.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[serde(rename_all = "kebab-case")]
 pub enum StoreError {
@@ -52,8 +51,5 @@ pub enum StoreError {
     #[error(
         "the cluster state has format {format}, which this kitc is too old for: upgrade kitc on this machine"
     )]
-    TooNew {
-        /// Its format.
-        format: u64,
-    },
+    TooNew { format: u64 },
 }

@@ -83,26 +83,22 @@ pub struct Node {
     pub role: NodeRole,
     /// Availability for tasks.
     pub availability: Availability,
-    /// State.
     pub state: NodeState,
     /// Set while it is a voter of the Raft group.
     pub manager: Option<ManagerStatus>,
     /// Number of tasks that run, start or stop on it, jobs included. 0 if it is down, or
     /// [`SwarmView::workload`] was not read.
     pub running_tasks: u32,
-    /// Node labels.
     pub labels: Arc<BTreeMap<String, String>>,
     /// Version. An update must name it.
     pub version: u64,
 }
 
-/// Role of a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum NodeRole {
     /// Manager with a vote.
     Manager,
-    /// Worker.
     Worker,
 }
 
@@ -145,9 +141,7 @@ pub struct ManagerStatus {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Reachability {
-    /// Reachable.
     Reachable,
-    /// Unreachable.
     Unreachable,
     /// Not known.
     Unknown,

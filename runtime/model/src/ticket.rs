@@ -173,7 +173,6 @@ impl<'de> Deserialize<'de> for Nonce {
     }
 }
 
-/// Hash of a nonce.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct NonceHash(String);
@@ -222,7 +221,6 @@ impl CaDigest {
 /// Data with which a new machine joins.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JoinCredentials {
-    /// Join ticket.
     pub ticket: Ticket,
     /// Expected managers.
     pub pin: SwarmPin,

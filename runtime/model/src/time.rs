@@ -154,7 +154,6 @@ impl Timestamp {
 }
 
 /// Serializes a [`Duration`] as a number of milliseconds: `#[serde(with = "serde_millis")]`.
-#[allow(missing_docs, reason = "serde defines the functions")]
 pub mod serde_millis {
     use std::time::Duration;
 

@@ -32,7 +32,6 @@ pub const TRACE_TARGET: &str = "kit::trace";
 pub struct ProviderError {
     /// Error code. Empty without an answer.
     pub code: String,
-    /// Message.
     pub message: String,
     /// True if the request fails again until a person removes the cause, such as a missing
     /// permission.
@@ -169,7 +168,6 @@ pub trait Provider: Send + Sync {
 /// Machine of a controller. Simulated machines exist only in the state of the simulated cloud.
 #[async_trait]
 pub trait Host: Send + Sync {
-    /// Returns its state.
     async fn state(&self) -> HostState;
 
     /// Returns its boot document. None if Kit did not create the machine.

@@ -26,6 +26,7 @@ const ON_HOSTS: &[(&str, &str)] = &[
     ("retire volume", "move Swarm state aside"),
     ("delete * machines,", "stop Docker on * hosts, delete"),
     ("delete 1 machine,", "stop Docker on 1 host, delete"),
+    ("1 machine terminated", "Docker stopped on 1 host"),
     ("* machines terminated", "Docker stopped on * hosts"),
     (" WITH ALL ITS DATA", ": its Swarm state is moved aside"),
     (

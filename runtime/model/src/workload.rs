@@ -41,14 +41,12 @@ pub enum Workload {
     Services(Arc<[SwarmService]>),
 }
 
-/// Service of the Swarm.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SwarmService {
     /// Unique name, such as `shop_web`.
     pub name: String,
     /// Version. An update must name it.
     pub version: u64,
-    /// Its mode.
     pub mode: ServiceMode,
     /// Value of [`BUDGET_LABEL`], as its owner wrote it.
     pub budget_label: Option<String>,
@@ -71,7 +69,6 @@ pub struct SwarmService {
     pub tasks: Vec<Task>,
 }
 
-/// Mode of a service.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum ServiceMode {

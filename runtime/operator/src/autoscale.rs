@@ -11,7 +11,6 @@ use crate::view::ClusterView;
 /// State of one autoscaled group.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct AutoscaleReport {
-    /// The group.
     pub group: String,
     /// Its current count.
     pub count: u32,

@@ -57,7 +57,7 @@ impl Route {
 
 /// The open ends of a [`Route`].
 enum Endpoints {
-    Simulated(SimulatedCloud),
+    Simulated(Box<SimulatedCloud>),
     OnManager(Manager),
     ThroughManager(Manager, Box<SshTunnel>),
     Direct(Arc<dyn MachineAccess>),

@@ -74,14 +74,11 @@ pub struct ChangedValue {
     pub unset_parameter: Option<String>,
 }
 
-/// A planned step.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct PlannedStep {
     /// Member, slot or resource.
     pub address: Address,
-    /// The action.
     pub action: String,
-    /// The reason.
     pub why: String,
 }
 
@@ -90,7 +87,6 @@ pub struct PlannedStep {
 pub struct Refusal {
     /// Error code (`kitc explain`).
     pub code: String,
-    /// The reason.
     pub why: String,
     /// The suggested fix.
     #[serde(skip_serializing_if = "Option::is_none")]

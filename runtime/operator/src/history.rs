@@ -14,13 +14,12 @@ use crate::dry_run::{ChangedValue, changed_values};
 /// One revision.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct HistoryEntry {
-    /// Its ID.
     pub revision: RevisionId,
     /// True for the committed revision.
     pub current: bool,
     /// Author of the last commit, as `user@host`. None for the cluster's first revision.
     pub by: Option<String>,
-    /// Time of the commit, in milliseconds since 1970.
+    /// Time of the commit.
     #[serde(rename = "at_wall_ms")]
     pub at: Option<Timestamp>,
     /// Groups that were completely updated to it.

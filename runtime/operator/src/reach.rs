@@ -19,7 +19,6 @@ pub struct Reached {
     pub via: Address,
     /// The Swarm leader, as it reports.
     pub leader: Option<Address>,
-    /// The cluster state.
     pub cluster_state: Option<Versioned<ClusterState>>,
     /// Access to its Docker Engine and machine.
     pub context: Context,

@@ -224,7 +224,7 @@ impl RecoveryRun<'_> {
         match &self.electing {
             ElectionAbility::Unknown(_) | ElectionAbility::Able => None,
             // A slow machine of this recovery may still need `kitc`. The leader
-            // replaces one that never self.boots.
+            // replaces one that never boots.
             ElectionAbility::Elected
                 if self
                     .created

@@ -112,7 +112,7 @@ pub struct Report {
     /// Controllers that reported their state.
     #[serde(rename = "replicas")]
     pub controllers: Vec<ControllerReport>,
-    /// When the state was collected, in milliseconds since 1970.
+    /// When the state was collected.
     #[serde(rename = "observed_wall_ms")]
     pub observed_at: Timestamp,
 }
@@ -125,14 +125,11 @@ fn has_no_services(services: &Option<ServicesReport>) -> bool {
 /// One member or slot.
 #[derive(Debug, Clone, Serialize)]
 pub struct MemberReport {
-    /// Its address.
     pub address: Address,
-    /// Its group.
     pub group: String,
     /// The role of its group.
     #[serde(serialize_with = "role_name")]
     pub role: Role,
-    /// Its state.
     pub state: MemberState,
     /// True if its machine was created from an earlier revision.
     pub outdated: bool,
@@ -140,7 +137,6 @@ pub struct MemberReport {
     pub ip: Option<String>,
     /// Its machines. More than one is an error that Kit resolves.
     pub machines: Vec<MachineReport>,
-    /// Its volume.
     pub volume: Option<VolumeReport>,
     /// Its second volume.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -166,12 +162,10 @@ fn role_name<S: Serializer>(role: &Role, serializer: S) -> Result<S::Ok, S::Erro
     })
 }
 
-/// A machine.
 #[derive(Debug, Clone, Serialize)]
 pub struct MachineReport {
     /// The provider's ID.
     pub id: String,
-    /// Its state.
     pub state: MachineState,
     /// Its instance type, if the provider has types.
     #[serde(rename = "type", skip_serializing_if = "Option::is_none")]
@@ -179,12 +173,11 @@ pub struct MachineReport {
     /// Its public address, if it has one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub public_ip: Option<IpAddr>,
-    /// Its creation time in milliseconds since 1970.
+    /// Its creation time.
     #[serde(rename = "created_wall_ms", skip_serializing_if = "Option::is_none")]
     pub created_at: Option<Timestamp>,
 }
 
-/// A volume.
 #[derive(Debug, Clone, Serialize)]
 pub struct VolumeReport {
     /// The provider's ID.
@@ -220,7 +213,6 @@ pub struct NodeReport {
 /// A declared resource.
 #[derive(Debug, Clone, Serialize)]
 pub struct ResourceReport {
-    /// Its address.
     pub address: Address,
     /// The provider's ID, if it exists.
     pub id: Option<String>,
@@ -228,18 +220,15 @@ pub struct ResourceReport {
     pub ready: bool,
 }
 
-/// A controller.
 #[derive(Debug, Clone, Serialize)]
 pub struct ControllerReport {
-    /// Its member.
     pub member: Address,
     /// Its process ID.
     pub process: u32,
     /// True if this process still runs on this machine.
     pub runs: bool,
-    /// Its role.
     pub role: ControllerRole,
-    /// Time of its last report, in milliseconds since 1970.
+    /// Time of its last report.
     #[serde(rename = "wall_ms")]
     pub at: Timestamp,
 }

@@ -16,7 +16,6 @@ use crate::{DryRun, Operator};
 /// Services of the Swarm, without jobs.
 #[derive(Debug, Clone, Default, Serialize)]
 pub struct ServicesReport {
-    /// Their number.
     pub count: usize,
     /// Those that lack tasks, in order of name.
     pub lacking: Vec<ServiceShortage>,

@@ -8,7 +8,6 @@
     clippy::print_stderr,
     clippy::disallowed_methods,
     clippy::disallowed_types,
-    missing_docs,
     unused,
     reason = "a program, not part of the crate"
 )]

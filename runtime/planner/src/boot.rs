@@ -11,7 +11,6 @@ use serde::{Deserialize, Serialize};
 /// Owner of a volume. This record is the first file on the volume.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VolumeRecord {
-    /// Cluster.
     pub uid: ClusterUid,
     /// Member or slot.
     pub address: Address,
@@ -53,7 +52,6 @@ pub enum FoundRecord {
 /// Swarm state on a disk.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum FoundSwarm {
-    /// None.
     None,
     /// State of a node.
     Node {
@@ -239,7 +237,6 @@ pub fn boot_new_cluster(document: &BootDocument, found: &Found) -> BootStep {
 pub struct DiskName {
     /// Label of at most 16 bytes.
     pub label: String,
-    /// UUID.
     pub uuid: String,
 }
 
@@ -274,17 +271,12 @@ pub enum FoundDisk {
     /// Data without a known signature.
     Written,
     /// An ext4 file system without its first superblock. A backup superblock identifies it.
-    DamagedSuperblock {
-        /// UUID.
-        uuid: String,
-    },
+    DamagedSuperblock { uuid: String },
     /// Data with a known signature.
     Signed {
         /// Type, such as ext4.
         kind: String,
-        /// Label.
         label: String,
-        /// UUID.
         uuid: String,
     },
 }

@@ -11,7 +11,6 @@ use kit_model::{
 /// Tasks of one service, counted on the nodes that can serve.
 #[derive(Debug, Clone)]
 pub struct ServiceHealth<'a> {
-    /// The service.
     pub service: &'a SwarmService,
     /// Its replicas. For a global service, the nodes that have a task of it and are not drained.
     pub wanted: u32,

@@ -44,14 +44,12 @@ pub enum ChangeRefused {
     },
     /// A member would get another IP address or volume.
     Pairing {
-        /// The member.
         member: Address,
         /// The change, such as "the IP address from 10.0.0.1 to 10.0.0.2".
         what: String,
     },
     /// A new member would get the IP address of another one.
     IpCrossed {
-        /// New member.
         member: Address,
         /// Owner of the address.
         owner: Address,
@@ -67,23 +65,18 @@ pub enum ChangeRefused {
     },
     /// A declared resource would change in a way that the provider does not support.
     Resource {
-        /// The resource.
         address: Address,
         /// The changed field.
         field: String,
     },
     /// A stateful service would get or lose members, and has no script for that.
     ServiceSize {
-        /// The group.
         group: String,
         /// The missing script.
         script: &'static str,
     },
     /// A group would get another role.
-    GroupRole {
-        /// The group.
-        group: String,
-    },
+    GroupRole { group: String },
     /// Machines would move to a network in which they cannot reach the running ones.
     Network {
         /// The group or member.
@@ -99,12 +92,7 @@ pub enum ChangeRefused {
         address: Address,
     },
     /// An order cannot be carried out.
-    OrderImpossible {
-        /// The member.
-        address: Address,
-        /// The reason.
-        why: &'static str,
-    },
+    OrderImpossible { address: Address, why: &'static str },
     /// The history does not have the revision.
     NoSuchRevision {
         /// Given ID.

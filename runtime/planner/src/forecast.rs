@@ -23,7 +23,6 @@ pub struct ServiceForecast {
 /// Service that a change takes below its budget.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct AffectedService {
-    /// Its name.
     pub name: String,
     /// The effect on it, as the rest of a sentence that starts with its name.
     pub effect: String,

@@ -39,10 +39,8 @@ pub enum Refusal {
     },
     /// The lease is about to expire.
     TooLate {
-        /// Milliseconds left.
         #[serde(rename = "left_ms", with = "serde_millis")]
         left: Duration,
-        /// Milliseconds needed.
         #[serde(rename = "needed_ms", with = "serde_millis")]
         needed: Duration,
     },

@@ -329,9 +329,7 @@ impl<'a> ObservedMember<'a> {
 /// Health of a member or slot: its machine, its volume and its node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct MemberHealth {
-    /// Its machine.
     pub(crate) machine: MachineHealth,
-    /// Its volume.
     pub(crate) volume: VolumeHealth,
     /// The node of its machine.
     pub(crate) node: NodeHealth,
@@ -344,7 +342,6 @@ pub(crate) enum MachineHealth {
     Missing,
     /// One, in this state.
     Single(MachineState),
-    /// Several.
     Several,
 }
 

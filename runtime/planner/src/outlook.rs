@@ -12,7 +12,7 @@ use serde::Serialize;
 
 use crate::reconciler::{ControllerRole, Status};
 
-/// Age in milliseconds from which a controller's plan says nothing about the present. Without a
+/// Age from which a controller's plan says nothing about the present. Without a
 /// leader, one observation can take half of it.
 pub const MAX_REPORT_AGE: Duration = Duration::from_mins(1);
 
@@ -52,7 +52,7 @@ pub enum Next {
 pub struct Promise {
     /// The member, slot or resource. `None` for the recovery of the quorum.
     pub address: Option<Address>,
-    /// Time from the plan to the step, in milliseconds. 0 for a step of the plan itself.
+    /// Time from the plan to the step. Zero for a step of the plan itself.
     #[serde(rename = "within_ms", with = "serde_millis")]
     pub within: Duration,
 }
@@ -187,7 +187,7 @@ impl Outlook {
     }
 }
 
-/// Returns the milliseconds until the planner ends a condition with a step. Other timers only limit
+/// Returns the time until the planner ends a condition with a step. Other timers only limit
 /// a wait, and a step need not follow.
 const fn time_to_step(condition: &Condition) -> Option<Duration> {
     match condition {

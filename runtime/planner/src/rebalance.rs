@@ -11,7 +11,6 @@ use crate::budget::ServiceHealth;
 /// Service whose tasks a restart spreads more evenly.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct UnevenService<'a> {
-    /// The service.
     pub service: &'a SwarmService,
     /// The change that does so within its disruption budget, or why there is none.
     pub change: Result<ServiceChange, RebalanceObstacle>,

@@ -858,7 +858,7 @@ impl ReconcileState {
         )
     }
 
-    /// Progress of the reboot in the operation of `address`, and the milliseconds since then.
+    /// Progress of the reboot in the operation of `address`, and the time since then.
     pub(crate) fn reboot(&self, address: &Address, now: Now) -> (&Reboot, Duration) {
         self.reboots
             .get(address)

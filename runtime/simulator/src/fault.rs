@@ -7,12 +7,11 @@ use std::time::Duration;
 use kit_graph::{format_duration, parse_duration};
 use kit_model::Address;
 
-/// Maximum time in a schedule, in milliseconds of virtual time.
+/// Maximum time in a schedule.
 pub const MAX_FAULT_TIME: Duration = Duration::from_hours(24);
 
 /// Kind of a fault, or of a change by an operator.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-#[allow(missing_docs, reason = "described in FAULTS")]
 pub enum FaultKind {
     Kill,
     Stop,
@@ -78,7 +77,6 @@ pub enum Shape {
 /// Description of a kind of fault.
 #[derive(Debug, Clone, Copy)]
 pub struct FaultInfo {
-    /// The kind.
     pub kind: FaultKind,
     /// Name, which is also the option.
     pub name: &'static str,
@@ -86,7 +84,7 @@ pub struct FaultInfo {
     pub shape: Shape,
     /// Effect, for the help.
     pub about: &'static str,
-    /// Default duration in milliseconds.
+    /// Default duration.
     pub usual_duration: Duration,
 }
 
@@ -171,24 +169,20 @@ pub enum Origin {
 /// Fault or change at a time.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Fault {
-    /// Kind.
     pub kind: FaultKind,
     /// Target. None for faults of the whole cloud.
     pub target: Option<Target>,
     /// Start of the time.
     pub from: Origin,
-    /// Time in milliseconds.
     pub at: Duration,
-    /// Duration in milliseconds, if the kind has one.
+    /// Zero if the kind has no duration.
     pub duration: Duration,
 }
 
 /// Invalid notation of a fault.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FaultError {
-    /// The text.
     pub text: String,
-    /// The error.
     pub why: String,
     /// A valid example.
     pub help: String,

@@ -115,7 +115,6 @@ pub(crate) struct Disruption {
     pub(crate) ended_at: Option<Timestamp>,
 }
 
-/// Requested machine.
 #[derive(Debug, Clone)]
 pub(crate) struct Creation {
     pub(crate) generation: Generation,

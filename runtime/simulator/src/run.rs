@@ -16,7 +16,7 @@ use crate::stack::ServiceOutage;
 /// Seed for the creation of the cluster. All runs that start with a ready cluster share it.
 const BOOTSTRAP_SEED: u64 = 0;
 
-/// Maximum time from the last fault until the cluster is healthy, in milliseconds. An update of
+/// Maximum time from the last fault until the cluster is healthy. An update of
 /// seven managers takes a quarter of an hour, three failed creations take as long, and an operator
 /// needs a few minutes.
 pub const CONVERGENCE_BOUND: Duration = Duration::from_hours(1);
@@ -42,7 +42,6 @@ pub struct Simulator {
 pub struct Run {
     /// Seed of all random numbers.
     pub seed: u64,
-    /// Schedule.
     pub faults: Vec<Fault>,
     /// The first broken invariant.
     pub violation: Option<InvariantViolation>,
@@ -84,7 +83,6 @@ pub struct Totals {
 /// Recovery of a member from a fault.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Recovery {
-    /// The member.
     pub address: Address,
     /// Time of its first fault.
     pub faulted_at: Timestamp,
@@ -92,7 +90,6 @@ pub struct Recovery {
     pub healthy_at: Option<Timestamp>,
     /// True if it has another machine.
     pub other_machine: bool,
-    /// Its machine.
     pub machine: Option<MachineId>,
     /// True if it has the same IP address.
     pub same_ip: bool,
@@ -102,14 +99,11 @@ pub struct Recovery {
     pub same_node: bool,
 }
 
-/// Actor of a timeline.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum TimelineActor {
-    /// The operator.
     Operator,
     /// The schedule of faults.
     Fault,
-    /// The Swarm.
     Swarm,
     /// The controller of this member.
     Controller(Address),
@@ -120,7 +114,6 @@ pub enum TimelineActor {
 /// Line of a timeline.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Line {
-    /// Time in milliseconds.
     pub at: Timestamp,
     /// Actor.
     pub who: TimelineActor,
@@ -130,7 +123,6 @@ pub struct Line {
     pub level: Level,
     /// Member, slot or resource.
     pub address: Option<Address>,
-    /// Description.
     pub what: String,
 }
 
@@ -165,7 +157,6 @@ impl Simulator {
         }
     }
 
-    /// Returns the cluster.
     #[must_use]
     pub fn cluster(&self) -> &SimulatedCluster {
         &self.cluster

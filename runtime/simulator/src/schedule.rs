@@ -276,7 +276,6 @@ impl ScheduleGenerator<'_> {
         }
     }
 
-    /// Faults during an update.
     fn faults_during_update(&mut self) {
         let at = self.random.time_below(self.window / 4);
         self.add(FaultKind::Update, None, at, Duration::ZERO);

@@ -7,7 +7,6 @@ use kit_model::{Address, DrainHazard, START_FIRST, ServiceMode, serde_millis};
 /// Service that runs in the simulated Swarm. Times are milliseconds.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StackService {
-    /// Its name.
     pub name: String,
     /// Its mode. Jobs are not simulated.
     pub mode: ServiceMode,
@@ -89,7 +88,7 @@ pub(crate) fn sample_stack(managers: &[Address]) -> Vec<StackService> {
 pub struct ServiceOutage {
     /// Its name.
     pub service: String,
-    /// Longest time without any healthy task, in milliseconds.
+    /// Longest time without any healthy task.
     #[serde(rename = "longest_ms", with = "serde_millis")]
     pub longest: Duration,
     /// Smallest number of healthy tasks.

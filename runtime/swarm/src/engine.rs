@@ -108,7 +108,6 @@ pub(crate) fn words_of(message: &str) -> &str {
 pub struct SocketError {
     /// The setting that names it: `DOCKER_HOST`, or a Docker context.
     pub setting: String,
-    /// The address.
     pub address: String,
 }
 
@@ -181,7 +180,6 @@ impl Engine {
         }
     }
 
-    /// Returns the socket.
     #[must_use]
     pub fn socket(&self) -> &Path {
         &self.socket

@@ -31,7 +31,6 @@ impl PathError {
 pub struct OperatorError {
     /// The stable code.
     pub code: &'static str,
-    /// The problem.
     pub message: String,
     /// Underlying errors, such as one of each manager.
     pub causes: Vec<String>,

@@ -29,7 +29,7 @@ const NEWEST_BYTES: u64 = 128 << 10;
 /// Event of a controller.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EventRecord {
-    /// Time in milliseconds since 1970, by the clock of the controller's machine.
+    /// Time by the clock of the controller's machine.
     #[serde(rename = "wall_ms")]
     pub at: Timestamp,
     /// Member of the controller. None for the operator's process.

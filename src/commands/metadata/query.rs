@@ -43,7 +43,6 @@ pub(super) struct Question {
 /// Form of the argument.
 #[derive(Clone, Copy)]
 enum Written<'t> {
-    /// A path.
     Path,
     /// An assignment to a path below `vars`.
     Assignment(&'t str),

@@ -16,9 +16,7 @@ pub(crate) enum Wanted {
     Field,
     /// A field, member or other item of a group.
     Item,
-    /// A value.
     Value,
-    /// A type.
     Type,
     /// A name after a dot.
     Access,

@@ -53,12 +53,10 @@ pub(super) struct Disk<'a> {
     search_interval: Duration,
 }
 
-/// Mounted disk.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct MountedDisk {
     /// Origin of the mount.
     pub(super) how: Outcome,
-    /// Its device.
     pub(super) device: String,
     /// True if the volume grew, and its file system was grown.
     pub(super) grown: bool,

@@ -20,7 +20,6 @@ const TIME_LIMIT: Duration = Duration::from_secs(90);
 /// Maximum size of a line, in bytes.
 const MAX_LINE_BYTES: u64 = 64 << 10;
 
-/// A request.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", tag = "verb")]
 pub(super) enum Request {
@@ -35,7 +34,6 @@ pub(super) enum Request {
     },
 }
 
-/// An answer.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", tag = "answer")]
 pub(super) enum Answer {
@@ -74,7 +72,6 @@ async fn exchange(socket: &Path, request: &Request) -> io::Result<Answer> {
     read_line(&mut stream).await
 }
 
-/// Reads one line.
 pub(super) async fn read_line<T: for<'a> Deserialize<'a>>(
     stream: &mut UnixStream,
 ) -> io::Result<T> {
@@ -85,7 +82,6 @@ pub(super) async fn read_line<T: for<'a> Deserialize<'a>>(
     Ok(serde_json::from_slice(&line)?)
 }
 
-/// Writes one line.
 pub(super) async fn write_line(stream: &mut UnixStream, what: &impl Serialize) -> io::Result<()> {
     let mut line = serde_json::to_vec(what)?;
     line.push(b'\n');

@@ -93,7 +93,6 @@ impl Tokens for ManagerEngine {
     }
 }
 
-/// The join service.
 pub struct JoinService {
     /// The boot document of this machine, with the managers' IP addresses.
     pub(crate) document: BootDocument,

@@ -17,7 +17,7 @@ use super::{EventReporter, Tokens};
 /// Interval between two copies.
 const COPY_EVERY: Duration = Duration::from_secs(5);
 
-/// Age in milliseconds from which an event is sent. The next request continues after its time, so
+/// Age from which an event is sent. The next request continues after its time, so
 /// all events of that time must be written.
 const COMPLETE_AFTER: Duration = Duration::from_secs(1);
 

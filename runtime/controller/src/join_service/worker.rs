@@ -54,7 +54,6 @@ pub(crate) struct QueuedRequest {
     pub(crate) answer: oneshot::Sender<Answer>,
 }
 
-/// Result of a request.
 enum RequestResult {
     /// The machine may join, once the cluster state is written.
     Redeemed(NodeRole),

@@ -194,7 +194,7 @@ impl SimulatedCloud {
             directory,
             provider: Arc::new(provider),
             bootstrap: None,
-            endpoints: Endpoints::Simulated(self),
+            endpoints: Endpoints::Simulated(Box::new(self)),
         }
     }
 

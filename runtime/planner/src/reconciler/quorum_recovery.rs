@@ -27,7 +27,7 @@ const UNCERTAIN_TURNS: usize = 2;
 /// Interval of listings without a leader. A recovery needs two, a minute apart.
 const LISTING_EVERY: Duration = Duration::from_secs(5);
 
-/// Time in milliseconds in which running managers boot and elect a leader. After it, a person must
+/// Time in which running managers boot and elect a leader. After it, a person must
 /// look.
 const ELECTION_TIMEOUT: Duration = Duration::from_mins(5);
 
@@ -750,7 +750,7 @@ struct Shortage {
     proof: Proof,
 }
 
-/// What a controller knows when it decides on a recovery.
+/// Inputs of the decision on a recovery.
 #[derive(Clone, Copy)]
 struct RecoveryInput<'a> {
     state: &'a ClusterState,

@@ -12,7 +12,6 @@ use serde::{Deserialize, Serialize};
 use super::Reconciler;
 use crate::observed::ObservedState;
 
-/// Role of a controller.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum ControllerRole {
@@ -36,7 +35,6 @@ pub enum ControllerRole {
 pub struct Status {
     /// Member on which the controller runs.
     pub member: Address,
-    /// Its role.
     pub role: ControllerRole,
     /// Epoch of the last cluster state.
     pub epoch: Option<Epoch>,
@@ -50,14 +48,12 @@ pub struct Status {
     pub blocked: Vec<BlockedCondition>,
     /// Last requests: address, action and reason.
     pub steps: Vec<(Address, String, String)>,
-    /// Members.
     pub members: BTreeMap<Address, MemberStatus>,
-    /// Groups.
     pub groups: BTreeMap<String, GroupStatus>,
     /// Reports of the machines of stateful services.
     #[serde(default)]
     pub services: BTreeMap<Address, ServiceReport>,
-    /// Time of the last plan, in milliseconds since 1970. Its conditions count from then.
+    /// Time of the last plan. Its conditions count from then.
     #[serde(rename = "planned_wall_ms", default)]
     pub planned_at: Option<Timestamp>,
     /// Voters at the last plan.
@@ -66,14 +62,12 @@ pub struct Status {
     pub converged: bool,
 }
 
-/// Status of a member.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MemberStatus {
     /// Fixed private IP address.
     pub ip: Option<std::net::IpAddr>,
     /// Machine and its state.
     pub machine: Option<(MachineId, MachineState)>,
-    /// Volume.
     pub volume: Option<VolumeId>,
     /// Node and its state.
     pub node: Option<(NodeId, NodeState)>,
@@ -86,7 +80,6 @@ pub struct MemberStatus {
     pub waits: Option<Condition>,
 }
 
-/// Status of a group.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GroupStatus {
     /// Number of wanted members.

@@ -23,7 +23,6 @@ use crate::volumes;
 /// of its member.
 pub type Adoptions = BTreeMap<Address, String>;
 
-/// Inputs of an adoption.
 pub(crate) struct AdoptionInput<'a> {
     pub(crate) connection: &'a Connection,
     /// The cluster's ID, if it exists.

@@ -23,7 +23,6 @@ const READ_ATTEMPTS: u32 = 4;
 /// The clients of one region.
 #[derive(Debug, Clone)]
 pub(crate) struct Connection {
-    /// The region.
     pub(crate) region: String,
     /// For requests that only read.
     pub(crate) reader: aws_sdk_ec2::Client,

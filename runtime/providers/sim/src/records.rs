@@ -69,12 +69,9 @@ pub enum Engine {
 pub struct SimMachine {
     /// Cloud ID.
     pub id: MachineId,
-    /// Ownership tags.
     #[serde(rename = "marks")]
     pub ownership: OwnershipTags,
-    /// IP address.
     pub ip: Option<IpAddr>,
-    /// Current state.
     pub state: MachineState,
     /// Time of the last change of the state.
     #[serde(rename = "since_ms")]
@@ -90,7 +87,6 @@ pub struct SimMachine {
     /// Creation time.
     #[serde(rename = "made_ms")]
     pub created_at: Timestamp,
-    /// Boot document.
     pub(crate) boot: Arc<BootDocument>,
     /// Number of boots.
     pub(crate) boots: u32,
@@ -129,7 +125,6 @@ pub struct SimMachine {
 pub(crate) struct DiskSwarm {
     /// Number of the Swarm in this cloud.
     pub(crate) swarm: u64,
-    /// The node.
     pub(crate) node: Key,
     /// True if the node's certificate has expired.
     pub(crate) expired: bool,
@@ -157,10 +152,8 @@ pub struct Disk {
 pub struct SimVolume {
     /// Cloud ID.
     pub id: VolumeId,
-    /// Ownership tags.
     #[serde(rename = "marks")]
     pub ownership: OwnershipTags,
-    /// Current state.
     pub state: SimVolumeState,
     /// Time of the last change of the state.
     #[serde(rename = "since_ms")]

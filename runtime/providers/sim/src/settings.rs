@@ -12,10 +12,8 @@ use crate::random::Random;
 /// Range of a random duration in milliseconds, both ends included.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Span {
-    /// Minimum.
     #[serde(rename = "from_ms", with = "serde_millis")]
     pub min: Duration,
-    /// Maximum.
     #[serde(rename = "to_ms", with = "serde_millis")]
     pub max: Duration,
 }
@@ -58,7 +56,6 @@ pub struct SimSettings {
     /// Time that a terminated machine stays listed. On EC2, about an hour.
     #[serde(rename = "forget_ms", with = "serde_millis")]
     pub forget_after: Duration,
-    /// Time to create a volume.
     #[serde(rename = "volume_ms", with = "serde_millis")]
     pub volume_time: Duration,
     /// Time to attach a volume.
@@ -176,7 +173,7 @@ impl Default for SimSettings {
     }
 }
 
-/// Maximum delay of listings in milliseconds: half of the interval between two listings that
+/// Maximum delay of listings: half of the interval between two listings that
 /// together prove absence.
 const MAX_LISTING_LAG: Duration = Duration::from_secs(30);
 

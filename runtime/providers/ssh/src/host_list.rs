@@ -24,7 +24,6 @@ pub(super) struct HostList {
     pub(super) hosts: BTreeMap<IpAddr, HostEntry>,
 }
 
-/// One host.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct HostEntry {
     pub(super) address: Address,

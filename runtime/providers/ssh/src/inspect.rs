@@ -70,7 +70,6 @@ pub struct FoundSwarm {
 /// Node of a Swarm that Kit does not manage yet.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FoundNode {
-    /// Its ID.
     pub id: NodeId,
     /// The host name that it reports.
     pub hostname: String,

@@ -99,7 +99,6 @@ pub(super) struct MachineTags {
     pub(super) generation: Generation,
     pub(super) token: Token,
     pub(super) content: ContentHash,
-    /// Milliseconds since 1970.
     #[serde(rename = "created_wall_ms")]
     pub(super) created_at: Timestamp,
     /// Version of the host's list at that time.

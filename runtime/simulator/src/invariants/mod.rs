@@ -51,7 +51,6 @@ pub struct InvariantViolation {
     pub invariant: &'static str,
     /// The forbidden condition.
     pub never: &'static str,
-    /// Time in milliseconds.
     #[serde(rename = "at_ms")]
     pub at: Timestamp,
     /// The observed event.

@@ -8,7 +8,7 @@ use kit_model::{
 
 use super::Simulation;
 
-/// Time for which a machine repeats one false report, in milliseconds.
+/// Time for which a machine repeats one false report.
 const SAME_REPORT_FOR: Duration = Duration::from_secs(15);
 
 impl Simulation {

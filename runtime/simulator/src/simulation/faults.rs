@@ -17,7 +17,7 @@ use crate::fault::{Fault, FaultKind, Target};
 use crate::run::TimelineActor;
 use crate::stack::sample_stack;
 
-/// Usual time until a supervisor restarts kitc, in milliseconds.
+/// Usual time until a supervisor restarts kitc.
 const RESTART_TIME: Duration = Duration::from_millis(1_500);
 
 /// Jump of a wall clock, in milliseconds.

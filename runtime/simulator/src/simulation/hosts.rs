@@ -24,10 +24,10 @@ use super::Simulation;
 use crate::fault::{Fault, FaultKind};
 use crate::run::TimelineActor;
 
-/// Time in milliseconds from the first request of the status until a person has switched a host on.
+/// Time from the first request of the status until a person has switched a host on.
 const PERSON_DELAY: Duration = Duration::from_secs(90);
 
-/// Time in milliseconds for which a person lets a Swarm leader try power commands. All three for
+/// Time for which a person lets a Swarm leader try power commands. All three for
 /// one host fit into it.
 const PATIENCE: Duration = Duration::from_mins(35);
 

@@ -10,7 +10,7 @@ use kit_model::{Address, BootInstant, Effect, Timestamp, millis};
 
 use super::{Simulation, Task};
 
-/// Time in milliseconds that most observations take. One that starts so shortly before a change is
+/// Time that most observations take. One that starts so shortly before a change is
 /// not skipped, because it may see a part of it.
 const OBSERVATION_TIME: Duration = Duration::from_millis(200);
 

@@ -21,7 +21,7 @@ use crate::fault::FaultKind;
 use crate::history::{Actor, Purpose, SentCall, View};
 use crate::run::TimelineActor;
 
-/// Interval of the checks while the cluster is created, in milliseconds.
+/// Interval of the checks while the cluster is created.
 const BOOTSTRAP_EVERY: Duration = Duration::from_secs(2);
 /// Interval while a change is committed.
 const COMMIT_EVERY: Duration = Duration::from_secs(3);

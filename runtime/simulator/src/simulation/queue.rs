@@ -8,7 +8,7 @@ use kit_model::Timestamp;
 /// tree.
 #[derive(Debug, Clone)]
 pub(super) struct Queue<T> {
-    /// Times in milliseconds and their tasks, the next one last.
+    /// Times and their tasks, the next one last.
     tasks: Vec<(Timestamp, T)>,
 }
 

@@ -22,7 +22,7 @@ use crate::run::TimelineActor;
 /// Maximum number of requests at the same time, as in the production driver.
 const MAX_IN_FLIGHT: usize = 10;
 
-/// Usual latency of Docker on the same machine, in milliseconds.
+/// Usual latency of Docker on the same machine.
 const LOCAL_LATENCY: Duration = Duration::from_millis(8);
 /// Usual latency of the provider.
 const PROVIDER_LATENCY: Duration = Duration::from_millis(120);

@@ -12,11 +12,11 @@ use kit_planner::{ControllerRole, DriftKind, Next, Outlook, Promise, Status, dri
 use super::Simulation;
 use crate::history::Event;
 
-/// Time in milliseconds until a controller must have noticed an event: missed heartbeats, a delayed
+/// Time until a controller must have noticed an event: missed heartbeats, a delayed
 /// listing, and an observation.
 const MAX_UNNOTICED: Duration = Duration::from_secs(45);
 
-/// Time in milliseconds from the end of a timer to its request: an observation, a slow write, and
+/// Time from the end of a timer to its request: an observation, a slow write, and
 /// clocks with different speeds.
 const TOLERANCE: Duration = Duration::from_secs(30);
 
@@ -44,7 +44,6 @@ struct OpenPromise {
 /// Status of one controller.
 struct ControllerReport {
     status: Status,
-    /// Age of its plan.
     plan_age: Duration,
     /// Age of the last observation that led to this plan, or would have if it had not been skipped.
     confirmation_age: Duration,

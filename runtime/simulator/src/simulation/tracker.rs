@@ -19,7 +19,7 @@ use crate::fault::Fault;
 use crate::history::{self, Disruption, Repeat, Span};
 use crate::run::{Recovery, Run, TimelineActor, Totals};
 
-/// Usual time from the boot of a machine until kitc starts, in milliseconds.
+/// Usual time from the boot of a machine until kitc starts.
 const START_TIME: Duration = Duration::from_millis(800);
 
 /// Maximum error of a boot clock's speed, in millionths. Ten times that of real hardware, to use
@@ -29,13 +29,13 @@ const MAX_DRIFT_PPM: i64 = 10_000;
 /// Maximum error of a wall clock, in milliseconds.
 const MAX_SKEW_MS: i64 = 2_000;
 
-/// Interval in milliseconds at which controllers without a leader list the machines.
+/// Interval at which controllers without a leader list the machines.
 const RECOVERY_LISTS_EVERY: Duration = Duration::from_secs(5);
 
 /// Number of machines from which workers are checked only at intervals.
 const MANY_MACHINES: u64 = 100;
 
-/// Shortest such interval in milliseconds, and its length for each machine. An update lasts longer
+/// Shortest such interval, and its length for each machine. An update lasts longer
 /// with more machines, so it gets about the same number of checks at each size.
 const MIN_CHECK_EVERY: Duration = Duration::from_secs(20);
 const CHECK_EVERY_PER_MACHINE: Duration = Duration::from_millis(12);

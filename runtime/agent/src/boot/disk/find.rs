@@ -53,7 +53,6 @@ impl DevicePaths {
     }
 }
 
-/// An attached disk.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct AttachedDisk {
     /// Path of its device file.
@@ -92,7 +91,6 @@ impl AttachedDisk {
     }
 }
 
-/// Result of a search.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum SearchResult {
     /// The disk, and others with the same file system UUID.

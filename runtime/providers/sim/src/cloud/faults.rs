@@ -87,7 +87,6 @@ pub(super) struct CloudFaults {
 /// Failed fault injection.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CloudFaultError {
-    /// The cause.
     pub why: String,
 }
 

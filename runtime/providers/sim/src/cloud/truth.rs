@@ -36,7 +36,6 @@ pub struct Violation {
 /// Node of the Swarm.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SimNode {
-    /// Node ID.
     pub id: NodeId,
     /// Member or slot.
     pub address: Address,
@@ -56,7 +55,6 @@ pub struct SimNode {
     pub availability: Availability,
     /// Time of the last change of the availability.
     pub availability_since: Timestamp,
-    /// Running tasks.
     pub tasks: u32,
 }
 

@@ -27,7 +27,7 @@ pub(crate) const TIMED_OUT: &str =
 /// Minimum age of deleted revisions, because a commit stores its revision before the cluster state.
 const PRUNE_AFTER: Duration = Duration::from_hours(1);
 
-/// Time in milliseconds that an engine retries an accepted write, even after the client has
+/// Time that an engine retries an accepted write, even after the client has
 /// disconnected.
 const ENGINE_TRIES_FOR: Duration = Duration::from_secs(20);
 
