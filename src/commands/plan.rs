@@ -58,7 +58,13 @@ impl Plan {
             .await?;
         let revision = Revision::of(&compiled.graph)?;
         let plan = match self.cluster_args.find_operator(&compiled.graph).await? {
-            Some(operator) => operator.plan_apply(&revision).await?,
+            Some(operator) => {
+                let plan = operator.plan_apply(&revision).await?;
+                operator
+                    .check_credentials(&revision.spec, &self.cluster_args.secrets())
+                    .await?;
+                plan
+            }
             None => DryRun::of_nothing(&revision),
         };
         compiled.check_base_revision(&plan)?;

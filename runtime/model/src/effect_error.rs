@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-/// Error of the Swarm, the provider, the store or a hook, whatever its type there. The planner only
+/// Error of the Swarm, the provider, the store or a hook, of any type. The planner only
 /// reports it, so it is compared and serialized as its message.
 #[derive(Debug, Clone, thiserror::Error, Serialize, Deserialize)]
 #[error(transparent)]

@@ -212,7 +212,9 @@ fn missing_parts(spec: &Spec, inventory: &Inventory) -> Result<Vec<(Address, Str
                         Some(volume) if holds && (volume.formed || group.role != Role::Manager) => {
                             None
                         }
-                        Some(_) if holds => Some("node has not joined the Swarm yet".to_owned()),
+                        Some(_) if holds => {
+                            Some("no controller has confirmed its node yet".to_owned())
+                        }
                         _ => Some("volume is not attached yet".to_owned()),
                     }
                 }

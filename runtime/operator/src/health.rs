@@ -319,7 +319,7 @@ impl Report {
             Health::Destroying | Health::NotCreated => return causes,
             Health::Creating => {
                 causes.push(note(
-                    "the first manager is being created. If `kitc apply` was interrupted, run it again with the same options",
+                    "the Swarm has not formed yet. If `kitc apply` has failed or was interrupted, run it again with the same options",
                     "kitc apply FILE",
                 ));
             }

@@ -82,7 +82,7 @@ class Machine(ABC):
         self.frozen = False
         self.disconnected = False
         self.lock = threading.RLock()  # held while the machine starts, stops or changes its disks
-        self._should_run = False  # if so, the owner is told of its end
+        self._should_run = False  # if so, its end is reported to the owner
 
     # Life cycle
 

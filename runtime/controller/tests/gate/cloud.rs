@@ -115,7 +115,8 @@ impl Provider for Cloud {
         let verdict = if admitted.is_ok() { "SENT" } else { "HELD" };
         let _ = writeln!(
             std::io::stdout(),
-            "{verdict} {epoch} {at} {} {}",
+            "{verdict} {epoch} {} {} {}",
+            at.as_millis(),
             call.address,
             call.action.verb()
         );

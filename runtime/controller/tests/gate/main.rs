@@ -34,7 +34,9 @@ async fn test_failover(
         return;
     };
     let witness = Witness::of(&lab).await;
-    let old = witness.sender_after(0, None, MAX_SILENCE).await;
+    let old = witness
+        .sender_after(kit_model::BootInstant::ZERO, None, MAX_SILENCE)
+        .await;
     // Some time later, so that it has sent several batches.
     sleep(Duration::from_secs(8)).await;
     let failed_at = boot_now();
@@ -43,12 +45,12 @@ async fn test_failover(
         .sender_after(failed_at, Some(&old), MAX_SILENCE)
         .await;
     let took = boot_now() - failed_at;
-    sleep(FAULT_DURATION.saturating_sub(Duration::from_millis(took))).await;
+    sleep(FAULT_DURATION.saturating_sub(took)).await;
     restore(&lab, &witness, &old).await;
     sleep(Duration::from_secs(20)).await;
     lab::say(&format!(
         "{what}: {new} sends {:.1} s after {old} failed",
-        took as f64 / 1000.0
+        took.as_secs_f64()
     ));
     witness.judge(&old, failed_at).await;
 }

@@ -112,7 +112,7 @@ impl Witness {
                     if let [verdict @ ("SENT" | "HELD"), epoch, at, ..] = words.as_slice() {
                         let (epoch, at) = (
                             epoch.parse().expect("an epoch"),
-                            at.parse().expect("a time"),
+                            BootInstant::from_millis(at.parse().expect("a time")),
                         );
                         sent_log.lock().unwrap().push(Sent {
                             by: by.clone(),
@@ -228,12 +228,12 @@ impl Witness {
         );
         let last = admitted
             .iter()
-            .rfind(|call| call.by == *old && call.at < failed_at + 10_000);
+            .rfind(|call| call.by == *old && call.at < failed_at + Duration::from_secs(10));
         let next = admitted
             .iter()
             .find(|call| call.by != *old && call.at > failed_at);
         if let (Some(last), Some(next)) = (last, next) {
-            let apart = next.at.saturating_sub(last.at);
+            let apart = next.at - last.at;
             say(&format!(
                 "  {} requests, {} held back; {:.1} s between the two senders",
                 admitted.len(),

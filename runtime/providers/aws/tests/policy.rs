@@ -611,7 +611,7 @@ async fn importer_policy_matches_calls() {
     );
     let machine = [("b.m1".into(), machine[0].clone())];
     let why = of_importer(&spec(&world), &machine).expect_err("the volume needs a permission, too");
-    assert!(why.contains("b.m1=vol-"), "{why}");
+    assert!(why.to_string().contains("b.m1=vol-"), "{why}");
     world
         .provider
         .release_cluster(&world.cluster, &world.uid)

@@ -109,13 +109,13 @@ mod tests {
             entrypoint: words(&["dockerd-entrypoint.sh"]),
             ..ImageConfig::default()
         };
-        let kept = BootMethod::Supervised(vec![
+        let supervised = BootMethod::Supervised(vec![
             "dockerd-entrypoint.sh".to_owned(),
             "dockerd".to_owned(),
         ]);
-        assert_eq!(BootMethod::of(Some(&config)), kept);
+        assert_eq!(BootMethod::of(Some(&config)), supervised);
         config.labels = Some([(USER_DATA.to_owned(), "no".to_owned())].into());
-        assert_eq!(BootMethod::of(Some(&config)), kept);
+        assert_eq!(BootMethod::of(Some(&config)), supervised);
         config.labels = Some([(USER_DATA.to_owned(), "runs".to_owned())].into());
         assert_eq!(BootMethod::of(Some(&config)), BootMethod::Itself);
         assert_eq!(

@@ -18,7 +18,7 @@ use crate::{Settings, tls};
 /// A server in the same network answers at once, or is down.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Who sends the requests.
+/// Sender of the requests.
 pub(crate) struct Identity {
     pub(crate) route: Route,
     /// The client, and the credentials that it was made with.

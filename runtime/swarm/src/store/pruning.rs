@@ -170,31 +170,31 @@ mod tests {
 
     #[test]
     fn prune_deletes_oldest_unused_revisions() {
-        let kept: Vec<StoredConfig> = (0..14)
+        let configs: Vec<StoredConfig> = (0..14)
             .map(|number| first(number, Duration::from_mins(30 * number), &[]))
             .collect();
         let (zero, five) = (revision(0), revision(5));
         let named = BTreeSet::from([&zero, &five]);
         // Twelve without a reference, of which eight remain in addition to the two.
         assert_eq!(
-            ids(&surplus(&kept, &named, &names(), at_hour(100))),
+            ids(&surplus(&configs, &named, &names(), at_hour(100))),
             ["1", "2", "3", "4"]
         );
-        assert_eq!(ids(&surplus(&kept, &named, &names(), at_hour(2))), ["1"]);
-        assert!(surplus(&kept[..10], &named, &names(), at_hour(100)).is_empty());
+        assert_eq!(ids(&surplus(&configs, &named, &names(), at_hour(2))), ["1"]);
+        assert!(surplus(&configs[..10], &named, &names(), at_hour(100)).is_empty());
     }
 
     #[test]
     fn prune_finishes_interrupted_deletions() {
-        let mut kept: Vec<StoredConfig> = (1..4)
+        let mut configs: Vec<StoredConfig> = (1..4)
             .map(|number| first(number, Duration::ZERO, &[]))
             .collect();
-        kept.push(first(4, Duration::ZERO, &[(PENDING_DELETION_LABEL, "")]));
-        kept.push(first(5, Duration::ZERO, &[(PENDING_DELETION_LABEL, "")]));
+        configs.push(first(4, Duration::ZERO, &[(PENDING_DELETION_LABEL, "")]));
+        configs.push(first(5, Duration::ZERO, &[(PENDING_DELETION_LABEL, "")]));
         let five = revision(5);
         assert_eq!(
             ids(&surplus(
-                &kept,
+                &configs,
                 &BTreeSet::from([&five]),
                 &names(),
                 at_hour(9)
@@ -219,7 +219,7 @@ mod tests {
             Duration::ZERO,
             &[],
         );
-        let kept = [
+        let configs = [
             first(1, Duration::ZERO, &[(PARTS_LABEL, "a,b")]),
             part("a", Duration::ZERO),
             part("b", Duration::ZERO),
@@ -227,6 +227,6 @@ mod tests {
             part("d", HOUR),
             other,
         ];
-        assert_eq!(ids(&orphans(&kept, &names(), at_hour(2))), ["c"]);
+        assert_eq!(ids(&orphans(&configs, &names(), at_hour(2))), ["c"]);
     }
 }

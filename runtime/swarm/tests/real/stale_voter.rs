@@ -24,7 +24,7 @@ async fn until<T>(
     let deadline = Instant::now() + TIME_LIMIT;
     let mut last = Err("nothing was seen".to_owned());
     while Instant::now() < deadline {
-        last = manager.nodes().await;
+        last = manager.nodes().await.map_err(|error| error.to_string());
         if let Some(found) = last.as_ref().ok().and_then(&observe) {
             return found;
         }

@@ -1,4 +1,4 @@
-"""The state of the AWS account beside moto's, and the call of moto."""
+"""The state of the AWS account in addition to moto's, and the call of moto."""
 
 import io
 import re
