@@ -126,7 +126,7 @@ async fn error_codes_have_documented_outcomes() {
                 matches!(outcome, Outcome::Unknown(_)),
                 "{code}: {outcome:?}"
             ),
-            ErrorMeaning::Refused(expected) => assert_eq!(class(&outcome), (*expected, *code)),
+            ErrorMeaning::Refused(expected) => assert_eq!(class(&outcome), (expected, code)),
         }
     }
     let sent = changes().len();
