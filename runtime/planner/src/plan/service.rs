@@ -14,11 +14,13 @@ use std::net::IpAddr;
 
 use kit_model::{
     Address, Approval, BootReport, ClusterState, Condition, Generation, GroupSpec, Machine,
-    Membership, Operation, OperationKind, ServiceMember, ServiceReport, ServiceStage, Spec, Volume,
+    MachineState, Membership, Operation, OperationKind, ServiceMember, ServiceReport, ServiceStage,
+    Spec, Volume,
 };
 
 use super::{MemberContext, Planner, RESERVED_OPERATIONS, StepResult};
 use crate::observed::NodeHealth;
+use crate::repair;
 
 /// Member that leaves a service.
 struct Removal {
@@ -451,6 +453,11 @@ impl<'s> Planner<'s> {
         if let Some(address) = busy.or_else(|| self.unhealthy_member(it)) {
             return Err(Condition::AnotherDisrupted { address });
         }
+        // One commit must record the new member and mark its former machine for termination.
+        let former = it.observed.live().next();
+        if let Some(machine) = former.filter(|it| it.state == MachineState::Unknown) {
+            return repair::check_running(machine);
+        }
         let revision = &self.input.spec.revision;
         self.next_state.start(
             &it.address,
@@ -460,7 +467,7 @@ impl<'s> Planner<'s> {
             self.input.policy,
         )?;
         self.join_service(it, self.next_state.generation());
-        match it.observed.live().next() {
+        match former {
             Some(machine) => {
                 self.mark_and_terminate(it, machine, "it has left the service, and joins again")
             }
