@@ -794,8 +794,8 @@ pub async fn snapshot_is_listed_and_taken_once(world: &impl CloudWorld) {
         keep: 5,
     };
     for _ in 0..2 {
-        done(world, action.clone()).await;
         world.pass(Duration::from_millis(1_100)).await;
+        done(world, action.clone()).await;
     }
     let listed = snapshots
         .snapshots_of(&world.uid(), &volume.ownership.address)

@@ -143,7 +143,11 @@ impl SimCloud {
             }
             Action::AttachVolume { volume, machine } => self.attach_volume(uid, volume, machine),
             Action::ForceDetach { volume, machine } => self.force_detach(uid, volume, machine),
-            Action::TakeSnapshot { volume, keep, .. } => self.take_snapshot(uid, volume, *keep),
+            Action::TakeSnapshot {
+                volume,
+                since,
+                keep,
+            } => self.take_snapshot(uid, volume, *since, *keep),
             // Its snapshots are the only field that can change, and the leader reads it from the
             // revision.
             Action::ChangeVolume { volume, .. } => self.volume_for(uid, volume).map(drop),
@@ -532,6 +536,7 @@ impl SimCloud {
         &mut self,
         uid: &ClusterUid,
         volume: &VolumeId,
+        since: Timestamp,
         keep: u32,
     ) -> Result<(), CallError> {
         let key = self.volume_for(uid, volume)?;
@@ -545,8 +550,11 @@ impl SimCloud {
             at: self.now,
             disk,
         };
-        let key = self.next_key();
-        self.snapshots.insert(key, snapshot);
+        let is_later = |it: &SimSnapshot| it.volume == *volume && it.at > since;
+        if !self.snapshots.values().any(is_later) {
+            let key = self.next_key();
+            self.snapshots.insert(key, snapshot);
+        }
         let own = self
             .snapshots
             .iter()
