@@ -86,6 +86,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
             "kit-graph",
             "kit-model",
             "kit-planner",
+            "kit-conformance",
             "kit-swarm",
             "kit-system",
             "kit-provider",

@@ -8,7 +8,8 @@
 //! ```
 //! # #[tokio::main(flavor = "current_thread")]
 //! # async fn main() {
-//! use kit_model::{Generation, Nonce, Request, SwarmPin, Ticket, TicketKey};
+//! use kit_join::Request;
+//! use kit_model::{Generation, Nonce, SwarmPin, Ticket, TicketKey};
 //!
 //! let pin = SwarmPin { swarm: "id".into(), ca: vec![], managers: vec![], ips: vec![] };
 //! let (uid, slot, generation) = ("uid".into(), "workers.1".into(), Generation(1));
