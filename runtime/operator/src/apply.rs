@@ -138,7 +138,7 @@ impl Operator {
                         {
                             boot_error = Some(problem);
                         } else if Instant::now() >= next_boot_check && !self.has_hosts() {
-                            boot_error = self.first_boot_error(&plan).await;
+                            boot_error = self.first_manager_error(&revision.spec, &plan).await;
                             next_boot_check = Instant::now() + BOOT_CHECK_EVERY;
                         }
                         waits_for = boot_error.clone().unwrap_or(waits_for);
@@ -273,9 +273,9 @@ impl Operator {
         }
     }
 
-    /// Asks the running machine of the first manager for the error of its boot. It has no leader to
-    /// report that to.
-    async fn first_boot_error(&self, plan: &Plan) -> Option<String> {
+    /// Asks the running machine of the first manager for the error of its boot, which it has no
+    /// leader to report to, or else for that of its controller.
+    async fn first_manager_error(&self, spec: &Spec, plan: &Plan) -> Option<String> {
         let joining = plan
             .blocked
             .iter()
@@ -286,8 +286,10 @@ impl Operator {
             self.connection.run_kitc(address, &["boot", "--last-error"]),
         )
         .await;
-        let why = serde_json::from_slice::<Option<String>>(&answer.ok()?.ok()?).ok()??;
-        Some(format!("{address}: {}", Condition::BootFailed { why }))
+        match serde_json::from_slice(&answer.ok()?.ok()?).ok()? {
+            Some(why) => Some(format!("{address}: {}", Condition::BootFailed { why })),
+            None => self.view(Some(spec)).await.ok()?.leader_listing_error(),
+        }
     }
 
     /// Returns the error of an operator that found no cluster to change, when another one created

@@ -105,7 +105,8 @@ impl Operator {
                         }) {
                             return Err(why);
                         }
-                        let text = self.translate(&summary(&found));
+                        let text = view.leader_listing_error();
+                        let text = self.translate(&text.unwrap_or_else(|| summary(&found)));
                         progress.waiting(total.saturating_sub(missing(spec, &found)), total, &text);
                         if let Some(cluster_state) = view
                             .cluster_state

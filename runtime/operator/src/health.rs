@@ -336,11 +336,13 @@ impl Report {
         // The headline says that the Swarm has no leader.
         let is_new =
             |condition: &&super::ConditionReport| !SHOWN_ELSEWHERE.contains(&condition.code);
-        if self.health == Health::Paused {
-            causes.push(note(
-                "changes and repairs are on hold until the pause ends",
-                "kitc resume",
-            ));
+        if let Some(why) = &self.paused {
+            let text = "changes and repairs are on hold until the pause ends";
+            // A worse state takes the headline.
+            causes.push(match self.health {
+                Health::Paused => note(text, "kitc resume"),
+                _ => note(&format!("paused: {why}; {text}"), "kitc resume"),
+            });
         }
         causes.extend(grouped(self.all_conditions().filter(is_new)));
         causes.extend(self.leader_cause());

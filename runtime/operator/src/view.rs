@@ -8,8 +8,8 @@ use kit_controller::{
     MEMORY, PublishedState, PublishedStatus, STATUS, StateDirectory, memory_in, spec_of, status_in,
 };
 use kit_model::{
-    Address, ClusterClaim, ClusterState, ClusterUid, EffectError, HostState, Inventory, IpNet,
-    Leadership, LeaseHolder, Now, Spec, StateStore as _, SwarmView, Versioned, overlap,
+    Address, ClusterClaim, ClusterState, ClusterUid, Condition, EffectError, HostState, Inventory,
+    IpNet, Leadership, LeaseHolder, Now, Spec, StateStore as _, SwarmView, Versioned, overlap,
 };
 use kit_planner::{Specs, identify_nodes};
 use kit_system::OperatorError;
@@ -64,6 +64,14 @@ impl ClusterView {
     /// Returns the status of the leader's controller.
     pub(crate) fn leader_status(&self) -> Option<&PublishedStatus> {
         self.controllers.get(self.leader.as_ref()?)
+    }
+
+    /// Returns the error with which the leader fails to list machines. An operator's own listing
+    /// may work, with other credentials and another route.
+    pub(crate) fn leader_listing_error(&self) -> Option<String> {
+        let mut blocked = self.leader_status()?.status.blocked.iter();
+        let failed = blocked.find(|it| matches!(it.reason, Condition::ListingFailed { .. }))?;
+        Some(format!("{}: {}", self.leader.as_ref()?, failed.reason))
     }
 
     /// Returns warnings that do not depend on a change of the revision.

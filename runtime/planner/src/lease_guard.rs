@@ -56,6 +56,7 @@ impl fmt::Display for Refusal {
             Self::OtherEpoch { call, open } => {
                 write!(f, "the lease of epoch {call} was replaced by epoch {open}")
             }
+            Self::TooLate { left, .. } if left.is_zero() => write!(f, "the lease has expired"),
             Self::TooLate { left, needed } => {
                 write!(
                     f,

@@ -118,14 +118,14 @@ impl Incus {
                 .await?
                 .metadata;
             let expected = &self.settings.fingerprint;
-            let why = match server["environment"]["certificate_fingerprint"].as_str() {
+            let (code, why) = match server["environment"]["certificate_fingerprint"].as_str() {
                 Some(found) if found == expected => return Ok(()),
-                Some(found) => format!(
+                Some(found) => ("WrongServer", format!(
                     "the local Incus server has the fingerprint {found}, and the `incus` client has no remote with {expected}; correct `fingerprint`, or run `incus remote add`"
-                ),
-                None => "Incus does not trust the client certificate; `incus config trust list` shows the trusted ones".to_owned(),
+                )),
+                None => ("NotAuthorized", "Incus does not trust the client certificate; `incus config trust list` shows the trusted ones".to_owned()),
             };
-            Err(CloudError::refused(ErrorClass::Fatal, "NotAuthorized", why))
+            Err(CloudError::refused(ErrorClass::Fatal, code, why))
         };
         self.is_verified.get_or_try_init(verify).await.copied()
     }
