@@ -298,6 +298,11 @@ impl<'s> Planner<'s> {
                 left,
             });
         }
+        // A recovery may still start it, and it would return as the node.
+        let mut unfinished = input.inventory.unfinished.iter();
+        if let Some(machine) = unfinished.find(|machine| machine.address == *address) {
+            return self.discard(machine);
+        }
         if it.observed.dead().is_none() {
             input.check_absence(input.reconcile_state.absence(address))?;
         }

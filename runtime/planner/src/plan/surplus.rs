@@ -4,7 +4,8 @@
 use std::cmp::Reverse;
 
 use kit_model::{
-    Action, Availability, Condition, Machine, MachineState, Node, NodeState, OperationKind, Volume,
+    Action, Availability, Condition, Machine, MachineState, Node, NodeState, OperationKind,
+    UnfinishedMachine, Volume,
 };
 
 use super::{MemberContext, Planner, RESERVED_OPERATIONS, StepResult};
@@ -63,14 +64,18 @@ impl<'s> Planner<'s> {
                 && self.next_state.state().intent(address).is_none()
                 && !self.steps.iter().any(|step| step.address == *address);
             if is_idle {
-                let action = Action::DiscardMachine {
-                    machine: machine.id.clone(),
-                };
-                let why = format!("machine {} never started, and is not needed", machine.id);
                 // No member waits for this, so a pause between two attempts is no condition.
-                let _ = self.add_step(address, action, why);
+                let _ = self.discard(machine);
             }
         }
+    }
+
+    pub(super) fn discard(&mut self, machine: &UnfinishedMachine) -> StepResult {
+        let action = Action::DiscardMachine {
+            machine: machine.id.clone(),
+        };
+        let why = format!("machine {} never started, and is not needed", machine.id);
+        self.add_step(&machine.address, action, why)
     }
 
     /// Returns the machine that stays: the one with the volume, with a ready node, and with the
