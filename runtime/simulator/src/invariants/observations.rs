@@ -205,24 +205,10 @@ pub(super) fn i17(input: &CheckInput<'_>) -> CheckResult {
         found.machine.as_ref() == Some(&machine.id)
             || input.cloud.volumes_at(&found.address).next().is_some()
     };
-    // A recovery has no lease, so its machine can appear after any listing. That of a removed member
-    // is terminated once it is listed.
-    let is_late_recovery = |machine: &&SimMachine| {
-        let mut tokens = input.history.generations.values();
-        is_removed
-            && !tokens.any(|token| *token == machine.ownership.token)
-            && view_of(input, sent)
-                .inventory
-                .as_deref()
-                .is_some_and(|seen| {
-                    state_in(Some(seen), &machine.id).is_none()
-                        && seen.unfinished.iter().all(|it| it.address != *address)
-                })
-    };
     let mut live = input
         .cloud
         .live_machines_at(&found.address)
-        .filter(|machine| has_state(machine) && !is_late_recovery(machine));
+        .filter(has_state);
     match live.find(|machine| {
         input
             .cloud
