@@ -147,6 +147,7 @@ impl<'a> Evaluator<'a> {
         // value that the user sets rather than a default.
         let is_own = !self.program.module(module).is_std;
         let instance = self.created_at(module);
+        let user = instance.or(fallback.map(|origin| self.origin_span(origin)));
         let span = if is_own && instance.is_none() {
             condition
         } else {
@@ -156,9 +157,7 @@ impl<'a> Evaluator<'a> {
                 .position(|mention| is_outside(mention) && !mention.is_default);
             match index.or_else(|| mentions.iter().position(is_outside)) {
                 Some(index) => mentions.remove(index).span,
-                None => instance
-                    .or(fallback.map(|origin| self.origin_span(origin)))
-                    .unwrap_or(condition),
+                None => user.unwrap_or(condition),
             }
         };
         let cause = self.cause(module, require.condition);
@@ -184,6 +183,16 @@ impl<'a> Evaluator<'a> {
         };
         let rule =
             (!is_own).then(|| format!("required by std/{}", self.program.module(module).name));
+        // A value from the command line has no line for a comment that allows the warning.
+        let file_of = |span: Span| {
+            self.program
+                .modules
+                .iter()
+                .find(|it| it.source == span.source)
+        };
+        let user = user
+            .filter(|_| require.is_advice && file_of(span).is_none())
+            .filter(|user| file_of(*user).is_some_and(|file| !file.is_std));
         self.report.push_of(cause, code, span, |_| {
             let mut diagnostic = match require.is_advice {
                 true => Diagnostic::warning(code, span, message).with_help(format!(
@@ -193,6 +202,9 @@ impl<'a> Evaluator<'a> {
             };
             if is_own && span != condition {
                 diagnostic = diagnostic.with_label(condition, "requirement");
+            }
+            if let Some(user) = user {
+                diagnostic = diagnostic.with_label(user, "in this instance");
             }
             for mention in mentions.into_iter().filter(|mention| mention.span != span) {
                 diagnostic = diagnostic.with_label(mention.span, mention.text);
