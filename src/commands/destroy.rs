@@ -128,8 +128,12 @@ fn write(
     };
     let removed = planned.removed.iter();
     let removed = removed.map(|(address, id)| {
+        let snapshots = match planned.lose_snapshots.contains(id) {
+            true => " AND SNAPSHOTS",
+            false => "",
+        };
         format!(
-            "- {address:<16} volume {id}{} WITH ALL ITS DATA",
+            "- {address:<16} volume {id}{} WITH ALL ITS DATA{snapshots}",
             retired(id)
         )
     });
@@ -156,7 +160,7 @@ fn write(
     if !planned.snapshots.is_empty() {
         writeln!(
             out,
-            "Kit does not delete snapshots. These keep the data and the secrets of their volumes:"
+            "These snapshots stay, with the data and the secrets of their volumes:"
         )?;
     }
     for (address, snapshots) in &planned.snapshots {
@@ -166,7 +170,7 @@ fn write(
     if let Some(why) = &planned.snapshots_unknown {
         writeln!(
             out,
-            "Kit does not delete snapshots, and cannot list them: {}",
+            "Kit cannot list the snapshots, which may stay: {}",
             printable(why)
         )?;
     }

@@ -1398,7 +1398,7 @@ fn volume_is_restored_from_a_snapshot_or_a_retired_volume() {
     // Without a confirmation, it only shows its plan.
     let plan = String::from_utf8_lossy(&cluster.run(&["destroy", "db.kit"]).stdout).into_owned();
     let snapshots = plan
-        .split_once("Kit does not delete snapshots")
+        .split_once("These snapshots stay")
         .map_or("", |(_, snapshots)| snapshots);
     assert!(
         snapshots.contains("db.a") && snapshots.contains("snap-"),

@@ -83,6 +83,11 @@ pub trait Snapshots: Send + Sync {
         uid: &ClusterUid,
         address: &Address,
     ) -> Result<Vec<Snapshot>, ProviderError>;
+
+    /// True if the snapshots of a volume stay after its deletion.
+    fn outlive_their_volume(&self) -> bool {
+        true
+    }
 }
 
 /// Permissions of the managers at the provider, such as an IAM role.

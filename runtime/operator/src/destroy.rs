@@ -56,8 +56,10 @@ pub struct DestroyPlan {
     pub kept: Vec<(Address, VolumeId)>,
     /// Retired volumes, which no longer belong to a member.
     pub retired: BTreeSet<VolumeId>,
-    /// Snapshots by member, the newest first. A destruction never deletes them.
+    /// Snapshots that stay, by member, the newest first.
     pub snapshots: BTreeMap<Address, Vec<SnapshotId>>,
+    /// Volumes in `removed` whose snapshots the provider deletes with them.
+    pub lose_snapshots: BTreeSet<VolumeId>,
     /// Reason why `snapshots` may lack some.
     pub snapshots_unknown: Option<String>,
 }
@@ -131,14 +133,20 @@ impl Operator {
         let addresses: BTreeSet<Address> = listed
             .chain(spec.volumes().map(|volume| volume.address))
             .collect();
+        let capability = self.connection.provider().snapshots();
+        let outlive = capability.is_some_and(|it| it.outlive_their_volume());
         for address in addresses {
             match self.snapshots_of(uid, &address).await {
-                Ok(snapshots) if snapshots.is_empty() => {}
                 Ok(snapshots) => {
-                    planned.snapshots.insert(
-                        address,
-                        snapshots.into_iter().map(|snapshot| snapshot.id).collect(),
-                    );
+                    for snapshot in snapshots {
+                        let mut removed = planned.removed.iter();
+                        if !outlive && removed.any(|(_, id)| *id == snapshot.volume) {
+                            planned.lose_snapshots.insert(snapshot.volume);
+                        } else {
+                            let staying = planned.snapshots.entry(address.clone());
+                            staying.or_default().push(snapshot.id);
+                        }
+                    }
                 }
                 Err(error) => {
                     // A policy from an earlier version allows this only with snapshots in the file.

@@ -237,4 +237,8 @@ impl Snapshots for CloudProvider {
         snapshots.sort_by_key(|snapshot| Reverse(snapshot.at));
         Ok(snapshots)
     }
+
+    fn outlive_their_volume(&self) -> bool {
+        false
+    }
 }
