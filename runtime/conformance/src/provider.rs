@@ -795,7 +795,8 @@ pub async fn snapshot_is_listed_and_taken_once(world: &impl CloudWorld) {
     };
     for _ in 0..2 {
         world.pass(Duration::from_millis(1_100)).await;
-        done(world, action.clone()).await;
+        let outcome = send_for(world, &volume.ownership.address, action.clone()).await;
+        assert_eq!(outcome, Outcome::Done);
     }
     let listed = snapshots
         .snapshots_of(&world.uid(), &volume.ownership.address)
