@@ -18,6 +18,9 @@ use crate::identity::{Identity, Route};
 /// Incus keeps keys with this prefix for its users.
 const USER: &str = "user.";
 
+/// Key for the name with which Kit created an instance or a volume.
+pub(crate) const NAME: &str = "user.kit.name";
+
 /// Keys and values of an instance, a volume, a profile or a device.
 pub(crate) type Config = BTreeMap<String, String>;
 
@@ -227,6 +230,15 @@ pub(crate) fn to_labels(config: &Config) -> Labels {
         Some((key.strip_prefix(USER)?.to_owned(), value.clone()))
     };
     config.iter().filter_map(label).collect()
+}
+
+/// Returns the labels of an instance or a volume. A copy has the keys of its original, so it has
+/// none: it belongs to the person who made it.
+pub(crate) fn own_labels(name: &str, config: &Config) -> Labels {
+    match config.get(NAME) {
+        Some(original) if original != name => Labels::new(),
+        _ => to_labels(config),
+    }
 }
 
 /// Reads a time. Incus writes 1970 or the year 1 for never.

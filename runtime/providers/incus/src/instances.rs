@@ -13,7 +13,7 @@ use reqwest::Method;
 use serde::Deserialize;
 use serde_json::json;
 
-use crate::client::{Config, Incus, time_of, to_config, to_labels};
+use crate::client::{Config, Incus, NAME, own_labels, time_of, to_config};
 
 /// Name of the device of a member's volume. A virtual machine sees it in the disk's serial number.
 pub(crate) const STATE_DEVICE: &str = "state";
@@ -81,7 +81,7 @@ impl Instance {
         CloudMachine {
             id: id.unwrap_or(&self.name).into(),
             noun: "instance",
-            labels: to_labels(&self.config),
+            labels: own_labels(&self.name, &self.config),
             state,
             has_run: state != MachineState::Stopped || time_of(&self.last_used_at).is_some(),
             ips: devices()
@@ -112,6 +112,7 @@ impl Incus {
         let fields: Fields = parse_fields(launch.fields)?;
         let mut config = to_config(&fields.labels);
         config.extend(to_config(&launch.object.labels));
+        config.insert(NAME.to_owned(), launch.object.name.clone());
         let limits = [
             ("limits.cpu", fields.cpus.map(u64::from)),
             ("limits.memory", fields.memory.map(|Bytes(it)| it)),

@@ -13,7 +13,7 @@ use reqwest::Method;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use crate::client::{Config, Incus, time_of, to_config, to_labels, zone_of};
+use crate::client::{Config, Incus, NAME, own_labels, time_of, to_config, zone_of};
 use crate::instances;
 
 /// Fields of an `incus.Volume`.
@@ -46,7 +46,7 @@ impl Incus {
         let mut volumes = Vec::new();
         // Incus 6.0.4 lists snapshots among the volumes, and 7.0 does not.
         for volume in self.get::<Vec<Volume>>(&self.volume_path(&[])).await? {
-            let labels = to_labels(&volume.config);
+            let labels = own_labels(&volume.name, &volume.config);
             if volume.name.contains('/') || labels.get(UID).is_none_or(|it| it != uid.as_str()) {
                 continue;
             }
@@ -80,6 +80,7 @@ impl Incus {
         labels.extend(new.object.labels.clone());
         let mut config = to_config(&labels);
         config.insert("size".to_owned(), size.to_string());
+        config.insert(NAME.to_owned(), new.object.name.clone());
         let content = if machine.is_container() {
             "filesystem"
         } else {
