@@ -626,7 +626,7 @@ impl fmt::Display for Condition {
             Self::VolumeInUse { volume, machine } => {
                 write!(
                     f,
-                    "volume {volume} is attached to machine {machine}, which belongs to another member"
+                    "volume {volume} is attached to machine {machine}, which is not this member's"
                 )
             }
             Self::VolumeUnknown { volume } => write!(

@@ -134,7 +134,7 @@ impl fmt::Display for ChangeRefused {
             Self::Pairing { member, what } => {
                 write!(
                     f,
-                    "{member}: {what} cannot change, because a member keeps its IP address and volume for life"
+                    "{member}: this change of {what} is not possible, because a member keeps its IP address and volume for life"
                 )
             }
             Self::IpCrossed { member, owner, ip } => {
