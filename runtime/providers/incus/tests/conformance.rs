@@ -49,7 +49,7 @@ impl World {
     async fn new() -> Option<Self> {
         let Some(fingerprint) = lab_fingerprint() else {
             let why = "no Incus server; run `tests/lab/apis/incus start`, and eval \"$(tests/lab/apis/incus env)\"";
-            assert!(std::env::var_os("KIT_LAB_REQUIRED").is_none(), "{why}");
+            assert!(std::env::var_os("KIT_INCUS_REQUIRED").is_none(), "{why}");
             // The test runner would capture the output of `eprintln!`.
             let _ = writeln!(std::io::stderr(), "SKIPPED: {why}");
             return None;
