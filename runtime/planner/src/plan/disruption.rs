@@ -1,10 +1,11 @@
 //! When a voter may be rebooted, demoted or terminated: one at a time, and never below the quorum.
 
+use std::cmp::Reverse;
 use std::time::Duration;
 
 use kit_model::{
-    Action, Address, Approval, ClusterState, Condition, Generation, Machine, MachineState, Node,
-    NodeRole, NodeState, Operation, OperationKind, Role, Step,
+    Action, Address, Approval, ClusterState, Condition, Machine, MachineState, Node, NodeRole,
+    NodeState, Operation, OperationKind, Role, Step,
 };
 
 use super::{MemberContext, Planner, StepResult};
@@ -434,9 +435,10 @@ impl<'s> Planner<'s> {
 
     /// Position of an open operation among those of the managers: a recorded termination comes
     /// first, then members that are down or have no vote, then removals, whose demotion may be on
-    /// its way, then the oldest operation. A failed operation restarts with a new generation, but
-    /// its member is still down and keeps its position.
-    pub(super) fn priority(&self, address: &Address) -> Option<(bool, bool, bool, Generation)> {
+    /// its way, then the oldest operation. Of members that the revision removes, the latest one is
+    /// first: only its demotion can still be on its way, also after a rollback. A failed operation
+    /// restarts with a new generation, but its member is still down and keeps its position.
+    pub(super) fn priority(&self, address: &Address) -> Option<impl Ord + Copy + use<'s>> {
         let operation = self.next_state.state().operations.get(address)?;
         let has_vote = |node: &&Node| node.manager.is_some() && node.role == NodeRole::Manager;
         let is_down = (operation.stops_machine() && !self.is_waiting(address, operation))
@@ -449,10 +451,12 @@ impl<'s> Planner<'s> {
                 .any(has_vote);
         let mut live = self.input.observed.member(address).live();
         let terminates = live.any(|machine| operation.pending_termination.contains(&machine.id));
+        let is_removed = !self.input.spec.members.contains_key(address);
         Some((
             !terminates,
             !is_down,
             operation.kind != OperationKind::Remove,
+            is_removed.then_some(Reverse(operation.generation)),
             operation.generation,
         ))
     }
