@@ -60,7 +60,7 @@ pages! {
     "KIT7036": "too many nodes are down at once",
     "KIT7037": "replacement failed three times and is on hold",
     "KIT7038": "update stopped because a node failed",
-    "KIT7039": "waiting to retry after a temporary provider error",
+    "KIT7039": "waiting to retry a request",
     "KIT7040": "the only manager must be replaced",
     "KIT7041": "another version of kitc started this operation",
     "KIT7042": "too many operations are running",

@@ -125,6 +125,9 @@ pub enum Condition {
     VolumeInUse {
         volume: VolumeId,
         machine: MachineId,
+        /// True if the listing proves that the machine does not belong to the cluster.
+        #[serde(default)]
+        is_unmanaged: bool,
     },
     #[serde(rename = "volume-gone")]
     VolumeDeleted {
@@ -419,6 +422,10 @@ impl Condition {
                 | Self::MassFailure { .. }
                 | Self::UpdateStopped { .. }
                 | Self::IpHeldByUnmanaged { .. }
+                | Self::VolumeInUse {
+                    is_unmanaged: true,
+                    ..
+                }
                 | Self::RevisionUnreadable { .. }
                 | Self::NeedsOutage
                 | Self::HostUnreachable { .. }
@@ -623,12 +630,20 @@ impl fmt::Display for Condition {
                     "volume {volume} is being attached to or detached from machine {machine}"
                 )
             }
-            Self::VolumeInUse { volume, machine } => {
-                write!(
-                    f,
-                    "volume {volume} is attached to machine {machine}, which is not this member's"
-                )
-            }
+            Self::VolumeInUse {
+                volume,
+                machine,
+                is_unmanaged: true,
+            } => write!(
+                f,
+                "volume {volume} is attached to machine {machine}, which is not part of this cluster. Kit continues when it is detached"
+            ),
+            Self::VolumeInUse {
+                volume, machine, ..
+            } => write!(
+                f,
+                "volume {volume} is attached to machine {machine}, which is not this member's"
+            ),
             Self::VolumeUnknown { volume } => write!(
                 f,
                 "the provider does not report the state of volume {volume}"

@@ -312,7 +312,7 @@ impl Report {
         match self.health {
             Health::Destroyed => {
                 return vec![note(
-                    "to start the cluster again on its volumes",
+                    "to start the cluster again on its volumes, apply its file with the same options as before",
                     "kitc apply FILE",
                 )];
             }

@@ -382,10 +382,11 @@ impl Reconciler {
     }
 
     /// Reports each new condition once. Members of a group with the same condition share one
-    /// report.
+    /// report. A plan with steps resolves nothing yet, because they may be refused again.
     fn report_conditions(
         &mut self,
         blocked: Vec<BlockedCondition>,
+        steps: &[Step],
         now: Now,
         out: &mut Vec<Effect>,
     ) {
@@ -430,15 +431,13 @@ impl Reconciler {
                 reason: Some(one.reason.clone()),
             }));
         }
-        if blocked.is_empty() && !self.reported.is_empty() {
-            out.push(report(
-                Level::Info,
-                "resolved",
-                None,
-                "nothing is pending".to_owned(),
-            ));
+        if !blocked.is_empty() {
+            self.reported = blocked.iter().map(key).collect();
+        } else if steps.is_empty() && !self.reported.is_empty() {
+            self.reported.clear();
+            let message = "nothing is pending".to_owned();
+            out.push(report(Level::Info, "resolved", None, message));
         }
-        self.reported = blocked.iter().map(key).collect();
         self.last.plan = Plan {
             blocked,
             risk: self.last.plan.risk,
@@ -593,6 +592,7 @@ impl Reconciler {
                 address: None,
                 reason,
             }],
+            &[],
             now,
             out,
         );
@@ -814,7 +814,7 @@ impl Reconciler {
         if self.reads_tasks && swarm.workload == Workload::NotRead {
             self.idle_until = BootInstant::ZERO;
         }
-        self.report_conditions(planned.blocked.clone(), now, out);
+        self.report_conditions(planned.blocked.clone(), &planned.steps, now, out);
         self.commit_and_lease(state, planned, now, out);
     }
 

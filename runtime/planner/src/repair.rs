@@ -157,9 +157,11 @@ pub(crate) fn volume_step(
             // A machine that is not listed is not known to be terminated.
             let is_dead = |listed: &Machine| listed.id == machine && listed.state.is_terminal();
             if !inventory.machines.iter().any(is_dead) {
+                let is_listed = inventory.machines.iter().any(|it| it.id == machine);
                 return Err(Condition::VolumeInUse {
                     volume: id(),
                     machine,
+                    is_unmanaged: !is_listed && inventory.strong && inventory.complete,
                 });
             }
             let why = format!("volume is still attached to the terminated machine {machine}");

@@ -148,6 +148,21 @@ fn first_hundred_seeds_break_nothing() {
     }
 }
 
+#[test]
+fn retry_of_a_refused_request_is_not_reported_as_resolved() {
+    let cluster = SimulatedCluster::of_size(3, 1).expect("a cluster");
+    let fault = |kind, text: &str| Fault::parse(kind, text).expect("a fault");
+    let faults = [
+        fault(FaultKind::Capacity, "10s+10min"),
+        fault(FaultKind::Kill, "workers.1@20s"),
+    ];
+    let run = Simulator::new(cluster, Policy::default()).run(0, &faults, Duration::ZERO, true);
+    let resolved = run.lines.iter().filter(|line| line.kind == "resolved");
+    let times = Vec::from_iter(resolved.map(|line| line.at.since_epoch().as_secs()));
+    assert!(!times.iter().any(|at| (120..600).contains(at)), "{times:?}");
+    assert!(times.iter().any(|at| *at >= 600), "{times:?}");
+}
+
 /// Runs three managers and two workers on hosts with one schedule, and returns the timeline.
 fn on_hosts(faults: &[(FaultKind, &str)]) -> Vec<String> {
     let simulator = Simulator::new(

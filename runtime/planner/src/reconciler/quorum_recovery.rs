@@ -167,7 +167,7 @@ impl Reconciler {
         let Some(why) = seen.leadership.why_no_leader() else {
             self.quorum_loss.note_leader(&self.policy, now);
             self.end_recovery();
-            self.report_conditions(Vec::new(), now, out);
+            self.report_conditions(Vec::new(), &[], now, out);
             return;
         };
         self.quorum_loss
@@ -471,7 +471,7 @@ impl Reconciler {
                 }),
             }
         }
-        self.report_conditions(blocked, now, out);
+        self.report_conditions(blocked, &steps, now, out);
         if steps.is_empty() {
             self.lease_guard = LeaseGuard::closed();
             return;

@@ -224,15 +224,21 @@ fn add_volume(
         ..Details::default()
     };
     inventory.details.insert(id.to_string(), details);
+    let state = holder.map_or(VolumeState::Available, |holder| {
+        // Kit sends no request for an unmanaged machine, and a person finds it by its name.
+        let machine = match holder.owner(&ownership.uid) {
+            Some(_) => holder.id.clone(),
+            None => holder.name.as_str().into(),
+        };
+        VolumeState::Held(Attachment {
+            machine,
+            attached: true,
+        })
+    });
     let listed = Volume {
         id,
         ownership,
-        state: holder.map_or(VolumeState::Available, |holder| {
-            VolumeState::Held(Attachment {
-                machine: holder.id.clone(),
-                attached: true,
-            })
-        }),
+        state,
         formed: labels::has_flag(&volume.labels, FORMED),
     };
     // An unfinished volume is shown as retired, so that an operator can delete it.

@@ -54,12 +54,7 @@ impl Incus {
                     .to_owned(),
             );
         }
-        self.check_exists(
-            "pool",
-            &["storage-pools", &self.settings.pool],
-            "storage list",
-        )
-        .await?;
+        self.check_pool().await?;
         if !fields.image.starts_with(PUBLIC_IMAGES.0) {
             self.check_exists(
                 "image",
@@ -103,6 +98,11 @@ impl Incus {
             )),
             None => Ok(()),
         }
+    }
+
+    pub(crate) async fn check_pool(&self) -> CloudResult {
+        let path = ["storage-pools", &self.settings.pool];
+        self.check_exists("pool", &path, "storage list").await
     }
 
     /// Incus hides the networks that a project may not use.

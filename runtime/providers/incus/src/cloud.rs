@@ -120,17 +120,17 @@ impl Cloud for Incus {
     }
 
     async fn delete(&self, object: Object<'_>) -> CloudResult {
-        let (collection, name) = match object {
-            Object::Claim(cluster, _) => ("profiles", claim_name(cluster)),
-            Object::Resource(network) => ("profiles", network.name.to_string()),
-            Object::Machine(machine) => ("instances", machine.name.clone()),
+        let profile = match object {
+            Object::Claim(cluster, _) => claim_name(cluster),
+            Object::Resource(network) => network.name.to_string(),
+            Object::Machine(machine) => return self.delete_instance(&machine.name).await,
             Object::Volume(volume) => {
                 return self
                     .change_custom_volume(Method::DELETE, volume, &[], None)
                     .await;
             }
         };
-        self.change(Method::DELETE, &[collection, &name], None, None)
+        self.change(Method::DELETE, &["profiles", &profile], None, None)
             .await
     }
 

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use kit_model::MachineState;
+use kit_model::{ErrorClass, MachineState};
 use kit_provider::labels::Labels;
 use kit_provider::{Bytes, CloudError, CloudMachine, CloudResult, Launch, Power, parse_fields};
 use kit_system::machine::PROVIDED_VOLUME;
@@ -152,11 +152,9 @@ impl Incus {
             .await
         {
             // The image, the pool or a profile is missing. No other process will create it.
-            Err(CloudError::NotFound(why)) => Err(CloudError::refused(
-                kit_model::ErrorClass::Fatal,
-                "NotFound",
-                why,
-            )),
+            Err(CloudError::NotFound(why)) => {
+                Err(CloudError::refused(ErrorClass::Fatal, "NotFound", why))
+            }
             result => result,
         }
     }
@@ -178,6 +176,22 @@ impl Incus {
         let changes = json!({ "config": config, "devices": devices });
         self.change(Method::PATCH, &["instances", name], None, Some(changes))
             .await
+    }
+
+    pub(crate) async fn delete_instance(&self, name: &str) -> CloudResult {
+        match self
+            .change(Method::DELETE, &["instances", name], None, None)
+            .await
+        {
+            Err(CloudError::Refused(error)) if error.message.contains("protect") => {
+                let why = format!(
+                    "instance {name} is protected against deletion; run `incus config set {name} security.protection.delete=false --project {}`",
+                    self.settings.project
+                );
+                Err(CloudError::refused(ErrorClass::Fatal, "Protected", why))
+            }
+            result => result,
+        }
     }
 
     pub(crate) async fn set_power(&self, name: &str, power: Power) -> CloudResult {

@@ -44,8 +44,12 @@ impl Incus {
 
     pub(crate) async fn custom_volumes(&self, uid: &ClusterUid) -> CloudResult<Vec<CloudVolume>> {
         let mut volumes = Vec::new();
+        let listed = self.get::<Vec<Volume>>(&self.volume_path(&[])).await;
+        if matches!(listed, Err(CloudError::NotFound(_))) {
+            self.check_pool().await?;
+        }
         // Incus 6.0.4 lists snapshots among the volumes, and 7.0 does not.
-        for volume in self.get::<Vec<Volume>>(&self.volume_path(&[])).await? {
+        for volume in listed? {
             let labels = own_labels(&volume.name, &volume.config);
             if volume.name.contains('/') || labels.get(UID).is_none_or(|it| it != uid.as_str()) {
                 continue;
