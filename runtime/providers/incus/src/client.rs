@@ -37,9 +37,27 @@ pub(crate) struct Incus {
 #[serde(default)]
 struct Answer {
     error: String,
+    /// An HTTP status, if `error` is set.
+    error_code: u16,
     /// The path of the operation, if the request continues in the background.
     operation: String,
     metadata: Value,
+}
+
+impl Answer {
+    /// Reads the answer to a wait for an operation. Incus sends the status 200 before it waits, so
+    /// only the body shows a failure.
+    fn into_operation_result(self) -> CloudResult {
+        if !self.error.is_empty() {
+            return Err(refusal(self.error_code, self.error));
+        }
+        let operation = self.metadata;
+        match (operation["status"].as_str(), operation["err"].as_str()) {
+            (Some("Success"), _) => Ok(()),
+            (_, Some(message)) if !message.is_empty() => Err(refusal(500, message.to_owned())),
+            _ => Err(CloudError::unknown("the operation of Incus has not ended")),
+        }
+    }
 }
 
 /// A request that failed on its way.
@@ -87,10 +105,7 @@ impl Incus {
             .send(Method::GET, &["operations", id, "wait"], ("", None), None)
             .await
         {
-            Ok(answer) => match answer.metadata["err"].as_str() {
-                Some("") | None => Ok(()),
-                Some(message) => Err(refusal(500, message.to_owned())),
-            },
+            Ok(answer) => answer.into_operation_result(),
             // An operation vanishes 5 s after its end, and with a restart of the server.
             Err(error @ (CloudError::NotFound(_) | CloudError::Unreachable(_))) => {
                 Err(CloudError::unknown(error))
@@ -250,4 +265,31 @@ pub(crate) fn time_of(text: &str) -> Option<SystemTime> {
 /// Returns the name of a cluster member. A single server writes `none`.
 pub(crate) fn zone_of(location: String) -> Option<String> {
     Some(location).filter(|it| !it.is_empty() && it != "none")
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn result_of(body: Value) -> CloudResult {
+        let answer: Answer = serde_json::from_value(body).unwrap();
+        answer.into_operation_result()
+    }
+
+    #[test]
+    fn only_a_successful_operation_is_done() {
+        assert!(result_of(json!({ "metadata": { "status": "Success", "err": "" } })).is_ok());
+        let in_envelope = json!({ "error_code": 500, "error": "Instance is protected" });
+        let in_operation =
+            json!({ "metadata": { "status": "Failure", "err": "Instance is protected" } });
+        for body in [in_envelope, in_operation] {
+            let error = result_of(body).unwrap_err();
+            assert!(matches!(error, CloudError::Refused(_)), "{error}");
+            assert_eq!(error.to_string(), "Instance is protected");
+        }
+        let running = result_of(json!({ "metadata": { "status": "Running", "err": "" } }));
+        assert!(matches!(running, Err(CloudError::Unknown(_))));
+    }
 }
