@@ -205,6 +205,8 @@ fn refusal(status: u16, message: String) -> CloudError {
         _ if has(&[
             "is busy",
             "is locked",
+            // Another request has just done the same.
+            "non-reusable operation",
             "already exists",
             "deadline exceeded",
             "shutting down",
