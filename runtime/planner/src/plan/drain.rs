@@ -28,7 +28,12 @@ impl<'s> Planner<'s> {
     /// manager of a Swarm without services.
     pub(super) fn drain_for_update(&mut self, it: &MemberContext<'s>) -> StepResult<bool> {
         let input = self.input;
-        let Some(node) = it.ready_node() else {
+        // After an election, a node in an unknown state may run tasks.
+        let may_run_tasks = |node: &&Node| {
+            node.state == NodeState::Unknown && node.availability != Availability::Drain
+        };
+        let unknown = it.observed.nodes.iter().copied().find(may_run_tasks);
+        let Some(node) = it.ready_node().or(unknown) else {
             return Ok(true);
         };
         input.services()?;
@@ -36,6 +41,11 @@ impl<'s> Planner<'s> {
         let is_draining = operation.is_some_and(|operation| operation.availability.is_some());
         if it.is_manager() && !is_draining && !input.swarm.workload.has_services() {
             return Ok(true);
+        }
+        if node.state == NodeState::Unknown {
+            return Err(Condition::NodeUnknown {
+                node: node.id.clone(),
+            });
         }
         if !self.empty_node(it, node, it.group)? {
             return Ok(false);
