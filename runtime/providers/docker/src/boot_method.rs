@@ -35,15 +35,11 @@ impl BootMethod {
             return Self::Itself;
         }
         // Without an argument, the entrypoint of `docker:dind` would open the engine on TCP.
-        let entrypoint = config
+        let mut command = config
             .and_then(|config| config.entrypoint.clone())
             .unwrap_or_default();
-        Self::Supervised(
-            entrypoint
-                .into_iter()
-                .chain(["dockerd".to_owned()])
-                .collect(),
-        )
+        command.push("dockerd".to_owned());
+        Self::Supervised(command)
     }
 
     /// Configures a container for this boot method.
@@ -77,17 +73,10 @@ impl BootMethod {
 impl Engine {
     /// Returns the boot method of an image, or none if the image does not exist.
     pub(crate) async fn boot_method(&self, image: &str) -> Result<Option<BootMethod>, EngineError> {
-        match self
-            .connect()
-            .await?
-            .inspect_image(image)
-            .await
-            .map_err(|error| self.error(error))
-        {
-            Ok(image) => Ok(Some(BootMethod::of(image.config.as_ref()))),
-            Err(EngineError::Answered(404, _)) => Ok(None),
-            Err(error) => Err(error),
-        }
+        let image = self.connect().await?.inspect_image(image).await;
+        Ok(self
+            .found(image)?
+            .map(|image| BootMethod::of(image.config.as_ref())))
     }
 }
 

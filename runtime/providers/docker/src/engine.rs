@@ -84,8 +84,8 @@ impl Engine {
         let path = self.socket.to_string_lossy();
         let docker = Docker::connect_with_unix(&path, REQUEST_SECONDS, API_DEFAULT_VERSION);
         // Bollard 0.21 drops the version that it is given.
-        Ok(docker
-            .map_err(|error| self.error(error))?
+        Ok(self
+            .result(docker)?
             .with_request_modifier(move |mut request| {
                 if let Ok(uri) =
                     DockerApiVersion::set_in_url(version, &request.uri().to_string()).parse()
@@ -94,6 +94,19 @@ impl Engine {
                 }
                 request
             }))
+    }
+
+    /// Converts the error of an answer.
+    pub(crate) fn result<T>(&self, answer: Result<T, Error>) -> Result<T, EngineError> {
+        answer.map_err(|error| self.error(error))
+    }
+
+    /// Like [`Self::result`], but converts the error 404 to none.
+    pub(crate) fn found<T>(&self, answer: Result<T, Error>) -> Result<Option<T>, EngineError> {
+        match self.result(answer) {
+            Err(EngineError::Answered(404, _)) => Ok(None),
+            result => result.map(Some),
+        }
     }
 
     /// Converts an error of the client library.
@@ -140,15 +153,6 @@ impl Engine {
 /// Returns the filter for everything of a cluster.
 pub(crate) fn of_cluster(uid: &ClusterUid) -> HashMap<&'static str, Vec<String>> {
     [("label", vec![format!("{}={uid}", labels::UID)])].into()
-}
-
-/// Converts the error 404 to none.
-pub(crate) fn found<T>(answer: Result<T, EngineError>) -> Result<Option<T>, EngineError> {
-    match answer {
-        Ok(found) => Ok(Some(found)),
-        Err(EngineError::Answered(404, _)) => Ok(None),
-        Err(error) => Err(error),
-    }
 }
 
 /// Returns the first cause. The errors above it only say that a request failed.

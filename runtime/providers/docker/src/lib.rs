@@ -27,4 +27,4 @@ mod seed;
 mod volumes;
 
 pub use provider::{DEFINITION, DockerCloud, MACHINE_SOCKET};
-pub use seed::{BOOT_DOCUMENT, REVISION, USER_DATA};
+pub use seed::USER_DATA;

@@ -10,9 +10,9 @@ use bollard::models::{
     EndpointSettings, HostConfig, Mount, MountType, MountVolumeOptions, NetworkingConfig,
 };
 use bollard::query_parameters::{
-    ContainerArchiveInfoOptionsBuilder, CreateContainerOptionsBuilder, InspectContainerOptions,
-    KillContainerOptions, ListContainersOptionsBuilder, RemoveContainerOptionsBuilder,
-    RestartContainerOptionsBuilder, StartContainerOptions, UploadToContainerOptionsBuilder,
+    ContainerArchiveInfoOptionsBuilder, CreateContainerOptionsBuilder,
+    ListContainersOptionsBuilder, RemoveContainerOptionsBuilder, RestartContainerOptionsBuilder,
+    UploadToContainerOptionsBuilder,
 };
 use futures_util::TryStreamExt as _;
 use kit_model::{ErrorClass, MachineId, MachineState};
@@ -23,7 +23,7 @@ use kit_system::machine_program;
 use kit_system::own_program::KITC;
 use serde::Deserialize;
 
-use crate::engine::{Engine, EngineError, found};
+use crate::engine::{Engine, EngineError};
 use crate::provider::{DockerCloud, MACHINE_SOCKET};
 use crate::seed::{self, SeedFiles};
 use crate::{names, privileges};
@@ -129,7 +129,7 @@ impl DockerCloud {
                 .await?
                 .create_container(Some(options), body.clone())
                 .await;
-            let created = created.map_err(|error| engine.error(error));
+            let created = engine.result(created);
             // Each attempt asks for fewer capabilities, so the loop ends.
             if let (Err(EngineError::Answered(400, message)), Some(host)) =
                 (&created, &mut body.host_config)
@@ -173,7 +173,7 @@ impl DockerCloud {
             .await?
             .upload_to_container(id.as_str(), Some(options), body)
             .await;
-        Ok(sent.map_err(|error| engine.error(error))?)
+        Ok(engine.result(sent)?)
     }
 }
 
@@ -185,7 +185,7 @@ impl Engine {
     async fn containers(&self) -> Result<Vec<ContainerSummary>, EngineError> {
         let options = ListContainersOptionsBuilder::new().all(true).build();
         let containers = self.connect().await?.list_containers(Some(options)).await;
-        containers.map_err(|error| self.error(error))
+        self.result(containers)
     }
 
     /// Returns the Engine's socket on its host, as a manager has it mounted.
@@ -198,13 +198,8 @@ impl Engine {
 
     /// Returns the error of a creation whose name another container has.
     async fn name_in_use(&self, name: &str) -> Result<CloudError, EngineError> {
-        let container = self
-            .connect()
-            .await?
-            .inspect_container(name, None::<InspectContainerOptions>)
-            .await;
-        let labels =
-            found(container.map_err(|error| self.error(error)))?.map(|it| it.config?.labels);
+        let container = self.connect().await?.inspect_container(name, None).await;
+        let labels = self.found(container)?.map(|it| it.config?.labels);
         let (class, why) = match labels.map(Option::unwrap_or_default) {
             Some(labels) if !labels.contains_key(labels::UID) => (
                 ErrorClass::Conflict,
@@ -227,22 +222,14 @@ impl Engine {
             .await?
             .get_container_archive_info(id.as_str(), Some(options))
             .await;
-        Ok(found(answer.map_err(|error| self.error(error)))?.is_some())
+        Ok(self.found(answer)?.is_some())
     }
 
     pub(crate) async fn power(&self, id: &MachineId, power: Power) -> CloudResult {
         let (docker, id) = (self.connect().await?, id.as_str());
         let result = match power {
-            Power::Start => {
-                docker
-                    .start_container(id, None::<StartContainerOptions>)
-                    .await
-            }
-            Power::Off => {
-                docker
-                    .kill_container(id, None::<KillContainerOptions>)
-                    .await
-            }
+            Power::Start => docker.start_container(id, None).await,
+            Power::Off => docker.kill_container(id, None).await,
             Power::Reboot => {
                 let options = RestartContainerOptionsBuilder::new()
                     .t(REBOOT_GRACE_S)
@@ -250,7 +237,7 @@ impl Engine {
                 docker.restart_container(id, Some(options)).await
             }
         };
-        match (power, result.map_err(|error| self.error(error))) {
+        match (power, self.result(result)) {
             // It is in that state already.
             (Power::Start, Err(EngineError::Answered(304, _)))
             | (Power::Off, Err(EngineError::Answered(409, _))) => Ok(()),
@@ -283,7 +270,7 @@ impl Engine {
             .await?
             .remove_container(id.as_str(), Some(options))
             .await;
-        match removed.map_err(|error| self.error(error)) {
+        match self.result(removed) {
             // Another process is removing it.
             Err(EngineError::Answered(409, message)) if message.contains("already in progress") => {
                 Ok(())

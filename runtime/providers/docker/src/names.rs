@@ -19,19 +19,14 @@ pub(crate) fn cluster_claim(cluster: &str) -> String {
 /// the former machine.
 pub(crate) fn machine(uid: &ClusterUid, address: &Address, generation: Generation) -> String {
     match address.slot() {
-        Some(_) => format!("{}-g{generation}", resource_name(uid, address)),
-        None => resource_name(uid, address),
+        Some(_) => format!("{}-g{generation}", resource(uid, address)),
+        None => resource(uid, address),
     }
-}
-
-/// Returns the name of the network `address`.
-pub(crate) fn network(uid: &ClusterUid, address: &Address) -> String {
-    resource_name(uid, address)
 }
 
 /// Returns the name of the volume of `address` that was created in `generation`.
 pub(crate) fn volume(uid: &ClusterUid, address: &Address, generation: Generation) -> String {
-    format!("{}-v{generation}", resource_name(uid, address))
+    format!("{}-v{generation}", resource(uid, address))
 }
 
 /// Returns the name of the record of this kind about a volume.
@@ -39,16 +34,11 @@ pub(crate) fn record(volume: &str, kind: &str) -> String {
     format!("{volume}-{kind}")
 }
 
-fn resource_name(uid: &ClusterUid, address: &Address) -> String {
-    format!("kit-{}-{}", short(uid), plain(address.as_str()))
-}
-
-fn short(uid: &ClusterUid) -> String {
-    uid.as_str()
-        .chars()
-        .filter(char::is_ascii_alphanumeric)
-        .take(UID_CHARACTERS)
-        .collect()
+/// Returns the name of a resource, such as a network. Other names begin with it.
+pub(crate) fn resource(uid: &ClusterUid, address: &Address) -> String {
+    let letters = uid.as_str().chars().filter(char::is_ascii_alphanumeric);
+    let short: String = letters.take(UID_CHARACTERS).collect();
+    format!("kit-{short}-{}", plain(address.as_str()))
 }
 
 /// Converts `text` to a valid name. If it changes, a hash keeps it unique.

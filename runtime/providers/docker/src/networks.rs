@@ -35,7 +35,7 @@ impl Engine {
             .filters(&of_cluster(uid))
             .build();
         let networks = self.connect().await?.list_networks(Some(options)).await;
-        let networks = networks.map_err(|error| self.error(error))?;
+        let networks = self.result(networks)?;
         Ok(networks.into_iter().filter_map(resource).collect())
     }
 
@@ -48,7 +48,7 @@ impl Engine {
             ..IpamConfig::default()
         };
         let request = NetworkCreateRequest {
-            name: names::network(&new.ownership.uid, &new.ownership.address),
+            name: names::resource(&new.ownership.uid, &new.ownership.address),
             driver: Some("bridge".to_owned()),
             ipam: Some(Ipam {
                 config: Some(vec![config]),
@@ -58,7 +58,7 @@ impl Engine {
             ..NetworkCreateRequest::default()
         };
         let created = self.connect().await?.create_network(request).await;
-        match created.map_err(|error| self.error(error)) {
+        match self.result(created) {
             Err(EngineError::Answered(_, message)) if message.contains("overlaps") => {
                 let why = format!(
                     "another Docker network uses addresses of {cidr}; to find it, run `docker network ls`"
@@ -75,7 +75,7 @@ impl Engine {
 
     pub(crate) async fn remove_network(&self, network: &CloudResource) -> CloudResult {
         let removed = self.connect().await?.remove_network(&network.id).await;
-        match removed.map_err(|error| self.error(error)) {
+        match self.result(removed) {
             Err(EngineError::Answered(403, message)) => {
                 let why = format!(
                     "network {} has containers that do not belong to the cluster: {message}",

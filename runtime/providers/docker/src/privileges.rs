@@ -109,13 +109,10 @@ fn missing_capabilities(status: &str, last: &str) -> Vec<&'static str> {
     let (Some(bound), Ok(last)) = (bound, last.trim().parse::<usize>()) else {
         return Vec::new();
     };
-    let known = CAPABILITIES
-        .iter()
-        .enumerate()
-        .take_while(|(number, _)| *number <= last);
+    let known = CAPABILITIES.into_iter().enumerate();
     known
-        .filter(|(number, _)| bound >> number & 1 == 0)
-        .map(|(_, name)| *name)
+        .filter(|(number, _)| *number <= last && bound >> number & 1 == 0)
+        .map(|(_, name)| name)
         .collect()
 }
 

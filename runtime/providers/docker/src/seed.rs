@@ -8,6 +8,7 @@ use std::path::Path;
 use futures_util::stream::{self, Stream, StreamExt as _};
 use kit_graph::{Script, Secrets, Value};
 use kit_model::BootDocument;
+use kit_system::machine::BOOT_DOCUMENT;
 use kit_system::own_program::KITC;
 use tokio::fs::File;
 use tokio::io::AsyncReadExt as _;
@@ -21,10 +22,8 @@ const PIECE_BYTES: usize = 256 * 1024;
 /// File that marks a copied `kitc`. It is copied before the program: if it exists and the machine
 /// never ran, the program may be incomplete.
 pub(crate) const KITC_COPIED: &str = "/var/lib/kit/kitc-given";
-/// Path of the boot document.
-pub const BOOT_DOCUMENT: &str = "/var/lib/kit/boot.json";
 /// Path of the first revision, on the machine that initializes the Swarm.
-pub const REVISION: &str = "/var/lib/kit/revision.json";
+const REVISION: &str = "/var/lib/kit/revision.json";
 /// Path of the setup script.
 pub(crate) const SETUP: &str = "/var/lib/kit/setup.json";
 /// Path of the cluster's secrets by fingerprint, on the machine that initializes the Swarm. Deleted
@@ -58,33 +57,24 @@ pub(crate) async fn archive(
     seed_files: SeedFiles<'_>,
 ) -> io::Result<impl Stream<Item = io::Result<Vec<u8>>> + Send + 'static> {
     let mut files = small_files(boot, seed_files)?;
-    let program = match seed_files.kitc {
-        None => None,
-        Some(path) => {
-            let file = File::open(path).await?;
-            let bytes = file.metadata().await?.len();
-            let mut header = header(0o755, bytes);
-            header.set_path(KITC.trim_start_matches('/'))?;
-            header.set_cksum();
-            files.extend_from_slice(header.as_bytes());
-            Some((file, bytes))
-        }
-    };
-    let end = program.as_ref().map_or(0, |(_, bytes)| {
-        (BLOCK_BYTES - bytes % BLOCK_BYTES) % BLOCK_BYTES
-    });
+    let (mut program, mut padding) = (None, 0);
+    if let Some(path) = seed_files.kitc {
+        let file = File::open(path).await?;
+        let bytes = file.metadata().await?.len();
+        let mut header = header(0o755, bytes);
+        header.set_path(KITC.trim_start_matches('/'))?;
+        header.set_cksum();
+        files.extend_from_slice(header.as_bytes());
+        program = Some((file, bytes));
+        padding = bytes.next_multiple_of(BLOCK_BYTES) - bytes;
+    }
     // A tar archive ends with two empty blocks.
-    let end = vec![0; usize::try_from(end + 2 * BLOCK_BYTES).unwrap_or_default()];
+    let end = vec![0; (padding + 2 * BLOCK_BYTES) as usize];
     let pieces = stream::try_unfold(program, |program| async move {
         let Some((mut file, left)) = program.filter(|(_, left)| *left > 0) else {
             return Ok(None);
         };
-        let mut piece = vec![
-            0;
-            usize::try_from(left)
-                .unwrap_or(PIECE_BYTES)
-                .min(PIECE_BYTES)
-        ];
+        let mut piece = vec![0; left.min(PIECE_BYTES as u64) as usize];
         file.read_exact(&mut piece).await?;
         let left = left.saturating_sub(piece.len() as u64);
         Ok(Some((piece, Some((file, left)))))
@@ -102,43 +92,31 @@ fn small_files(boot: &BootDocument, seed_files: SeedFiles<'_>) -> io::Result<Vec
         header.set_entry_type(tar::EntryType::Directory);
         archive.append_data(&mut header, directory, io::empty())?;
     }
-    let document = serde_json::to_vec(boot)?;
-    let files = [
-        (BOOT_DOCUMENT, 0o600, document.as_slice()),
-        (USER_DATA, 0o700, SCRIPT.as_bytes()),
-    ];
-    // Only root may read them: a revision may have confidential values.
-    let revision = seed_files.revision.map(|bytes| (REVISION, 0o600, bytes));
-    let setup = seed_files
-        .setup
-        .map(|script| serde_json::to_vec(&Value::Script(Box::new(script.clone()))))
-        .transpose()?;
-    let setup = setup.as_deref().map(|bytes| (SETUP, 0o600, bytes));
-    let secrets = seed_files.secrets.map(Secrets::to_json);
-    let secrets = secrets
-        .as_deref()
-        .map(|bytes| (SECRETS, 0o600, bytes.as_slice()));
-    let mark = seed_files.kitc.map(|_| (KITC_COPIED, 0o600, [].as_slice()));
-    for (path, mode, bytes) in files
-        .into_iter()
-        .chain(revision)
-        .chain(setup)
-        .chain(secrets)
-        .chain(mark)
-    {
+    let mut add = |path: &str, mode, bytes: &[u8]| {
         archive.append_data(
             &mut header(mode, bytes.len() as u64),
             path.trim_start_matches('/'),
             bytes,
-        )?;
+        )
+    };
+    add(BOOT_DOCUMENT, 0o600, &serde_json::to_vec(boot)?)?;
+    add(USER_DATA, 0o700, SCRIPT.as_bytes())?;
+    // Only root may read them: a revision may have confidential values.
+    if let Some(revision) = seed_files.revision {
+        add(REVISION, 0o600, revision)?;
     }
-    let mut bytes = archive.into_inner()?;
-    bytes.truncate(
-        bytes
-            .len()
-            .saturating_sub(usize::try_from(2 * BLOCK_BYTES).unwrap_or_default()),
-    );
-    Ok(bytes)
+    if let Some(script) = seed_files.setup {
+        let script = Value::Script(Box::new(script.clone()));
+        add(SETUP, 0o600, &serde_json::to_vec(&script)?)?;
+    }
+    if let Some(secrets) = seed_files.secrets {
+        add(SECRETS, 0o600, &secrets.to_json())?;
+    }
+    if seed_files.kitc.is_some() {
+        add(KITC_COPIED, 0o600, &[])?;
+    }
+    // Without `finish`, the builder has not written the end.
+    Ok(std::mem::take(archive.get_mut()))
 }
 
 fn header(mode: u32, bytes: u64) -> tar::Header {

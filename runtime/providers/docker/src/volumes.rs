@@ -9,7 +9,7 @@ use kit_model::{ClusterUid, ErrorClass, VolumeId};
 use kit_provider::labels::{self, FORMED, Labels, RETIRED, UID, UNFINISHED};
 use kit_provider::{CloudError, CloudResult, CloudVolume, NewObject};
 
-use crate::engine::{Engine, found, of_cluster};
+use crate::engine::{Engine, of_cluster};
 use crate::names;
 
 /// Label of a record with its kind: `anchor` for the claim, or a flag without its prefix. Earlier
@@ -37,8 +37,9 @@ impl Engine {
             .await?
             .inspect_volume(&names::cluster_claim(cluster))
             .await;
-        let record = found(record.map_err(|error| self.error(error)))?;
-        Ok(record.map(|record| record.labels.into_iter().collect()))
+        Ok(self
+            .found(record)?
+            .map(|record| record.labels.into_iter().collect()))
     }
 
     pub(crate) async fn create_claim(&self, cluster: &str, labels: &Labels) -> CloudResult {
@@ -136,10 +137,7 @@ impl Engine {
             .filters(&of_cluster(uid))
             .build();
         let answer = self.connect().await?.list_volumes(Some(options)).await;
-        Ok(answer
-            .map_err(|error| self.error(error))?
-            .volumes
-            .unwrap_or_default())
+        Ok(self.result(answer)?.volumes.unwrap_or_default())
     }
 
     /// Creates a volume. For a name in use, Docker returns the existing one instead of an error.
@@ -151,7 +149,7 @@ impl Engine {
             ..VolumeCreateRequest::default()
         };
         let volume = self.connect().await?.create_volume(request).await;
-        let volume = volume.map_err(|error| self.error(error))?;
+        let volume = self.result(volume)?;
         if Labels::from_iter(volume.labels) == labels {
             return Ok(());
         }
@@ -168,6 +166,6 @@ impl Engine {
             .await?
             .remove_volume(name, None::<RemoveVolumeOptions>)
             .await;
-        Ok(found(removed.map_err(|error| self.error(error))).map(drop)?)
+        Ok(self.found(removed).map(drop)?)
     }
 }

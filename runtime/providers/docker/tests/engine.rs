@@ -5,13 +5,14 @@ mod world;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use kit_docker::{BOOT_DOCUMENT, MACHINE_SOCKET, USER_DATA};
+use kit_docker::{MACHINE_SOCKET, USER_DATA};
 use kit_graph::Value;
 use kit_model::{
     Action, Authority, BootDocument, BootInstant, Call, CallId, ErrorClass, Generation, MachineId,
     MachineRequest, MachineState, Outcome, Token, VolumeId, VolumeState,
 };
 use kit_provider::CloudProvider;
+use kit_system::machine::BOOT_DOCUMENT;
 use kit_system::own_program::KITC;
 use world::{World, cloud_at, create_network, engine, image, instance, provider_of};
 
