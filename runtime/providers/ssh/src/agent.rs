@@ -31,7 +31,7 @@ use super::error::{AgentError, HostError};
 use super::host_list::{HostList, PublicKey};
 use super::protocol::{
     Change, Enrollment, HostRecord, MachineTags, NewMachine, PREFIX, READY, Report, Request,
-    VolumeTags, refusal,
+    VolumeTags,
 };
 use super::provider::SshProvider;
 
@@ -69,6 +69,7 @@ pub async fn serve_host(
             Ok(request) => agent.answer(request).await,
             Err(error) => Err(error),
         };
+        let answer = answer.map_err(CallError::from);
         writeln!(output, "{PREFIX}{}", json!(answer))?;
         output.flush()?;
     }
@@ -89,13 +90,13 @@ pub(super) fn read<T: DeserializeOwned>(path: &Path) -> Result<Option<T>, AgentE
     })
 }
 
-fn fatal(error: impl ToString) -> CallError {
-    refusal(ErrorClass::Fatal, error.to_string())
+fn fatal(error: impl ToString) -> AgentError {
+    AgentError::Refused(ErrorClass::Fatal, error.to_string())
 }
 
 /// Error of a step that may succeed if it is repeated.
-fn failed(error: impl ToString) -> CallError {
-    refusal(ErrorClass::NotYet, error.to_string())
+fn failed(error: impl ToString) -> AgentError {
+    AgentError::Refused(ErrorClass::NotYet, error.to_string())
 }
 
 struct Agent<'a> {
@@ -103,12 +104,12 @@ struct Agent<'a> {
 }
 
 impl Agent<'_> {
-    async fn answer(&self, request: Request) -> Result<Value, CallError> {
+    async fn answer(&self, request: Request) -> Result<Value, AgentError> {
         Ok(match request {
-            Request::Report => json!(self.report().await.map_err(failed)?),
-            Request::GetList => json!(self.list().map_err(failed)?),
+            Request::Report => json!(self.report().await?),
+            Request::GetList => json!(self.list()?),
             Request::ReadFile { name } if is_plain(&name, "") => {
-                let record = self.record().map_err(failed)?.ok_or_else(not_enrolled)?;
+                let record = self.record()?.ok_or_else(not_enrolled)?;
                 json!(
                     fs::read_to_string(controller_file_path(&record.enrollment.address, &name))
                         .ok()
@@ -195,27 +196,19 @@ impl Agent<'_> {
         }
     }
 
-    async fn change(&self, uid: &ClusterUid, change: Change) -> Result<(), CallError> {
+    async fn change(&self, uid: &ClusterUid, change: Change) -> Result<(), AgentError> {
         let lock = self.host.file("host.lock");
-        let unlocked = |error| failed(PathError::at(&lock)(error));
-        lock.parent()
-            .map_or(Ok(()), private_directory::create)
-            .map_err(unlocked)?;
+        let directory = lock.parent().map_or(Ok(()), private_directory::create);
+        directory.map_err(PathError::at(&lock))?;
         let _lock = FileLock::take(&lock, LOCK_TIMEOUT)
             .await
-            .map_err(unlocked)?;
+            .map_err(PathError::at(&lock))?;
         let mut record = self.record_to_change(uid, &change)?;
-        let is_live = |id: &MachineId| {
-            record
-                .live_machine()
-                .is_some_and(|it| it.id(record.enrollment.ip) == *id)
-        };
-        let is_current = |id: &VolumeId| {
-            record
-                .volume
-                .as_ref()
-                .is_some_and(|it| it.id(record.enrollment.ip) == *id)
-        };
+        let ip = record.enrollment.ip;
+        let machine = record.live_machine().map(|machine| machine.id(ip));
+        let volume = record.volume.as_ref().map(|volume| volume.id(ip));
+        let is_live = |id: &MachineId| machine.as_ref() == Some(id);
+        let is_current = |id: &VolumeId| volume.as_ref() == Some(id);
         let interrupts = match &change {
             Change::Start(id) | Change::Reboot(id) | Change::Terminate(id) => is_live(id),
             Change::StopController | Change::Leave | Change::Uninstall => true,
@@ -224,63 +217,60 @@ impl Agent<'_> {
         if interrupts && let Some(work) = self.host.work() {
             return Err(failed(work));
         }
-        let _setup = interrupts
-            .then(|| self.lock_setup())
-            .transpose()
-            .map_err(failed)?;
+        let _setup = interrupts.then(|| self.lock_setup()).transpose()?;
         match change {
             Change::Enroll(enrollment) => self.enroll(record, enrollment).await,
-            Change::SetList(list) => self.set_list(record, &list).await.map_err(failed),
+            Change::SetList(list) => self.set_list(record, &list).await,
             Change::CreateVolume(tags) => self.create_volume(record, tags),
             Change::MarkFormed(id) if is_current(&id) => {
                 record
                     .volume
                     .iter_mut()
                     .for_each(|volume| volume.formed = true);
-                self.write_json(HOST_RECORD, &record).map_err(failed)
+                self.write_json(HOST_RECORD, &record)
             }
             Change::MarkFormed(id) => Err(failed(format!("the host has no volume {id}"))),
             Change::RetireVolume(id) if is_current(&id) => {
                 self.retire_volume(&mut record).await?;
-                self.write_json(HOST_RECORD, &record).map_err(failed)
+                self.write_json(HOST_RECORD, &record)
             }
-            Change::CreateMachine(machine) => self.create_machine(record, machine).await,
-            Change::Start(id) if is_live(&id) => self.host.start().await.map_err(failed),
+            Change::CreateMachine(new) => self.create_machine(record, new).await,
+            Change::Start(id) if is_live(&id) => Ok(self.host.start().await?),
             Change::Reboot(id) if is_live(&id) => {
-                run_command(&["systemctl", "reboot", "--no-block"])
-                    .await
-                    .map(drop)
-                    .map_err(failed)
+                run_command(&["systemctl", "reboot", "--no-block"]).await?;
+                Ok(())
             }
-            Change::Terminate(id) if is_live(&id) => self.terminate(record).await.map_err(failed),
+            Change::Terminate(id) if is_live(&id) => self.terminate(record).await,
             Change::Terminate(_) | Change::RetireVolume(_) => Ok(()),
             Change::Start(id) | Change::Reboot(id) => {
                 Err(failed(format!("the host has no machine {id}")))
             }
-            Change::StopController => self.host.stop_kit().await.map_err(failed),
+            Change::StopController => Ok(self.host.stop_kit().await?),
             Change::Leave => {
                 self.retire_volume(&mut record).await?;
-                self.uninstall(&record).await.map_err(failed)
+                self.uninstall(&record).await
             }
             Change::Uninstall => {
                 // An update may have stopped Docker. A terminated manager stays off: it may have a
                 // former Swarm.
                 if record.live_machine().is_some() {
-                    self.host.stop_kit().await.map_err(failed)?;
-                    self.host.start_engine().await.map_err(failed)?;
+                    self.host.stop_kit().await?;
+                    self.host.start_engine().await?;
                 }
-                self.delete_cluster(&record.enrollment)
-                    .await
-                    .map_err(failed)?;
-                self.uninstall(&record).await.map_err(failed)
+                self.delete_cluster(&record.enrollment).await?;
+                self.uninstall(&record).await
             }
         }
     }
 
     /// Returns the record of this host, or a new one for an enrollment. Fails if the host is not
     /// part of the cluster `uid`.
-    fn record_to_change(&self, uid: &ClusterUid, change: &Change) -> Result<HostRecord, CallError> {
-        match (self.record().map_err(failed)?, change) {
+    fn record_to_change(
+        &self,
+        uid: &ClusterUid,
+        change: &Change,
+    ) -> Result<HostRecord, AgentError> {
+        match (self.record()?, change) {
             (Some(record), _) if record.enrollment.uid == *uid => Ok(record),
             (Some(record), _) => Err(fatal(format!(
                 "it belongs to another cluster, {}",
@@ -305,7 +295,7 @@ impl Agent<'_> {
         &self,
         mut record: HostRecord,
         mut enrollment: Enrollment,
-    ) -> Result<(), CallError> {
+    ) -> Result<(), AgentError> {
         let former = &record.enrollment;
         if record.live_machine().is_some() && former.address != enrollment.address {
             return Err(fatal(format!(
@@ -314,9 +304,7 @@ impl Agent<'_> {
             )));
         }
         if former.user != enrollment.user {
-            authorized_keys::update(&former.user, None)
-                .await
-                .map_err(failed)?;
+            authorized_keys::update(&former.user, None).await?;
         }
         if record.machine.is_some() && former.address == enrollment.address {
             // Only its login has changed.
@@ -330,29 +318,20 @@ impl Agent<'_> {
             record.volume = None;
         }
         let key = self.host.file(MANAGER_KEY);
-        if !enrollment.is_manager || !key.with_extension("pub").exists() {
-            [key.with_extension("pub"), key.clone()]
-                .iter()
-                .try_for_each(|it| atomic_file::remove(it))
-                .map_err(failed)?;
+        let public_key = key.with_extension("pub");
+        if !enrollment.is_manager || !public_key.exists() {
+            atomic_file::remove(&public_key)?;
+            atomic_file::remove(&key)?;
         }
         if enrollment.is_manager && !key.exists() {
             let path = key.display().to_string();
             run_command(&["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", &path])
                 .await
                 .map_err(fatal)?;
-            run_command(&["sync", &path, &format!("{path}.pub")])
-                .await
-                .map_err(failed)?;
+            run_command(&["sync", &path, &format!("{path}.pub")]).await?;
         }
-        self.write_json(
-            HOST_RECORD,
-            &HostRecord {
-                enrollment,
-                ..record
-            },
-        )
-        .map_err(failed)
+        record.enrollment = enrollment;
+        self.write_json(HOST_RECORD, &record)
     }
 
     async fn set_list(&self, record: HostRecord, list: &HostList) -> Result<(), AgentError> {
@@ -379,13 +358,13 @@ impl Agent<'_> {
         self.write_json(HOST_LIST, list)
     }
 
-    fn create_volume(&self, mut record: HostRecord, tags: VolumeTags) -> Result<(), CallError> {
+    fn create_volume(&self, mut record: HostRecord, tags: VolumeTags) -> Result<(), AgentError> {
         match &record.volume {
             Some(volume) if volume.token == tags.token => return Ok(()),
             Some(_) => {
-                return Err(refusal(
+                return Err(AgentError::Refused(
                     ErrorClass::Conflict,
-                    "the host has a volume already",
+                    "the host has a volume already".into(),
                 ));
             }
             None => {}
@@ -396,34 +375,29 @@ impl Agent<'_> {
             adopts,
             ..
         } = record.enrollment.clone();
-        let node = self.host.node().map_err(failed)?;
+        let node = self.host.node()?;
         if let Some(node) = node.as_ref().filter(|_| node != adopts) {
             return Err(fatal(format!(
                 "the host is node {node} of a Swarm; run `kitc apply` to check it"
             )));
         }
-        self.host
-            .claim_data(&VolumeRecord {
-                uid,
-                address,
-                node,
-                discarded_by: None,
-            })
-            .map_err(failed)?;
+        self.host.claim_data(&VolumeRecord {
+            uid,
+            address,
+            node,
+            discarded_by: None,
+        })?;
         record.volume = Some(tags);
-        self.write_json(HOST_RECORD, &record).map_err(failed)
+        self.write_json(HOST_RECORD, &record)
     }
 
-    async fn retire_volume(&self, record: &mut HostRecord) -> Result<(), CallError> {
+    async fn retire_volume(&self, record: &mut HostRecord) -> Result<(), AgentError> {
         if record.live_machine().is_some() {
             return Err(failed("Docker still uses its data"));
         }
         // Without an earlier machine, a node on the disk is not Kit's, and its Docker may run.
         if record.volume.take().is_some() && record.machine.is_some() {
-            self.host
-                .retire_data(SystemClock.now().wall)
-                .await
-                .map_err(failed)?;
+            self.host.retire_data(SystemClock.now().wall).await?;
         }
         Ok(())
     }
@@ -432,24 +406,17 @@ impl Agent<'_> {
         &self,
         mut record: HostRecord,
         new: NewMachine,
-    ) -> Result<(), CallError> {
-        let NewMachine {
-            mut boot,
-            token,
-            content,
-            setup,
-            revision,
-            secrets,
-        } = new;
+    ) -> Result<(), AgentError> {
+        let (mut boot, token) = (new.boot, new.token);
         match &record.machine {
             Some(last) if last.token == token && last.generation != boot.generation => {
                 return Err(fatal("the token has already created another machine"));
             }
             Some(last) if last.token == token => return Ok(()),
             Some(last) if !last.is_terminated || last.generation > boot.generation => {
-                return Err(refusal(
+                return Err(AgentError::Refused(
                     ErrorClass::Conflict,
-                    "the host has another machine",
+                    "the host has another machine".into(),
                 ));
             }
             _ if record.volume.is_none() || boot.address != record.enrollment.address => {
@@ -469,34 +436,31 @@ impl Agent<'_> {
         if let Some(node) = adopted.filter(|_| boot.manager) {
             // A manager may connect from another address than it advertises, and would not be
             // recognized by that.
-            let swarm = self.swarm(&record.enrollment).map_err(failed)?;
-            swarm
-                .record_member(&node, &boot.address)
-                .await
-                .map_err(failed)?;
+            let swarm = self.swarm(&record.enrollment)?;
+            swarm.record_member(&node, &boot.address).await?;
         }
         boot.new_node &= !is_adopted;
-        let setup = setup.filter(|_| !is_adopted);
+        let setup = new.setup.filter(|_| !is_adopted);
         self.host
             .configure(
                 &boot,
                 setup.as_ref(),
-                revision.as_deref(),
-                secrets.as_deref(),
+                new.revision.as_deref(),
+                new.secrets.as_deref(),
             )
             .await
             .map_err(fatal)?;
-        self.host.enable_engine().await.map_err(failed)?;
+        self.host.enable_engine().await?;
         record.machine = Some(MachineTags {
             generation: boot.generation,
             token,
-            content,
+            content: new.content,
             created_at: SystemClock.now().wall,
-            list_version: self.list().map_err(failed)?.map_or(0, |list| list.version),
+            list_version: self.list()?.map_or(0, |list| list.version),
             is_terminated: false,
         });
-        self.write_json(HOST_RECORD, &record).map_err(failed)?;
-        self.host.start().await.map_err(failed)
+        self.write_json(HOST_RECORD, &record)?;
+        Ok(self.host.start().await?)
     }
 
     async fn terminate(&self, mut record: HostRecord) -> Result<(), AgentError> {
@@ -541,7 +505,7 @@ impl Agent<'_> {
     }
 }
 
-fn not_enrolled() -> CallError {
+fn not_enrolled() -> AgentError {
     fatal("the host is not part of a cluster")
 }
 
@@ -640,7 +604,7 @@ mod tests {
             Some(HostWork::Setup)
         );
         for change in [Change::Terminate(id), Change::StopController] {
-            let error = agent.change(&"u".into(), change).await.unwrap_err();
+            let error = CallError::from(agent.change(&"u".into(), change).await.unwrap_err());
             assert_eq!(
                 (error.class, error.message),
                 (ErrorClass::NotYet, HostWork::Setup.to_string())

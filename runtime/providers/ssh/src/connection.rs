@@ -118,7 +118,7 @@ impl Route {
             return Ok(Self::Local);
         }
         let file = |name: &str| document.with_file_name(name).display().to_string();
-        let options = [
+        let options = vec![
             // Only the keys that an operator has read count: nothing of this machine's own
             // configuration or known hosts.
             "-F/dev/null".to_owned(),
@@ -128,21 +128,13 @@ impl Route {
             format!("-oIdentityFile={}", file(MANAGER_KEY)),
             // The key is valid only from this address.
             format!("-oBindAddress={own}"),
-        ];
-        let fixed = [
-            "IdentitiesOnly=yes",
-            "IdentityAgent=none",
-            "StrictHostKeyChecking=yes",
-            "UpdateHostKeys=no",
+            "-oIdentitiesOnly=yes".to_owned(),
+            "-oIdentityAgent=none".to_owned(),
+            "-oStrictHostKeyChecking=yes".to_owned(),
+            "-oUpdateHostKeys=no".to_owned(),
         ];
         let login = SshLogin::direct(&ip.to_string(), Some(&host.user), Some(host.port))?;
-        Ok(Self::Manager(
-            login,
-            options
-                .into_iter()
-                .chain(fixed.map(|option| format!("-o{option}")))
-                .collect(),
-        ))
+        Ok(Self::Manager(login, options))
     }
 
     /// Returns the command that starts `kitc host`. Unless it `enrolls`, a host without a record
@@ -225,22 +217,24 @@ impl Session {
         line.push(b'\n');
         // After an error, the read returns the reason.
         let _ = self.input.write_all(&line).await;
-        let is_large = matches!(
-            request,
-            Request::GetList | Request::ReadFile { .. } | Request::CheckLogins
-        );
-        let answer = timeout(
-            CHANGE_TIMEOUT,
-            self.line(if is_large {
-                MAX_FILE_BYTES
-            } else {
-                MAX_REPORT_BYTES
-            }),
-        );
-        let answer = answer
+        let limit = match request {
+            Request::GetList | Request::ReadFile { .. } | Request::CheckLogins => MAX_FILE_BYTES,
+            _ => MAX_REPORT_BYTES,
+        };
+        let answer = timeout(CHANGE_TIMEOUT, self.line(limit))
             .await
             .map_err(|_| ConnectionError::NoAnswer(CHANGE_TIMEOUT))??;
         serde_json::from_str(&answer).map_err(ConnectionError::InvalidAnswer)
+    }
+
+    /// Like [`Self::send_request`], with a refusal of the host as an error.
+    pub(super) async fn request<T: DeserializeOwned>(
+        &mut self,
+        request: &Request,
+    ) -> Result<T, ConnectionError> {
+        self.send_request(request)
+            .await?
+            .map_err(ConnectionError::Refused)
     }
 
     /// Returns the next line of `kitc host`, within `limit` bytes of output.

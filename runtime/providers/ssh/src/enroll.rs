@@ -17,13 +17,15 @@ use kit_system::random::random_uid;
 use kit_system::ssh::{AS_ROOT, SshError, SshLogin};
 use kit_system::{PathError, machine_program};
 
-use super::connection::{ConnectionError, Route, Session};
+use super::connection::{Route, Session};
 use super::error::HostError;
 use super::host_list::{HostEntry, HostList};
 use super::inspect::{Facts, FoundSwarm, run_script};
 use super::preflight::{Candidate, check_takeover};
 use super::protocol::{Change, Enrollment, Report, Request, VolumeTags};
-use super::provider::{Reports, SshProvider, Target, own_report, targets_of};
+use super::provider::{
+    Reports, SshProvider, Target, hosts_behind, is_formed, own_report, targets_of,
+};
 
 /// Installs the distribution's Docker. A new host may still run its first update.
 const INSTALL_DOCKER: &str = "export DEBIAN_FRONTEND=noninteractive
@@ -237,29 +239,24 @@ impl SshProvider {
                 }
             }
         }
-        let has_formed_volume = |ip: &IpAddr| {
-            report(ip)
-                .and_then(|it| it.record.volume.as_ref())
-                .is_some_and(|it| it.formed)
-        };
+        let has_formed_volume = |ip: &IpAddr| report(ip).is_some_and(|it| it.record.is_formed());
         let swarm = find_swarm(&targets, &new, has_formed_volume).await;
         let uid = list.as_ref().map(|list| &list.uid);
         for host in new.values() {
-            let checked = host
+            if let Err(finding) = host
                 .check(&self.cluster, uid)
-                .and_then(|()| host.check_node(swarm.as_ref()));
-            errors.extend(
-                checked
-                    .err()
-                    .map(|finding| finding.on_member(&host.target.address, host.ip)),
-            );
+                .and_then(|()| host.check_node(swarm.as_ref()))
+            {
+                errors.push(finding.on_member(&host.target.address, host.ip));
+            }
         }
         errors.extend(
             targets
                 .values()
                 .filter_map(|target| power_of(spec, &target.address).err()),
         );
-        let takeover = swarm.filter(|_| !is_formed(list.as_ref(), &reports));
+        let takeover =
+            swarm.filter(|_| list.as_ref().is_none_or(|list| !is_formed(list, &reports)));
         if let (Some(swarm), true) = (&takeover, errors.is_empty()) {
             check_takeover(swarm, &targets, &new)?;
         }
@@ -320,21 +317,15 @@ impl SshProvider {
                 .get(&ip)
                 .is_some_and(|host| host.login != target.login);
             if has_other_login && !new.contains_key(&ip) {
-                match async {
-                    self.record(&list.uid, ip, &target, &Facts::of(&target.login).await?)
-                        .await
-                }
-                .await
-                {
-                    Ok(report) => {
+                let record = async {
+                    let facts = Facts::of(&target.login).await?;
+                    self.record(&list.uid, ip, &target, &facts).await
+                };
+                match record.await {
+                    Ok(mut report) => {
                         // As for a new host, the managers may have no key there.
-                        reports.insert(
-                            ip,
-                            Ok(Some(Report {
-                                list_version: 0,
-                                ..report
-                            })),
-                        );
+                        report.list_version = 0;
+                        reports.insert(ip, Ok(Some(report)));
                         changed.push(ip);
                     }
                     Err(_) if own_report(&list, ip, &reports).is_none() => {}
@@ -430,14 +421,8 @@ impl SshProvider {
             .await?
             .ok_or(HostError::NoKitc)?;
         let enroll = Request::Change(uid.clone(), Box::new(Change::Enroll(enrollment)));
-        session
-            .send_request::<()>(&enroll)
-            .await?
-            .map_err(ConnectionError::Refused)?;
-        session
-            .send_request(&Request::Report)
-            .await?
-            .map_err(|error| ConnectionError::Refused(error).into())
+        session.request::<()>(&enroll).await?;
+        Ok(session.request(&Request::Report).await?)
     }
 
     /// Sends `list` to the hosts that answered and have an older one. The managers bring the others
@@ -447,9 +432,6 @@ impl SshProvider {
         list: &HostList,
         reports: &Reports,
     ) -> Result<(), HostError> {
-        let is_behind = |ip: &IpAddr| {
-            own_report(list, *ip, reports).is_some_and(|it| it.list_version < list.version)
-        };
         let send = async |ip: IpAddr| {
             let change = Change::SetList(list.copy_for(ip));
             let route = match own_report(list, ip, reports) {
@@ -467,7 +449,7 @@ impl SshProvider {
                 _ => Ok(()),
             }
         };
-        on_all(list.hosts.keys().copied().filter(is_behind), send).await?;
+        on_all(hosts_behind(list, reports), send).await?;
         self.save_list(Some(list.clone()));
         Ok(())
     }
@@ -483,16 +465,14 @@ impl SshProvider {
         let check = async |manager: IpAddr| {
             let errors = self.login_errors_of(manager).await?;
             let matters = |ip: &IpAddr| answers(ip) && (new.contains(ip) || new.contains(&manager));
-            errors
-                .iter()
-                .find(|(ip, _)| matters(ip))
-                .map_or(Ok(()), |(ip, why)| {
-                    let (from, to) = (&list.hosts[&manager].address, &list.hosts[ip]);
-                    Err(HostError::Check(format!(
-                        "{from} cannot log in to {} at {ip}, port {}: {why}",
-                        to.address, to.port
-                    )))
-                })
+            let Some((ip, why)) = errors.iter().find(|(ip, _)| matters(ip)) else {
+                return Ok(());
+            };
+            let (from, to) = (&list.hosts[&manager].address, &list.hosts[ip]);
+            Err(HostError::Check(format!(
+                "{from} cannot log in to {} at {ip}, port {}: {why}",
+                to.address, to.port
+            )))
         };
         on_all(list.managers().into_iter().filter(answers), check).await
     }
@@ -549,25 +529,18 @@ impl SshProvider {
         list: &HostList,
         reports: &Reports,
     ) -> Result<(), HostError> {
-        let failed = spec
-            .seed()
-            .filter(|_| !is_formed(Some(list), reports))
-            .and_then(|seed| {
-                let report = own_report(list, seed.ip?, reports)?;
-                let machine = report
-                    .record
-                    .live_machine()
-                    .filter(|machine| machine.content != seed.content)?;
-                matches!(report.problem, Some(HostProblem::BootFailed(_)))
-                    .then_some((seed.ip?, machine))
-            });
-        match failed {
-            Some((ip, machine)) => {
-                self.change_host(ip, &list.uid, Change::Terminate(machine.id(ip)))
-                    .await
-            }
-            None => Ok(()),
+        if !is_formed(list, reports)
+            && let Some(seed) = spec.seed()
+            && let Some(ip) = seed.ip
+            && let Some(report) = own_report(list, ip, reports)
+            && let Some(machine) = report.record.live_machine()
+            && machine.content != seed.content
+            && let Some(HostProblem::BootFailed(_)) = report.problem
+        {
+            self.change_host(ip, &list.uid, Change::Terminate(machine.id(ip)))
+                .await?;
         }
+        Ok(())
     }
 
     /// Removes the hosts of `members` from the list, if an operator marked them and they have
@@ -673,22 +646,4 @@ impl SshProvider {
         self.save_list(None);
         all_errors(errors)
     }
-}
-
-/// True if a manager has the state of the cluster's Swarm.
-fn is_formed(list: Option<&HostList>, reports: &Reports) -> bool {
-    let is_formed = |list: &HostList, ip| {
-        Some(
-            own_report(list, ip, reports)?
-                .record
-                .volume
-                .as_ref()?
-                .formed,
-        )
-    };
-    list.is_some_and(|list| {
-        list.managers()
-            .into_iter()
-            .any(|ip| is_formed(list, ip) == Some(true))
-    })
 }

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use kit_agent::InstallationError;
-use kit_model::{Address, HostWork};
+use kit_model::{Address, CallError, ErrorClass, HostWork};
 use kit_provider::AccessError;
 use kit_swarm::{CommandError, InvalidUid, SwarmError};
 use kit_system::PathError;
@@ -17,10 +17,14 @@ use thiserror::Error;
 use super::connection::ConnectionError;
 use super::evict::NotEvictable;
 use super::inspect::InspectError;
+use super::protocol::refusal;
 
 /// Reason why this host cannot execute a request.
 #[derive(Debug, Error)]
 pub(crate) enum AgentError {
+    /// A refusal with its class. Any other error may end if the request is repeated.
+    #[error("{1}")]
+    Refused(ErrorClass, String),
     #[error("{}: {source}{}", path.display(), permission_hint(source))]
     Read { path: PathBuf, source: io::Error },
     #[error(transparent)]
@@ -49,6 +53,15 @@ pub(crate) enum AgentError {
     PowerFailed(#[source] ProcessError),
     #[error("the script `power` did not end within {} s", .0.as_secs())]
     PowerTimeout(Duration),
+}
+
+impl From<AgentError> for CallError {
+    fn from(error: AgentError) -> Self {
+        match error {
+            AgentError::Refused(class, why) => refusal(class, why),
+            error => refusal(ErrorClass::NotYet, error),
+        }
+    }
 }
 
 fn permission_hint(error: &io::Error) -> &'static str {

@@ -62,13 +62,16 @@ impl Eviction {
     /// Returns the commands for a manager. The token is first: with the former one, the host could
     /// join again as a new node.
     fn script(&self) -> String {
-        let rotation =
-            "docker -H unix:///var/run/docker.sock swarm join-token --rotate --quiet worker >/dev/null".to_owned();
-        let removals = self
-            .nodes
-            .iter()
-            .map(|node| format!("docker -H unix:///var/run/docker.sock node rm --force {node}"));
-        Vec::from_iter([rotation].into_iter().chain(removals)).join(" &&\n")
+        let docker = "docker -H unix:///var/run/docker.sock";
+        let mut commands = vec![format!(
+            "{docker} swarm join-token --rotate --quiet worker >/dev/null"
+        )];
+        commands.extend(
+            self.nodes
+                .iter()
+                .map(|node| format!("{docker} node rm --force {node}")),
+        );
+        commands.join(" &&\n")
     }
 }
 

@@ -85,7 +85,9 @@ pub async fn release_hosts<E: From<OperatorError>>(
     confirm: impl FnOnce(&[(Address, IpAddr)], &[String]) -> Result<(), E>,
     step: StepLog<'_>,
 ) -> Result<(), E> {
-    let provider = SshProvider::of(&Revision::of(graph)?.spec).map_err(OperatorError::from)?;
+    let revision = Revision::of(graph)?;
+    let targets = targets_of(&revision.spec).map_err(OperatorError::from)?;
+    let provider = SshProvider::new(&revision.spec.cluster, targets);
     let failed = |error: HostError| {
         OperatorError::new(codes::HOST_REFUSED, error.to_string())
             .with_help("correct this, and run the same command again to continue")

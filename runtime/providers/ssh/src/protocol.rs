@@ -135,6 +135,11 @@ pub(super) struct Report {
 }
 
 impl HostRecord {
+    /// True if its volume has had the state of an initialized Swarm.
+    pub(super) fn is_formed(&self) -> bool {
+        self.volume.as_ref().is_some_and(|volume| volume.formed)
+    }
+
     /// Returns the machine, unless it is terminated.
     pub(super) fn live_machine(&self) -> Option<&MachineTags> {
         self.machine
@@ -165,10 +170,10 @@ impl MachineTags {
 }
 
 /// Returns the error of a request that a host refuses, or that failed there.
-pub(super) fn refusal(class: ErrorClass, message: impl Into<String>) -> CallError {
+pub(super) fn refusal(class: ErrorClass, message: impl ToString) -> CallError {
     CallError {
         class,
         code: "Host".to_owned(),
-        message: message.into(),
+        message: message.to_string(),
     }
 }

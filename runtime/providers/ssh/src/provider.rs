@@ -1,6 +1,6 @@
 //! Listing of hosts, and the planner's requests to them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -21,7 +21,7 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 use super::agent::{self, HOST_LIST};
-use super::connection::{Connection, ConnectionError, Route, Session};
+use super::connection::{Connection, Route, Session};
 use super::error::HostError;
 use super::host_list::{HostEntry, HostList};
 use super::protocol::{Change, HostRecord, NewMachine, Report, Request, VolumeTags, refusal};
@@ -79,12 +79,13 @@ pub(super) fn error(error: impl ToString) -> ProviderError {
     ProviderError::new("", error.to_string())
 }
 
-impl SshProvider {
-    /// Returns the provider for an operator who has the revision `spec`.
-    pub(crate) fn of(spec: &Spec) -> Result<Self, InvalidLogin> {
-        Ok(Self::new(&spec.cluster, targets_of(spec)?))
-    }
+/// Returns the refusal of a call that may succeed later.
+fn not_yet(why: impl ToString) -> CallError {
+    refusal(ErrorClass::NotYet, why)
+}
 
+impl SshProvider {
+    /// Returns the provider for an operator whose file has these hosts.
     pub(super) fn new(cluster: &str, targets: BTreeMap<IpAddr, Target>) -> Self {
         Self {
             cluster: cluster.to_owned(),
@@ -188,22 +189,13 @@ impl SshProvider {
     /// Returns the newest list among those of the managers, and their reports. Lists of workers
     /// never count.
     pub(super) async fn newest_list(&self) -> Result<(Option<HostList>, Reports), HostError> {
-        let of_file: Vec<IpAddr> = self
-            .targets
-            .lock()
-            .iter()
-            .filter(|(_, it)| it.is_manager)
-            .map(|it| *it.0)
-            .collect();
-        let mut managers = [
-            of_file,
-            self.known_list()
-                .map(|list| list.managers())
-                .unwrap_or_default(),
-        ]
-        .concat();
-        managers.sort();
-        managers.dedup();
+        let mut managers =
+            BTreeSet::from_iter(self.known_list().iter().flat_map(HostList::managers));
+        for (ip, target) in self.targets.lock().iter() {
+            if target.is_manager {
+                managers.insert(*ip);
+            }
+        }
         let reports = self.reports(managers).await;
         self.follow_list(&reports).await?;
         Ok((self.known_list(), reports))
@@ -289,10 +281,7 @@ impl SshProvider {
         let mut session = Session::open(&self.route(manager)?, false)
             .await?
             .ok_or(HostError::NoKitc)?;
-        session
-            .send_request(&Request::CheckLogins)
-            .await?
-            .map_err(|error| ConnectionError::Refused(error).into())
+        Ok(session.request(&Request::CheckLogins).await?)
     }
 
     /// Checks that the managers that do not answer this process do not answer another manager
@@ -330,14 +319,11 @@ impl SshProvider {
         uid: &ClusterUid,
         change: Change,
     ) -> Result<(), HostError> {
-        let enrolls = matches!(change, Change::Enroll(_));
-        let mut session = Session::open(route, enrolls)
+        let mut session = Session::open(route, false)
             .await?
             .ok_or(HostError::NotInstalled)?;
-        session
-            .send_request(&Request::Change(uid.clone(), Box::new(change)))
-            .await?
-            .map_err(|error| ConnectionError::Refused(error).into())
+        let request = Request::Change(uid.clone(), Box::new(change));
+        Ok(session.request(&request).await?)
     }
 
     /// Sends a change to the host at `ip`. The error names the host.
@@ -352,26 +338,25 @@ impl SshProvider {
             .map_err(|error| HostError::OnHost(ip, Box::new(error)))
     }
 
-    /// Sends a request once, after the login and the check of the lease.
-    async fn send_to(&self, ip: IpAddr, request: &Request, admission: Admission<'_>) -> Outcome {
-        let open = async { Ok::<_, HostError>(Session::open(&self.route(ip)?, false).await?) };
-        let mut session = match open.await {
-            Ok(Some(session)) => session,
-            Ok(None) => {
-                return Outcome::Refused(refusal(
-                    ErrorClass::NotYet,
-                    "Kit is not installed; run `kitc apply`",
-                ));
-            }
-            Err(why) => return Outcome::Refused(refusal(ErrorClass::NotYet, why.to_string())),
-        };
+    /// Sends the request of a call once, after the login and the check of the lease.
+    async fn execute(
+        &self,
+        uid: &ClusterUid,
+        call: &Call,
+        admission: Admission<'_>,
+    ) -> Result<Outcome, CallError> {
+        let (ip, request) = self.request_of(uid, call).await?;
+        let route = self.route(ip).map_err(not_yet)?;
+        let mut session = Session::open(&route, false)
+            .await
+            .map_err(not_yet)?
+            .ok_or_else(|| not_yet("Kit is not installed; run `kitc apply`"))?;
         if let Err(why) = admission() {
-            return Outcome::NotSent(why);
+            return Ok(Outcome::NotSent(why));
         }
-        match session.send_request(request).await {
-            Ok(Ok(())) => Outcome::Done,
-            Ok(Err(error)) => Outcome::Refused(error),
-            Err(why) => Outcome::Unknown(why.to_string()),
+        match session.send_request(&request).await {
+            Ok(answer) => answer.map(|()| Outcome::Done),
+            Err(why) => Ok(Outcome::Unknown(why.to_string())),
         }
     }
 
@@ -381,9 +366,7 @@ impl SshProvider {
         uid: &ClusterUid,
         call: &Call,
     ) -> Result<(IpAddr, Request), CallError> {
-        let ip = self
-            .ip_of(&call.address)
-            .map_err(|why| refusal(ErrorClass::NotYet, why.to_string()))?;
+        let ip = self.ip_of(&call.address).map_err(not_yet)?;
         let change = match &call.action {
             Action::CreateVolume {
                 generation,
@@ -402,8 +385,7 @@ impl SshProvider {
             Action::TerminateMachine { machine } => Change::Terminate(machine.clone()),
             Action::RebootMachine { machine } if *machine == unreachable_machine(ip) => {
                 let manager = self.running_manager().await;
-                let manager = manager
-                    .ok_or_else(|| refusal(ErrorClass::NotYet, "no manager can run its `power`"))?;
+                let manager = manager.ok_or_else(|| not_yet("no manager can run its `power`"))?;
                 return Ok((manager, Request::RunPower { ip }));
             }
             Action::RebootMachine { machine } => Change::Reboot(machine.clone()),
@@ -476,6 +458,20 @@ pub(super) fn own_report<'r>(
     (own.uid == list.uid && own.address == list.hosts.get(&ip)?.address).then_some(report)
 }
 
+/// True if a manager has the state of the cluster's Swarm.
+pub(super) fn is_formed(list: &HostList, reports: &Reports) -> bool {
+    let is_formed = |ip| own_report(list, ip, reports).is_some_and(|it| it.record.is_formed());
+    list.managers().into_iter().any(is_formed)
+}
+
+/// Returns the hosts that answered and have an older list.
+pub(super) fn hosts_behind(list: &HostList, reports: &Reports) -> Vec<IpAddr> {
+    let is_behind = |ip: &IpAddr| {
+        own_report(list, *ip, reports).is_some_and(|it| it.list_version < list.version)
+    };
+    list.hosts.keys().copied().filter(is_behind).collect()
+}
+
 /// Converts the reports of hosts. Cluster, member and IP address come from the list, never from a
 /// host. Hosts that do not answer are left out, unless they are `wanted`. Without any such address,
 /// the managers are.
@@ -486,16 +482,7 @@ fn inventory_of(list: &HostList, reports: &Reports, wanted: &[IpAddr]) -> Invent
         self_reported: true,
         ..Inventory::default()
     };
-    let is_formed = |ip: &IpAddr| {
-        Some(
-            own_report(list, *ip, reports)?
-                .record
-                .volume
-                .as_ref()?
-                .formed,
-        )
-    };
-    let is_formed = list.managers().iter().any(|ip| is_formed(ip) == Some(true));
+    let is_formed = is_formed(list, reports);
     for (ip, host) in &list.hosts {
         if let Some(report) = own_report(list, *ip, reports) {
             add_report(&mut inventory, &list.uid, (*ip, host), report);
@@ -528,13 +515,13 @@ fn inventory_of(list: &HostList, reports: &Reports, wanted: &[IpAddr]) -> Invent
             ),
         };
         let id = unreachable_machine(*ip);
-        let ownership = tags(
-            &list.uid,
-            host,
-            Generation(0),
-            &Token::new(""),
-            ContentHash::new(""),
-        );
+        let ownership = OwnershipTags {
+            uid: list.uid.clone(),
+            address: host.address.clone(),
+            generation: Generation(0),
+            content: ContentHash::new(""),
+            token: Token::new(""),
+        };
         let formed = is_formed && host.is_manager();
         inventory.volumes.push(Volume {
             id: unreachable_volume(*ip),
@@ -565,22 +552,6 @@ fn inventory_of(list: &HostList, reports: &Reports, wanted: &[IpAddr]) -> Invent
     inventory
 }
 
-fn tags(
-    uid: &ClusterUid,
-    host: &HostEntry,
-    generation: Generation,
-    token: &Token,
-    content: ContentHash,
-) -> OwnershipTags {
-    OwnershipTags {
-        uid: uid.clone(),
-        address: host.address.clone(),
-        generation,
-        content,
-        token: token.clone(),
-    }
-}
-
 fn add_report(
     inventory: &mut Inventory,
     uid: &ClusterUid,
@@ -588,6 +559,13 @@ fn add_report(
     report: &Report,
 ) {
     let record = &report.record;
+    let tags = |generation, token: &Token, content| OwnershipTags {
+        uid: uid.clone(),
+        address: host.address.clone(),
+        generation,
+        content,
+        token: token.clone(),
+    };
     if let Some(volume) = &record.volume {
         let holder = record.live_machine().map(|machine| Attachment {
             machine: machine.id(ip),
@@ -595,13 +573,7 @@ fn add_report(
         });
         inventory.volumes.push(Volume {
             id: volume.id(ip),
-            ownership: tags(
-                uid,
-                host,
-                volume.generation,
-                &volume.token,
-                ContentHash::new(""),
-            ),
+            ownership: tags(volume.generation, &volume.token, ContentHash::new("")),
             state: holder.map_or(VolumeState::Available, VolumeState::Held),
             formed: volume.formed && host.is_manager(),
         });
@@ -625,13 +597,7 @@ fn add_report(
     inventory
         .busy
         .extend(report.work.map(|work| (id.clone(), work)));
-    let ownership = tags(
-        uid,
-        host,
-        machine.generation,
-        &machine.token,
-        machine.content.clone(),
-    );
+    let ownership = tags(machine.generation, &machine.token, machine.content.clone());
     inventory.machines.push(Machine {
         id,
         ownership,
@@ -681,7 +647,7 @@ impl Provider for SshProvider {
         _cluster: &str,
         _uid: &ClusterUid,
     ) -> Result<(), ProviderError> {
-        self.release(&|_| ()).await.map(drop).map_err(error)
+        self.release(&|_| ()).await.map_err(error)
     }
 
     fn hosts(&self) -> Option<&dyn Hosts> {
@@ -699,14 +665,11 @@ impl Provider for SshProvider {
         if self.is_on_manager() {
             // A host that was off has missed changes, such as the key of a new manager. After an
             // error, the next listing tries again.
-            let is_behind = |ip: &&IpAddr| {
-                own_report(&list, **ip, &reports).is_some_and(|it| it.list_version < list.version)
-            };
-            for ip in list.hosts.keys().filter(is_behind) {
+            for ip in hosts_behind(&list, &reports) {
                 let update =
-                    Request::Change(uid.clone(), Box::new(Change::SetList(list.copy_for(*ip))));
+                    Request::Change(uid.clone(), Box::new(Change::SetList(list.copy_for(ip))));
                 // A host that never answers must not delay the repair of others.
-                self.connection(*ip)
+                self.connection(ip)
                     .map_err(error)?
                     .send_in_background(update);
             }
@@ -718,10 +681,9 @@ impl Provider for SshProvider {
     }
 
     async fn send(&self, uid: &ClusterUid, call: &Call, admission: Admission<'_>) -> Outcome {
-        match self.request_of(uid, call).await {
-            Ok((ip, request)) => self.send_to(ip, &request, admission).await,
-            Err(error) => Outcome::Refused(error),
-        }
+        self.execute(uid, call, admission)
+            .await
+            .unwrap_or_else(Outcome::Refused)
     }
 
     async fn remove_resource(
