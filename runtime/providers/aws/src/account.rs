@@ -3,8 +3,6 @@
 //!
 //! A check passes if AWS does not answer it. The launch then reports the reason.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use aws_sdk_ec2::types::{self as ec2, ResourceType};
 use ipnet::IpNet;
 use kit_graph::{Properties, Value};
@@ -12,10 +10,10 @@ use kit_model::{Address, GroupSpec, ResourceSpec, Spec};
 
 use crate::connection::Connection;
 use crate::errors::Failure;
-use crate::listing::{PAGE, filter};
+use crate::listing::filter;
 use crate::machines::is_spot;
 use crate::policy::types_of;
-use crate::references::{security_groups, text};
+use crate::references::{list, security_groups, text};
 use crate::tags;
 
 /// "Running On-Demand Standard (A, C, D, H, I, M, R, T, Z) instances", in vCPUs. A new account has 5.
@@ -28,6 +26,14 @@ fn is_standard(instance_type: &str) -> bool {
         .iter()
         .any(|family| instance_type.starts_with(family));
     !has_own_quota && instance_type.starts_with(['a', 'c', 'd', 'h', 'i', 'm', 'r', 't', 'z'])
+}
+
+/// True if a running instance counts towards [`VCPU_QUOTA`].
+fn is_counted(instance: &ec2::Instance) -> bool {
+    instance.instance_lifecycle().is_none()
+        && instance
+            .instance_type()
+            .is_some_and(|it| is_standard(it.as_str()))
 }
 
 /// Returns the preferred instance type of a machine, if it counts towards [`VCPU_QUOTA`].
@@ -46,13 +52,7 @@ pub(crate) fn firewall_warning(spec: &Spec) -> Option<String> {
             .resources
             .iter()
             .find(|it| id.strip_suffix(".id") == Some(it.address.as_str()));
-        let Some(Value::List(rules)) = firewall.and_then(|it| it.instance.properties.get("allow"))
-        else {
-            return false;
-        };
-        rules
-            .iter()
-            .any(|rule| rule.get("port") == Some(&Value::Int(22)))
+        firewall.is_some_and(|it| ssh_rules(it).next().is_some())
     };
     let is_closed = !security_groups(&spec.seed()?.machine.properties).any(opens_ssh);
     is_closed.then(|| {
@@ -65,11 +65,7 @@ pub(crate) fn firewall_warning(spec: &Spec) -> Option<String> {
 /// Returns a warning if a change closes port 22 for some addresses. Kit does not know the
 /// operator's public address.
 pub(crate) fn lockout_warning(before: &[ResourceSpec], after: &[ResourceSpec]) -> Option<String> {
-    let open = ssh_sources(after.iter().map(|resource| &resource.instance.properties));
-    let closed = closed_sources(
-        ssh_sources(before.iter().map(|resource| &resource.instance.properties)),
-        &open,
-    );
+    let closed = closed_sources(ssh_sources(before), &ssh_sources(after));
     (!closed.is_empty()).then(|| {
         format!(
             "port 22 closes for addresses in {}. If this computer has one of them, only the EC2 console can let it in again",
@@ -78,14 +74,17 @@ pub(crate) fn lockout_warning(before: &[ResourceSpec], after: &[ResourceSpec]) -
     })
 }
 
+/// Returns the rules of a security group that open port 22.
+fn ssh_rules(group: &ResourceSpec) -> impl Iterator<Item = &Value> {
+    let rules = list(group.instance.properties.get("allow")).iter();
+    rules.filter(|rule| rule.get("port") == Some(&Value::Int(22)))
+}
+
 /// Returns the addresses for which security groups open port 22.
-fn ssh_sources<'a>(groups: impl Iterator<Item = &'a Properties>) -> Vec<IpNet> {
-    let rules = groups.flat_map(|group| match group.get("allow") {
-        Some(Value::List(rules)) => rules.as_slice(),
-        _ => &[],
-    });
-    let for_ssh = rules.filter(|rule| rule.get("port") == Some(&Value::Int(22)));
-    for_ssh
+fn ssh_sources(groups: &[ResourceSpec]) -> Vec<IpNet> {
+    groups
+        .iter()
+        .flat_map(ssh_rules)
         .filter_map(|rule| rule.get("from")?.as_str()?.parse().ok())
         .collect()
 }
@@ -103,7 +102,7 @@ impl Connection {
     /// Checks that the machines of `spec` fit into the vCPU quota, with the other instances of the
     /// region. Returns the first machine that does not, and the reason. A file that needs no more
     /// vCPUs than the cluster has now always passes.
-    pub(crate) async fn check_quota(&self, spec: &Spec) -> Result<(), (Address, String)> {
+    pub(crate) async fn beyond_quota(&self, spec: &Spec) -> Option<(Address, String)> {
         let addresses = spec.groups.values().flat_map(GroupSpec::addresses);
         let machines: Vec<(Address, &str)> = addresses
             .filter_map(|address| {
@@ -113,12 +112,10 @@ impl Connection {
                 ))
             })
             .collect();
-        let Some(quota) = self.vcpu_quota().await else {
-            return Ok(());
-        };
-        let Some(running) = self.counted_instances().await else {
-            return Ok(());
-        };
+        let quota = self.vcpu_quota().await?;
+        let running = filter("instance-state-name", ["pending", "running"]);
+        let mut running = self.instances_by(running).await.ok()?;
+        running.retain(is_counted);
         let running_types = running
             .iter()
             .filter_map(|instance| Some(instance.instance_type()?.as_str()));
@@ -126,14 +123,17 @@ impl Connection {
             .iter()
             .map(|(_, instance_type)| *instance_type)
             .chain(running_types);
-        let Some(vcpus) = self.vcpus_of(types.collect()).await else {
-            return Ok(());
+        let offers = self.instance_types(types.collect()).await?;
+        let vcpus = |instance_type: &str| {
+            let vcpus = offers
+                .get(instance_type)
+                .and_then(|offer| offer.v_cpu_info()?.default_v_cpus());
+            vcpus.map_or(0, i64::from)
         };
-        let vcpus = |instance_type: &str| vcpus.get(instance_type).copied().unwrap_or(0);
 
         let (mut own, mut others) = (0, 0);
         for instance in &running {
-            let is_own = tags::by_name(instance.tags()).get(tags::CLUSTER) == Some(&spec.cluster);
+            let is_own = tags::value(instance.tags(), tags::CLUSTER) == Some(&spec.cluster);
             *(if is_own { &mut own } else { &mut others }) +=
                 instance.instance_type().map_or(0, |it| vcpus(it.as_str()));
         }
@@ -146,9 +146,7 @@ impl Connection {
             used += vcpus(instance_type);
             used > quota
         });
-        let Some((address, _)) = first_too_many.filter(|_| needed > own) else {
-            return Ok(());
-        };
+        let (address, _) = first_too_many.filter(|_| needed > own)?;
         let (region, wanted) = (&self.region, needed + others);
         let in_use = if others > 0 {
             format!(", of which other instances use {others}")
@@ -160,7 +158,7 @@ impl Connection {
              run `aws service-quotas request-service-quota-increase --region {region} --service-code ec2 --quota-code {VCPU_QUOTA} \
              --desired-value {wanted}`"
         );
-        Err((address.clone(), why))
+        Some((address.clone(), why))
     }
 
     async fn vcpu_quota(&self) -> Option<i64> {
@@ -177,49 +175,6 @@ impl Connection {
             reason = "a quota of vCPUs is a whole number"
         )]
         Some(answer.quota?.value? as i64)
-    }
-
-    /// Returns all instances of the region that count towards [`VCPU_QUOTA`].
-    async fn counted_instances(&self) -> Option<Vec<ec2::Instance>> {
-        let running = filter("instance-state-name", ["pending", "running"]);
-        let pages = self
-            .reader
-            .describe_instances()
-            .filters(running)
-            .into_paginator()
-            .page_size(PAGE)
-            .items()
-            .send();
-        let reservations = pages.try_collect().await.ok()?;
-        let instances = reservations
-            .into_iter()
-            .flat_map(|reservation| reservation.instances.unwrap_or_default());
-        let is_counted = |instance: &ec2::Instance| {
-            instance.instance_lifecycle().is_none()
-                && instance
-                    .instance_type()
-                    .is_some_and(|it| is_standard(it.as_str()))
-        };
-        Some(instances.filter(is_counted).collect())
-    }
-
-    async fn vcpus_of(&self, types: BTreeSet<&str>) -> Option<BTreeMap<String, i64>> {
-        let by_name = filter("instance-type", types);
-        let pages = self
-            .reader
-            .describe_instance_types()
-            .filters(by_name)
-            .into_paginator()
-            .items()
-            .send();
-        let offers = pages.try_collect().await.ok()?;
-        let vcpus = |offer: ec2::InstanceTypeInfo| {
-            Some((
-                offer.instance_type?.as_str().to_owned(),
-                i64::from(offer.v_cpu_info?.default_v_cpus?),
-            ))
-        };
-        Some(offers.into_iter().filter_map(vcpus).collect())
     }
 
     /// Returns a warning if the caller may not create a volume or the VPC of a cluster. Dry runs
@@ -240,11 +195,9 @@ impl Connection {
                 .cidr_block(cidr)
                 .tag_specifications(tagged(ResourceType::Vpc));
             let answer = request.dry_run(true).send().await;
-            denied.extend(
-                answer
-                    .is_err_and(|error| is_denied(Failure::of(&error)))
-                    .then_some("ec2:CreateVpc"),
-            );
+            if answer.is_err_and(|error| is_denied(error.into())) {
+                denied.push("ec2:CreateVpc");
+            }
         }
         let request = self
             .writer
@@ -256,11 +209,9 @@ impl Connection {
             .dry_run(true)
             .send()
             .await;
-        denied.extend(
-            answer
-                .is_err_and(|error| is_denied(Failure::of(&error)))
-                .then_some("ec2:CreateVolume"),
-        );
+        if answer.is_err_and(|error| is_denied(error.into())) {
+            denied.push("ec2:CreateVolume");
+        }
         let denied = denied.join(" and ");
         (!denied.is_empty()).then(|| {
             format!("your AWS credentials do not allow {denied}, so `kitc apply` fails with them; `kitc aws iam FILE` prints the policy that it needs")

@@ -3,15 +3,15 @@
 //! Kit changes nothing and chooses the addresses itself.
 
 use std::collections::BTreeSet;
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::IpAddr;
 
 use aws_sdk_ec2::types::SubnetCidrReservationType;
 use ipnet::{IpNet, Ipv4Net};
 use kit_model::{Authority, ErrorClass, GuardedCall, Outcome, Token};
 
 use crate::connection::Connection;
-use crate::errors::{Failure, not_sent, refused};
-use crate::listing::{PAGE, filter};
+use crate::errors::{Failure, not_sent, not_yet, refused};
+use crate::listing::{filter, ips_of};
 use crate::machines::InstanceLaunch;
 use crate::provider::send_request;
 use crate::subnets::Subnet;
@@ -34,24 +34,30 @@ impl InstanceLaunch<'_> {
         if !subnet.is_kits || !matches!(self.authority, Authority::Lease(_)) {
             return Ok(false);
         }
-        let in_subnet = |ip: &&IpAddr| matches!(ip, IpAddr::V4(ip) if subnet.cidr.contains(ip));
-        let pinned = self.request.reserved_ips.iter().filter(in_subnet);
+        let pinned = self
+            .request
+            .reserved_ips
+            .iter()
+            .filter(|ip| subnet.has(**ip));
         let pinned: Vec<IpNet> = pinned.map(|ip| IpNet::from(*ip)).collect();
         let missing = |reserved: &[IpNet]| {
             let is_missing = |ip: &&IpNet| !reserved.iter().any(|range| range.contains(*ip));
             IpNet::aggregate(&pinned.iter().filter(is_missing).copied().collect())
         };
-        if missing(&self.known.reserved(&subnet.id)).is_empty() {
+        let known = &self.connection.known.reserved;
+        let reserved = known.lock().get(&subnet.id).cloned().unwrap_or_default();
+        if missing(&reserved).is_empty() {
             return Ok(true);
         }
-        let mut reserved = self
+        let reservations = self
             .connection
             .reservations(&subnet.id)
             .await
             .map_err(not_sent)?;
+        let mut reserved: Vec<IpNet> = reservations.into_iter().map(|(_, range)| range).collect();
         // A reservation alone leaves nothing unfinished.
         let mut call = call.aside();
-        for range in missing(&reserved.iter().map(|(_, range)| *range).collect::<Vec<_>>()) {
+        for range in missing(&reserved) {
             let request = self
                 .connection
                 .writer
@@ -64,7 +70,7 @@ impl InstanceLaunch<'_> {
                     self.cluster
                 ));
             match send_request(&mut call, request.send()).await? {
-                Ok(_) => reserved.push((String::new(), range)),
+                Ok(_) => reserved.push(range),
                 // The role of an older cluster lacks this right until its operator runs
                 // `kitc apply`.
                 Err(failure) if failure.is("UnauthorizedOperation") => return Ok(false),
@@ -74,15 +80,12 @@ impl InstanceLaunch<'_> {
                         "cannot reserve {range} in subnet {}: {failure:?}",
                         subnet.id
                     );
-                    return Err(refused(ErrorClass::NotYet, "NotReserved", why));
+                    return Err(not_yet("NotReserved", why));
                 }
                 Err(failure) => return Err(failure.into_outcome()),
             }
         }
-        self.known.learn_reserved(
-            &subnet.id,
-            reserved.into_iter().map(|(_, range)| range).collect(),
-        );
+        known.lock().insert(subnet.id.clone(), reserved);
         Ok(true)
     }
 
@@ -96,12 +99,14 @@ impl InstanceLaunch<'_> {
         subnet: &Subnet,
         tried: &[IpAddr],
     ) -> Result<IpAddr, Outcome> {
-        let mut taken = self
+        let in_subnet = vec![filter("subnet-id", [&subnet.id])];
+        let interfaces = self
             .connection
-            .held_in(&subnet.id)
+            .interfaces_by(in_subnet)
             .await
             .map_err(not_sent)?;
-        taken.extend(self.request.reserved_ips.iter().chain(tried).copied());
+        let mut taken: BTreeSet<IpAddr> = interfaces.iter().flat_map(ips_of).collect();
+        taken.extend(self.request.reserved_ips.iter().chain(tried));
         free_ip(subnet.cidr, &taken, &self.request.token).ok_or_else(|| {
             let why = format!("subnet {} has no free IP address", subnet.id);
             refused(
@@ -124,11 +129,10 @@ fn free_ip(subnet: Ipv4Net, taken: &BTreeSet<IpAddr>, token: &Token) -> Option<I
         sum.wrapping_mul(31).wrapping_add(byte.into())
     });
     let start = first + start % last.checked_sub(first).filter(|count| *count > 0)?;
-    let free = |number: &u32| !taken.contains(&IpAddr::V4(Ipv4Addr::from(*number)));
     (start..last)
         .chain(first..start)
-        .find(free)
         .map(|number| IpAddr::V4(number.into()))
+        .find(|ip| !taken.contains(ip))
 }
 
 impl Connection {
@@ -158,30 +162,6 @@ impl Connection {
                 return Ok(found);
             }
         }
-    }
-
-    /// Returns the addresses of a subnet that are in use.
-    async fn held_in(&self, subnet: &str) -> Result<BTreeSet<IpAddr>, Failure> {
-        let in_subnet = filter("subnet-id", [subnet]);
-        let mut pages = self
-            .reader
-            .describe_network_interfaces()
-            .filters(in_subnet)
-            .into_paginator()
-            .page_size(PAGE)
-            .send();
-        let mut in_use = BTreeSet::new();
-        while let Some(page) = pages.next().await {
-            let interfaces = page?.network_interfaces.unwrap_or_default();
-            let addresses = interfaces
-                .iter()
-                .flat_map(|interface| interface.private_ip_addresses());
-            in_use.extend(
-                addresses
-                    .filter_map(|address| address.private_ip_address()?.parse::<IpAddr>().ok()),
-            );
-        }
-        Ok(in_use)
     }
 }
 

@@ -5,8 +5,8 @@ mod machine;
 
 use std::collections::BTreeMap;
 
-use aws_sdk_ec2::types::{Filter, Tag};
-use kit_graph::{Properties, Value, parse_bytes};
+use aws_sdk_ec2::types::Tag;
+use kit_graph::{Properties, Value};
 use kit_model::{Address, ClusterUid, Generation, ProviderError, ResourceSpec, Spec, Token};
 use machine::AdoptionTarget;
 
@@ -14,9 +14,9 @@ use crate::connection::Connection;
 use crate::errors::{Failure, failed, if_found};
 use crate::listing::filter;
 use crate::provider::send_as_operator;
-use crate::references::text;
+use crate::references::{gib, text};
 use crate::subnets::{Declared, declared};
-use crate::tags::{self, ResourceTag, Tags};
+use crate::tags;
 use crate::volumes;
 
 /// EC2 IDs of resources to adopt, by their address in the file. A machine or volume has the address
@@ -68,12 +68,7 @@ impl<'s> AdoptionInput<'s> {
         address: &'s Address,
         id: &str,
     ) -> Result<String, ProviderError> {
-        if let Some(resource) = self
-            .spec
-            .resources
-            .iter()
-            .find(|resource| resource.address == *address)
-        {
+        if let Some(resource) = self.resource(address) {
             return self.check_resource(resource, id).await;
         }
         let place = self.require_target(address)?;
@@ -89,14 +84,17 @@ impl<'s> AdoptionInput<'s> {
         }
     }
 
+    fn resource(&self, address: &Address) -> Option<&ResourceSpec> {
+        self.spec.resources.iter().find(|it| it.address == *address)
+    }
+
     fn require_target(&self, address: &'s Address) -> Result<AdoptionTarget<'s>, ProviderError> {
-        let none = || {
+        self.find_target(address).ok_or_else(|| {
             failed(
                 "NoSuchAddress",
                 format!("the file has no resource, member or slot {address}"),
             )
-        };
-        self.find_target(address).ok_or_else(none)
+        })
     }
 
     async fn check_resource(
@@ -172,7 +170,7 @@ impl<'s> AdoptionInput<'s> {
         );
         self.is_free(id, address, volume.tags())?;
         if let Some(uid) = self.uid {
-            let own = volumes::of_member(self.connection, uid, address).await;
+            let own = self.connection.member_volume(uid, address).await;
             let own = own.map_err(|outcome| failed("NoAnswer", format!("{outcome:?}")))?;
             if let Some(own) = own.filter(|own| own.id.as_str() != id) {
                 return Err(failed(
@@ -192,9 +190,7 @@ impl<'s> AdoptionInput<'s> {
             ));
         }
         let has = volume.size().unwrap_or_default();
-        let wants = text(fields, "size")
-            .and_then(|size| parse_bytes(size).ok())
-            .map_or(0, volumes::gib_of);
+        let wants = gib(fields, "size").unwrap_or_default();
         if i64::from(has) != i64::from(wants) {
             return Err(otherwise(
                 id,
@@ -301,7 +297,7 @@ impl<'s> AdoptionInput<'s> {
 
     /// Checks that a subnet has no other route table. Kit associates the one of the file.
     async fn follows_no_table(&self, subnet: &str) -> Result<(), ProviderError> {
-        let by_subnet: Filter = filter("association.subnet-id", [subnet]);
+        let by_subnet = filter("association.subnet-id", [subnet]);
         let tables = self
             .connection
             .reader
@@ -313,7 +309,7 @@ impl<'s> AdoptionInput<'s> {
         match tables
             .route_tables()
             .iter()
-            .find(|table| !self.is_ours(table.tags()))
+            .find(|table| tags::value(table.tags(), tags::CLUSTER) != Some(self.cluster))
         {
             None => Ok(()),
             Some(table) => Err(failed(
@@ -326,16 +322,10 @@ impl<'s> AdoptionInput<'s> {
         }
     }
 
-    fn is_ours(&self, tags: &[Tag]) -> bool {
-        tags::by_name(tags)
-            .get(tags::CLUSTER)
-            .is_some_and(|cluster| cluster == self.cluster)
-    }
-
     /// Refuses a resource that already belongs to a cluster, unless it has the same address in this
     /// one.
     fn is_free(&self, id: &str, address: &Address, tags: &[Tag]) -> Result<(), ProviderError> {
-        let tags: Tags = tags::by_name(tags);
+        let tags = tags::by_name(tags);
         match (tags.get(tags::CLUSTER), tags.get(tags::ADDRESS)) {
             (None, _) => Ok(()),
             (Some(cluster), Some(at)) if cluster == self.cluster && at == address.as_str() => {
@@ -370,29 +360,15 @@ impl<'s> AdoptionInput<'s> {
         address: &'s Address,
         id: &str,
     ) -> Result<(), ProviderError> {
-        if let Some(resource) = self
-            .spec
-            .resources
-            .iter()
-            .find(|resource| resource.address == *address)
-        {
-            let token = Token::of_generation(uid, address, Generation(0));
-            let mark = ResourceTag {
-                address: address.clone(),
-                content: resource.content.clone(),
-                token,
-            };
-            let value = mark.value(uid).ok_or_else(|| {
+        if let Some(resource) = self.resource(address) {
+            let ready = tags::of_ready_resource(uid, resource).ok_or_else(|| {
                 failed(
                     "AddressTooLong",
                     format!("address {address} is too long for an EC2 tag"),
                 )
             })?;
             let mut ownership = tags::of_part(self.cluster, address);
-            ownership.extend([
-                tags::tag(tags::RESOURCE, value),
-                tags::tag(tags::READY, uid.as_str()),
-            ]);
+            ownership.extend(ready);
             ownership.push(tags::tag(tags::ADOPTED, uid.as_str()));
             return self.mark(id, ownership).await;
         }
@@ -405,13 +381,9 @@ impl<'s> AdoptionInput<'s> {
         // The volume first: a machine of the cluster without a volume would get a new one.
         if let (Some(volume), Some(fields)) = (volume, place.volume) {
             let token = Token::of_volume(uid, address, Generation(0));
-            let (ownership, request) =
-                volumes::ownership(uid, address, Generation(0), fields, &token);
-            self.mark(
-                &volume,
-                tags::of_ownership(self.cluster, &ownership, &request),
-            )
-            .await?;
+            let ownership =
+                volumes::ownership(self.cluster, uid, address, Generation(0), fields, &token);
+            self.mark(&volume, ownership).await?;
         }
         match machine {
             Some(machine) => {
@@ -467,10 +439,7 @@ impl Connection {
             tags::ADOPTED,
             tags::RESOURCE,
         ];
-        let ownership = names
-            .iter()
-            .map(|name| Tag::builder().key(*name).build())
-            .collect();
+        let ownership = names.map(|name| Tag::builder().key(name).build()).into();
         let delete = self
             .writer
             .delete_tags()

@@ -4,20 +4,20 @@
 
 use std::net::IpAddr;
 
-use kit_graph::{Graph, Properties, Value as Field, parse_bytes};
+use kit_graph::{Graph, Properties, Value as Field};
 use kit_model::{
-    Address, BootDisk, BootDocument, ClusterUid, ContentHash, Generation, MachineRequest,
-    OwnershipTags, Spec, Token,
+    Address, BootDisk, BootDocument, ClusterUid, Generation, MachineRequest, ResourceSpec, Spec,
+    Token,
 };
 use serde_json::{Map, Value, json};
 
 use crate::machines::MAX_USER_DATA_BYTES;
 use crate::machines::has_root_disk;
-use crate::references::{list, of_network, security_groups};
+use crate::references::{gib, list, of_network, referenced, security_groups, text};
 use crate::resources::ESP;
 use crate::stack_parameters::StackParameter;
 use crate::subnets::{Declared, declared};
-use crate::tags::{self, ResourceTag};
+use crate::tags;
 use crate::{cluster_claim, policy, volumes};
 use kit_provider::user_data::{Program, UserData, UserDataError};
 
@@ -102,15 +102,7 @@ impl Stack<'_> {
         let mut resources = Resources::new();
         self.cluster_claim(&mut resources);
         for resource in &self.spec.resources {
-            let properties = &resource.instance.properties;
-            let (address, content) = (&resource.address, &resource.content);
-            self.resource(
-                &resource.instance.kind,
-                address,
-                properties,
-                content,
-                &mut resources,
-            )?;
+            self.resource(resource, &mut resources)?;
         }
         for address in self.spec.managers() {
             self.volume(address, &mut resources)?;
@@ -233,9 +225,9 @@ impl Stack<'_> {
             "AssumeRolePolicyDocument": trust,
             "Policies": [{ "PolicyName": cluster_claim::POLICY, "PolicyDocument": self.policy() }],
             "Tags": [
-                pair(tags::CLUSTER, self.cluster()),
-                pair(tags::UID, self.uid.as_str()),
-                json!({ "Key": tags::REGION, "Value": { "Ref": "AWS::Region" } }),
+                { "Key": tags::CLUSTER, "Value": self.cluster() },
+                { "Key": tags::UID, "Value": self.uid.as_str() },
+                { "Key": tags::REGION, "Value": { "Ref": "AWS::Region" } },
             ],
         });
         if let Some(boundary) = policy::boundary_of(&self.spec.provider.properties) {
@@ -251,79 +243,60 @@ impl Stack<'_> {
 
     fn resource(
         &self,
-        kind: &str,
-        address: &Address,
-        fields: &Properties,
-        content: &ContentHash,
+        resource: &ResourceSpec,
         resources: &mut Resources,
     ) -> Result<(), TemplateError> {
+        let (address, fields) = (&resource.address, &resource.instance.properties);
         let id = logical(address.as_str());
-        let mark = ResourceTag {
-            address: address.clone(),
-            content: content.clone(),
-            token: Token::of_generation(self.uid, address, Generation(0)),
-        };
-        let value = mark
-            .value(self.uid)
-            .ok_or_else(|| TemplateError::AddressTooLong(address.clone()))?;
-        let mut tags: Vec<Value> = pairs(&tags::of_resource(self.cluster(), address, fields));
-        tags.extend([
-            pair(tags::RESOURCE, &value),
-            pair(tags::READY, self.uid.as_str()),
-        ]);
-        let text = |name: &str| fields.get(name).and_then(Field::as_str).unwrap_or_default();
+        let mut tags = tags::of_resource(self.cluster(), address, fields);
+        tags.extend(
+            tags::of_ready_resource(self.uid, resource)
+                .ok_or_else(|| TemplateError::AddressTooLong(address.clone()))?,
+        );
+        let tags = pairs(&tags);
+        let text = |name: &str| text(fields, name).unwrap_or_default();
         let vpc = || reference(fields.get("vpc"));
-        match kind {
-            "aws.Vpc" => {
-                resources.insert(
-                    id,
-                    of_type(
-                        "AWS::EC2::VPC",
-                        json!({ "CidrBlock": text("cidr"), "Tags": tags }),
-                    ),
-                );
-            }
+        let declaration = match resource.instance.kind.as_str() {
+            "aws.Vpc" => ec2("VPC", json!({ "CidrBlock": text("cidr"), "Tags": tags })),
             "aws.Subnet" => {
                 let mut subnet =
                     json!({ "VpcId": vpc()?, "CidrBlock": text("cidr"), "Tags": tags });
                 if !text("zone").is_empty() {
                     subnet["AvailabilityZone"] = text("zone").into();
                 }
-                resources.insert(id, of_type("AWS::EC2::Subnet", subnet));
+                ec2("Subnet", subnet)
             }
             "aws.InternetGateway" => {
                 let to = json!({ "VpcId": vpc()?, "InternetGatewayId": { "Ref": id } });
-                resources.insert(
-                    format!("{id}Attached"),
-                    of_type("AWS::EC2::VPCGatewayAttachment", to),
-                );
-                resources.insert(
-                    id,
-                    of_type("AWS::EC2::InternetGateway", json!({ "Tags": tags })),
-                );
+                resources.insert(format!("{id}Attached"), ec2("VPCGatewayAttachment", to));
+                ec2("InternetGateway", json!({ "Tags": tags }))
             }
             "aws.RouteTable" => {
                 add_routes(&id, fields, resources)?;
-                resources.insert(
-                    id,
-                    of_type(
-                        "AWS::EC2::RouteTable",
-                        json!({ "VpcId": vpc()?, "Tags": tags }),
-                    ),
-                );
+                ec2("RouteTable", json!({ "VpcId": vpc()?, "Tags": tags }))
             }
             "aws.NatGateway" => {
                 let gateway = reference(fields.get("gateway"))?;
                 let nat = json!({ "AvailabilityMode": "regional", "VpcId": vpc()?, "Tags": tags });
-                let mut nat = of_type("AWS::EC2::NatGateway", nat);
+                let mut nat = ec2("NatGateway", nat);
                 nat["DependsOn"] =
                     format!("{}Attached", gateway["Ref"].as_str().unwrap_or_default()).into();
-                resources.insert(id, nat);
+                nat
             }
-            "aws.SecurityGroup" => self.firewall(&id, address, fields, tags, resources)?,
+            "aws.SecurityGroup" => {
+                add_inside_rules(&id, fields, resources);
+                let group = json!({
+                    "GroupName": format!("kit-{}-{address}", self.cluster()),
+                    "GroupDescription": tags::description(self.cluster(), address),
+                    "VpcId": reference(fields.get("vpc_id").or_else(|| fields.get("vpc")))?,
+                    "SecurityGroupIngress": Vec::from_iter(list(fields.get("allow")).iter().map(outside_rule)),
+                    "Tags": tags,
+                });
+                ec2("SecurityGroup", group)
+            }
             "aws.Interface" => {
                 let interface = json!({
-                    "Description": format!("{address} of the cluster {}, by Kit", self.cluster()),
+                    "Description": tags::description(self.cluster(), address),
                     "SubnetId": self.subnet(fields, text("ip").parse().ok())?,
                     "GroupSet": groups_of(fields)?,
                     "PrivateIpAddress": text("ip"),
@@ -333,53 +306,11 @@ impl Stack<'_> {
                 let mut association = retained("AWS::EC2::EIPAssociation", association);
                 association["DependsOn"] = internet_dependencies(resources).into();
                 resources.insert(format!("{id}ElasticIp"), association);
-                resources.insert(id, retained("AWS::EC2::NetworkInterface", interface));
+                retained("AWS::EC2::NetworkInterface", interface)
             }
-            other => {
-                return Err(TemplateError::UnsupportedKind(other.to_owned()));
-            }
-        }
-        Ok(())
-    }
-
-    fn firewall(
-        &self,
-        id: &str,
-        address: &Address,
-        fields: &Properties,
-        tags: Vec<Value>,
-        resources: &mut Resources,
-    ) -> Result<(), TemplateError> {
-        for (number, rule) in list(fields.get("inside")).iter().enumerate() {
-            let mut inside = rule_of(rule);
-            inside["GroupId"] = json!({ "Fn::GetAtt": [id, "GroupId"] });
-            inside["SourceSecurityGroupId"] = json!({ "Fn::GetAtt": [id, "GroupId"] });
-            resources.insert(
-                format!("{id}Inside{number}"),
-                of_type("AWS::EC2::SecurityGroupIngress", inside),
-            );
-        }
-        let allow: Vec<Value> = list(fields.get("allow"))
-            .iter()
-            .map(|rule| {
-                let mut allowed = rule_of(rule);
-                let from = rule.get("from").and_then(Field::as_str).unwrap_or_default();
-                allowed[if from.contains(':') {
-                    "CidrIpv6"
-                } else {
-                    "CidrIp"
-                }] = from.into();
-                allowed
-            })
-            .collect();
-        let group = json!({
-            "GroupName": format!("kit-{}-{address}", self.cluster()),
-            "GroupDescription": format!("{address} of the cluster {}, by Kit", self.cluster()),
-            "VpcId": reference(fields.get("vpc_id").or_else(|| fields.get("vpc")))?,
-            "SecurityGroupIngress": allow,
-            "Tags": tags,
-        });
-        resources.insert(id.to_owned(), of_type("AWS::EC2::SecurityGroup", group));
+            other => return Err(TemplateError::UnsupportedKind(other.to_owned())),
+        };
+        resources.insert(id, declaration);
         Ok(())
     }
 
@@ -418,22 +349,24 @@ impl Stack<'_> {
             return Ok(());
         };
         let token = Token::of_volume(self.uid, address, Generation(0));
-        let (ownership, request) =
-            volumes::ownership(self.uid, address, Generation(0), fields, &token);
+        let tags = volumes::ownership(
+            self.cluster(),
+            self.uid,
+            address,
+            Generation(0),
+            fields,
+            &token,
+        );
         let subnet = self.subnet(&member.machine.properties, member.ip)?;
         if !subnet.is_object() {
             return Err(TemplateError::ExistingSubnet);
         }
-        let bytes = fields
-            .get("size")
-            .and_then(Field::as_str)
-            .and_then(|size| parse_bytes(size).ok());
         let mut volume = json!({
             "AvailabilityZone": { "Fn::GetAtt": [subnet["Ref"], "AvailabilityZone"] },
-            "Size": volumes::gib_of(bytes.ok_or_else(|| TemplateError::InvalidSize(address.clone()))?),
-            "VolumeType": fields.get("type").and_then(Field::as_str).unwrap_or("gp3"),
+            "Size": gib(fields, "size").ok_or_else(|| TemplateError::InvalidSize(address.clone()))?,
+            "VolumeType": text(fields, "type").unwrap_or("gp3"),
             "Encrypted": !matches!(fields.get("encrypted"), Some(Field::Bool(false))),
-            "Tags": pairs(&tags::of_ownership(self.cluster(), &ownership, &request)),
+            "Tags": pairs(&tags),
         });
         for (name, field) in [
             ("Iops", "iops"),
@@ -460,21 +393,12 @@ impl Stack<'_> {
             return Err(TemplateError::RootDisk);
         }
         let volume = format!("{}Volume", logical(request.address.as_str()));
-        let size = self
-            .spec
-            .members
-            .get(&request.address)
-            .and_then(|member| member.volume.as_ref());
-        let size = size
-            .and_then(|volume| volume.get("size"))
-            .and_then(Field::as_str);
-        let bytes = size
-            .and_then(|size| parse_bytes(size).ok())
-            .map(|bytes| u64::from(volumes::gib_of(bytes)) << 30);
+        let member = self.spec.members.get(&request.address);
+        let size = member.and_then(|member| gib(member.volume.as_ref()?, "size"));
         let disk = BootDisk {
             serial: SERIAL.to_owned(),
             device: Some(volumes::DEVICE.to_owned()),
-            bytes,
+            bytes: size.map(|gib| u64::from(gib) << 30),
             is_new: true,
         };
         let boot = BootDocument {
@@ -505,16 +429,7 @@ impl Stack<'_> {
             revision: Some(&revision),
         };
         let script = data.render(MAX_USER_DATA_BYTES)?;
-        let ownership = OwnershipTags {
-            uid: self.uid.clone(),
-            address: request.address.clone(),
-            generation: request.generation,
-            content: request.content.clone(),
-            token: request.token.clone(),
-        };
-        let mut tags = tags::of_ownership(self.cluster(), &ownership, &request.hash);
-        tags::add_labels(&mut tags, fields.get("labels"));
-        tags::add_labels(&mut tags, fields.get("tags"));
+        let tags = tags::of_machine(self.cluster(), self.uid, request);
         let mut instance = json!({
             "ImageId": self.seed_field("image"),
             "InstanceType": self.seed_field("type"),
@@ -538,10 +453,37 @@ impl Stack<'_> {
         let attached = json!({ "Device": volumes::DEVICE, "InstanceId": { "Ref": "Seed" }, "VolumeId": { "Ref": volume } });
         resources.insert(
             "SeedVolumeAttached".to_owned(),
-            of_type("AWS::EC2::VolumeAttachment", attached),
+            ec2("VolumeAttachment", attached),
         );
         Ok(())
     }
+}
+
+/// Adds the rules of the security group `id` for connections among its machines.
+fn add_inside_rules(id: &str, fields: &Properties, resources: &mut Resources) {
+    for (number, rule) in list(fields.get("inside")).iter().enumerate() {
+        let mut inside = rule_of(rule);
+        for field in ["GroupId", "SourceSecurityGroupId"] {
+            inside[field] = json!({ "Fn::GetAtt": [id, "GroupId"] });
+        }
+        resources.insert(
+            format!("{id}Inside{number}"),
+            ec2("SecurityGroupIngress", inside),
+        );
+    }
+}
+
+/// Converts a rule of a security group for connections from a range of addresses.
+fn outside_rule(rule: &Field) -> Value {
+    let from = rule.get("from").and_then(Field::as_str).unwrap_or_default();
+    let field = if from.contains(':') {
+        "CidrIpv6"
+    } else {
+        "CidrIp"
+    };
+    let mut allowed = rule_of(rule);
+    allowed[field] = from.into();
+    allowed
 }
 
 /// Adds the routes of the route table `id`, and its associations with subnets.
@@ -552,28 +494,25 @@ fn add_routes(
 ) -> Result<(), TemplateError> {
     for (number, route) in list(fields.get("routes")).iter().enumerate() {
         let to = route.get("to").and_then(Field::as_str).unwrap_or_default();
-        let mut route_properties =
-            json!({ "RouteTableId": { "Ref": id }, "DestinationCidrBlock": to });
-        let mut needs = None;
+        let mut declaration = ec2(
+            "Route",
+            json!({ "RouteTableId": { "Ref": id }, "DestinationCidrBlock": to }),
+        );
         if let nat @ Some(Field::Ref(_)) = route.get("nat") {
-            route_properties["NatGatewayId"] = reference(nat)?;
+            declaration["Properties"]["NatGatewayId"] = reference(nat)?;
         } else {
             let gateway = reference(route.get("through"))?;
-            needs = gateway["Ref"]
-                .as_str()
-                .map(|gateway| format!("{gateway}Attached"));
-            route_properties["GatewayId"] = gateway;
+            if let Some(gateway) = gateway["Ref"].as_str() {
+                declaration["DependsOn"] = format!("{gateway}Attached").into();
+            }
+            declaration["Properties"]["GatewayId"] = gateway;
         }
-        let mut route_properties = of_type("AWS::EC2::Route", route_properties);
-        if let Some(needs) = needs {
-            route_properties["DependsOn"] = needs.into();
-        }
-        resources.insert(format!("{id}Route{number}"), route_properties);
+        resources.insert(format!("{id}Route{number}"), declaration);
     }
     for (number, subnet) in list(fields.get("subnets")).iter().enumerate() {
         let to = json!({ "RouteTableId": { "Ref": id }, "SubnetId": reference(Some(subnet))? });
         let name = format!("{id}Subnet{number}");
-        resources.insert(name, of_type("AWS::EC2::SubnetRouteTableAssociation", to));
+        resources.insert(name, ec2("SubnetRouteTableAssociation", to));
     }
     Ok(())
 }
@@ -597,8 +536,9 @@ fn internet_dependencies(resources: &Resources) -> Vec<String> {
         .collect()
 }
 
-fn of_type(kind: &str, properties: Value) -> Value {
-    json!({ "Type": kind, "Properties": properties })
+/// Returns a resource of the type `AWS::EC2::KIND`.
+fn ec2(kind: &str, properties: Value) -> Value {
+    json!({ "Type": format!("AWS::EC2::{kind}"), "Properties": properties })
 }
 
 /// Returns a resource that CloudFormation keeps when the stack is deleted or the resource would be
@@ -607,18 +547,9 @@ fn retained(kind: &str, properties: Value) -> Value {
     json!({ "Type": kind, "DeletionPolicy": "Retain", "UpdateReplacePolicy": "Retain", "Properties": properties })
 }
 
-fn pair(key: &str, value: &str) -> Value {
-    json!({ "Key": key, "Value": value })
-}
-
 fn pairs(tags: &[aws_sdk_ec2::types::Tag]) -> Vec<Value> {
     tags.iter()
-        .map(|tag| {
-            pair(
-                tag.key().unwrap_or_default(),
-                tag.value().unwrap_or_default(),
-            )
-        })
+        .map(|tag| json!({ "Key": tag.key(), "Value": tag.value() }))
         .collect()
 }
 
@@ -640,9 +571,7 @@ fn rule_of(rule: &Field) -> Value {
 /// Converts the reference in a field for the template.
 fn reference(value: Option<&Field>) -> Result<Value, TemplateError> {
     match value {
-        Some(Field::Ref(reference)) => {
-            Ok(json!({ "Ref": logical(reference.strip_suffix(".id").unwrap_or(reference)) }))
-        }
+        Some(Field::Ref(reference)) => Ok(json!({ "Ref": logical(referenced(reference)) })),
         Some(Field::String(id)) => Ok(id.as_str().into()),
         _ => Err(TemplateError::NoReference),
     }
@@ -650,18 +579,13 @@ fn reference(value: Option<&Field>) -> Result<Value, TemplateError> {
 
 /// Returns the logical ID of an address. It may only have letters and digits.
 pub(crate) fn logical(address: &str) -> String {
-    address
-        .split(|letter: char| !letter.is_ascii_alphanumeric())
-        .map(|word| {
-            let mut letters = word.chars();
-            letters
-                .next()
-                .map(|first| first.to_ascii_uppercase())
-                .into_iter()
-                .chain(letters)
-                .collect::<String>()
-        })
-        .collect()
+    let mut id = String::new();
+    for word in address.split(|letter: char| !letter.is_ascii_alphanumeric()) {
+        let mut letters = word.chars();
+        id.extend(letters.next().map(|first| first.to_ascii_uppercase()));
+        id.extend(letters);
+    }
+    id
 }
 
 #[cfg(test)]

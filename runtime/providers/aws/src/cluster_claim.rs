@@ -53,12 +53,6 @@ fn conflict(why: String) -> ProviderError {
     failed("AnchorConflict", why)
 }
 
-fn unmanaged_role(role: &str, cluster: &str) -> ProviderError {
-    conflict(format!(
-        "IAM role {role} exists, but Kit did not create it for the cluster {cluster}; choose another name for the cluster"
-    ))
-}
-
 /// Adds the command that an administrator can run, if the operator lacks the right for a call to
 /// IAM.
 fn needs_administrator(error: ProviderError, what: &str) -> ProviderError {
@@ -146,7 +140,7 @@ macro_rules! sent {
 macro_rules! call {
     ($request:expr, $($fine:literal),*) => {
         match sent!($request) {
-            Err(failure) if ![$($fine),*].iter().any(|fine: &&str| failure.is(fine)) => Err(failure.into_provider()),
+            Err(failure) if ![$($fine),*].iter().any(|fine: &&str| failure.is(fine)) => Err(ProviderError::from(failure)),
             _ => Ok(()),
         }
     };
@@ -175,8 +169,7 @@ impl Connection {
         cluster: &str,
     ) -> Result<Option<ClusterClaim>, ProviderError> {
         let name = name(cluster);
-        let response = self.iam.get_role().role_name(&name).send().await;
-        let Some(answer) = if_found(response)? else {
+        let Some(answer) = if_found(self.iam.get_role().role_name(&name).send().await)? else {
             return Ok(None);
         };
         let tags = answer.role.and_then(|role| role.tags).unwrap_or_default();
@@ -185,12 +178,12 @@ impl Connection {
                 .find(|tag| tag.key == key)
                 .map(|tag| tag.value.as_str())
         };
-        let (Some(of), Some(uid)) = (text(tags::CLUSTER), text(tags::UID)) else {
-            return Err(unmanaged_role(&name, cluster));
+        let uid = text(tags::UID).filter(|_| text(tags::CLUSTER) == Some(cluster));
+        let Some(uid) = uid else {
+            return Err(conflict(format!(
+                "IAM role {name} exists, but Kit did not create it for the cluster {cluster}; choose another name for the cluster"
+            )));
         };
-        if of != cluster {
-            return Err(unmanaged_role(&name, cluster));
-        }
         match text(tags::REGION) {
             Some(region) if region == self.region => Ok(Some(ClusterClaim {
                 uid: ClusterUid::from(uid),
@@ -232,7 +225,7 @@ impl Connection {
                 })
                 .await
             }
-            Err(failure) => Err(needs_administrator(failure.into_provider(), "create")),
+            Err(failure) => Err(needs_administrator(failure.into(), "create")),
         }
     }
 
@@ -259,14 +252,8 @@ impl Connection {
         let name = name(&spec.cluster);
         self.write_policy(spec, &self.existing_claim(&spec.cluster).await?.uid)
             .await?;
-        let response = self
-            .iam
-            .get_instance_profile()
-            .instance_profile_name(&name)
-            .send()
-            .await;
-        let profile = if_found(response)?.and_then(|answer| answer.instance_profile);
-        if profile.is_none() {
+        let roles = if_found(self.roles_of_profile(&name).await)?.flatten();
+        if roles.is_none() {
             call!(
                 self.iam
                     .create_instance_profile()
@@ -275,8 +262,7 @@ impl Connection {
             )
             .map_err(|error| needs_administrator(error, "create"))?;
         }
-        let roles = profile.map(|profile| profile.roles).unwrap_or_default();
-        match roles.as_slice() {
+        match roles.as_deref().unwrap_or_default() {
             [] => {
                 let add = self
                     .iam
@@ -286,8 +272,11 @@ impl Connection {
                 match sent!(add) {
                     Ok(()) => Ok(()),
                     // A profile has at most one role, and another operator just added one.
-                    Err(failure) if failure.is("LimitExceeded") => self.has_its_role(&name).await,
-                    Err(failure) => Err(needs_administrator(failure.into_provider(), "create")),
+                    Err(failure) if failure.is("LimitExceeded") => {
+                        let roles = self.roles_of_profile(&name).await?;
+                        only_its_own(&name, &roles.unwrap_or_default())
+                    }
+                    Err(failure) => Err(needs_administrator(failure.into(), "create")),
                 }
             }
             roles => only_its_own(&name, roles),
@@ -302,9 +291,7 @@ impl Connection {
         };
         let response = self.iam.get_role().role_name(name).send().await;
         let role = response.map_err(Failure::from)?.role;
-        let has = role
-            .and_then(|role| role.permissions_boundary)
-            .and_then(|boundary| boundary.permissions_boundary_arn);
+        let has = role.and_then(|role| role.permissions_boundary?.permissions_boundary_arn);
         if has.as_deref() == Some(wanted) {
             return Ok(false);
         }
@@ -367,21 +354,10 @@ impl Connection {
         Ok(Some(format!("IAM role {name}")))
     }
 
-    async fn has_its_role(&self, name: &str) -> Result<(), ProviderError> {
-        let answer = self
-            .iam
-            .get_instance_profile()
-            .instance_profile_name(name)
-            .send()
-            .await
-            .map_err(Failure::from)?;
-        only_its_own(
-            name,
-            &answer
-                .instance_profile
-                .map(|profile| profile.roles)
-                .unwrap_or_default(),
-        )
+    /// Returns the roles of an instance profile.
+    async fn roles_of_profile(&self, name: &str) -> Result<Option<Vec<Role>>, Failure> {
+        let request = self.iam.get_instance_profile().instance_profile_name(name);
+        Ok(request.send().await?.instance_profile.map(|it| it.roles))
     }
 
     pub(crate) async fn release_cluster(
@@ -389,15 +365,14 @@ impl Connection {
         cluster: &str,
         uid: &ClusterUid,
     ) -> Result<(), ProviderError> {
-        match self.cluster_claim(cluster).await? {
-            None => return Ok(()),
-            Some(cluster_claim) if cluster_claim.uid == *uid => {}
-            Some(cluster_claim) => {
-                return Err(conflict(format!(
-                    "the name {cluster} now belongs to another cluster, {}",
-                    cluster_claim.uid
-                )));
-            }
+        let Some(claim) = self.cluster_claim(cluster).await? else {
+            return Ok(());
+        };
+        if claim.uid != *uid {
+            return Err(conflict(format!(
+                "the name {cluster} now belongs to another cluster, {}",
+                claim.uid
+            )));
         }
         let name = name(cluster);
         until_consistent("DeleteConflict", DELETION_DELAY, || self.delete_role(&name)).await

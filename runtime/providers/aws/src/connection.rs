@@ -1,5 +1,6 @@
 //! Clients of the AWS APIs.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use aws_config::retry::RetryConfig;
@@ -8,8 +9,9 @@ use aws_config::{BehaviorVersion, Region};
 use aws_smithy_http_client::tls;
 use aws_smithy_runtime_api::client::http::SharedHttpClient;
 
-use crate::provider::GuardedClient;
-use crate::trace::TracedClient;
+use crate::provider::guarded;
+use crate::references::IdCache;
+use crate::trace::traced;
 
 /// Timeout of one call. EC2 answers a launch of a thousand machines within seconds.
 const CALL_TIME: Duration = Duration::from_secs(20);
@@ -20,10 +22,11 @@ const CONNECT_TIME: Duration = Duration::from_secs(5);
 /// Attempts of a request that only reads. A request that changes something is sent once.
 const READ_ATTEMPTS: u32 = 4;
 
-/// The clients of one region.
+/// The clients of one region, and their cached answers.
 #[derive(Debug, Clone)]
 pub(crate) struct Connection {
     pub(crate) region: String,
+    pub(crate) known: Arc<IdCache>,
     /// For requests that only read.
     pub(crate) reader: aws_sdk_ec2::Client,
     /// For requests that change something.
@@ -54,25 +57,17 @@ impl Connection {
             .timeout_config(timeouts)
             .load()
             .await;
-        let guarded = SharedHttpClient::new(GuardedClient(http));
-        let reader = aws_sdk_ec2::config::Builder::from(&config)
-            .http_client(guarded.clone())
-            .retry_config(RetryConfig::standard().with_max_attempts(READ_ATTEMPTS));
-        let writer = aws_sdk_ec2::config::Builder::from(&config)
-            .http_client(guarded.clone())
-            .retry_config(RetryConfig::disabled());
-        let elb = aws_sdk_elasticloadbalancingv2::config::Builder::from(&config)
-            .http_client(guarded.clone())
-            .retry_config(RetryConfig::disabled());
-        let iam = aws_sdk_iam::config::Builder::from(&config)
-            .http_client(guarded)
-            .retry_config(RetryConfig::disabled());
+        let with_guard = config.to_builder().http_client(guarded(http));
+        let once = with_guard.retry_config(RetryConfig::disabled()).build();
+        let retries = RetryConfig::standard().with_max_attempts(READ_ATTEMPTS);
+        let repeated = once.to_builder().retry_config(retries).build();
         Self {
             region: region.to_owned(),
-            reader: aws_sdk_ec2::Client::from_conf(reader.build()),
-            writer: aws_sdk_ec2::Client::from_conf(writer.build()),
-            elb: aws_sdk_elasticloadbalancingv2::Client::from_conf(elb.build()),
-            iam: aws_sdk_iam::Client::from_conf(iam.build()),
+            known: Arc::default(),
+            reader: aws_sdk_ec2::Client::new(&repeated),
+            writer: aws_sdk_ec2::Client::new(&once),
+            elb: aws_sdk_elasticloadbalancingv2::Client::new(&once),
+            iam: aws_sdk_iam::Client::new(&once),
             secrets: aws_sdk_secretsmanager::Client::new(&config),
             quotas: aws_sdk_servicequotas::Client::new(&config),
         }
@@ -93,9 +88,9 @@ pub(crate) async fn ambient_region() -> Option<String> {
 
 pub(crate) fn http() -> SharedHttpClient {
     let ring = tls::Provider::Rustls(tls::rustls_provider::CryptoMode::Ring);
-    SharedHttpClient::new(TracedClient(
+    traced(
         aws_smithy_http_client::Builder::new()
             .tls_provider(ring)
             .build_https(),
-    ))
+    )
 }

@@ -8,11 +8,12 @@ use kit_model::{MachineRequest, Provider, StepLog};
 use kit_provider::{
     Bootstrap, Credentials, OperatorProvider, ProviderDefinition, Revision, invalid_settings,
 };
-use kit_system::machine::{JOIN_PORT, PROGRAM_PATH};
+use kit_system::machine::PROGRAM_PATH;
 use kit_system::own_program::own_sha256;
 use kit_system::{OperatorError, codes, machine_program};
 
 use crate::instance::rebalance_recommendation;
+use crate::machines::check_user_data_size;
 use crate::metadata::AwsSource;
 use crate::provider::{AwsProvider, PROVIDER};
 use kit_provider::user_data::{Program, UserDataError};
@@ -36,21 +37,22 @@ pub fn release() -> Option<Program> {
 }
 
 fn open(cluster: &str, provider: &Instance) -> Result<AwsProvider, OperatorError> {
-    Ok(AwsProvider::of(cluster, provider)
-        .map_err(|why| invalid_settings(PROVIDER, why))?
-        .with_release(release()))
+    let mut provider =
+        AwsProvider::of(cluster, provider).map_err(|why| invalid_settings(PROVIDER, why))?;
+    provider.release = release();
+    Ok(provider)
 }
 
 fn for_manager(
     cluster: &Cluster,
     _credentials: Credentials,
 ) -> Result<Arc<dyn Provider>, OperatorError> {
-    let provider = open(&cluster.name, &cluster.provider)?;
-    Ok(Arc::new(match own_sha256() {
-        Ok(sha256) => provider.with_kitc(JOIN_PORT, format!("{PROGRAM_PATH}{sha256}")),
-        // New machines then download the release.
-        Err(_) => provider,
-    }))
+    let mut provider = open(&cluster.name, &cluster.provider)?;
+    // Without it, new machines download the release.
+    provider.kitc_path = own_sha256()
+        .ok()
+        .map(|sha256| format!("{PROGRAM_PATH}{sha256}"));
+    Ok(Arc::new(provider))
 }
 
 fn for_operator(
@@ -67,12 +69,13 @@ fn for_operator(
 
 #[async_trait]
 impl Bootstrap for AwsProvider {
+    /// [`AwsProvider::ensure_manager_role`] stores them for the first manager.
     fn set_secrets(&self, secrets: Secrets) {
-        self.set_first_secrets(secrets);
+        self.first_manager.set_secrets(secrets);
     }
 
     fn check_size(&self, seed: &MachineRequest, revision: &[u8]) -> Result<(), UserDataError> {
-        self.check_user_data_size(seed, revision)
+        check_user_data_size(seed, Some(revision), self.release.as_ref())
     }
 
     async fn prepare(&self, revision: &Revision, _step: StepLog<'_>) -> Result<(), OperatorError> {

@@ -3,7 +3,6 @@
 //! the result of the call is unknown.
 
 use aws_sdk_ec2::error::{ProvideErrorMetadata, SdkError};
-use aws_smithy_runtime_api::client::orchestrator::HttpResponse;
 use kit_model::{CallError, ErrorClass, Outcome, ProviderError};
 
 /// Meaning of an error code for the call that got it.
@@ -19,146 +18,152 @@ pub enum ErrorMeaning {
 
 use ErrorMeaning::{AlreadySo, Refused, Unknown};
 
-/// Page of the AWS documentation that describes a code.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Source {
-    /// "Error codes for the Amazon EC2 API":
-    /// docs.aws.amazon.com/AWSEC2/latest/APIReference/errors-overview.html
-    ErrorCodes,
-    /// "Request throttling for the Amazon EC2 API":
-    /// docs.aws.amazon.com/ec2/latest/devguide/ec2-api-throttling.html
-    Throttling,
-    /// "Ensuring idempotency in Amazon EC2 API requests":
-    /// docs.aws.amazon.com/ec2/latest/devguide/ec2-api-idempotency.html
-    Idempotency,
-    /// "Eventual consistency in the Amazon EC2 API":
-    /// docs.aws.amazon.com/ec2/latest/devguide/eventual-consistency.html
-    Consistency,
-    /// "Troubleshoot launch issues", about capacity and limits:
-    /// docs.aws.amazon.com/AWSEC2/latest/UserGuide/troubleshooting-launch.html
-    Launching,
-    /// "Common errors" of IAM: docs.aws.amazon.com/IAM/latest/APIReference/CommonErrors.html
-    Iam,
-    /// Errors of each action in the Elastic Load Balancing API Reference:
-    /// docs.aws.amazon.com/elasticloadbalancing/latest/APIReference
-    LoadBalancing,
-}
-
-/// Error codes by meaning. Each code occurs once.
-const CODES: &[(ErrorMeaning, &[(&str, Source)])] = &[
+/// Error codes by meaning. Each code occurs once, below the name of the page of the AWS
+/// documentation that describes it:
+///
+/// - Error codes: "Error codes for the Amazon EC2 API",
+///   docs.aws.amazon.com/AWSEC2/latest/APIReference/errors-overview.html
+/// - Throttling: "Request throttling for the Amazon EC2 API",
+///   docs.aws.amazon.com/ec2/latest/devguide/ec2-api-throttling.html
+/// - Idempotency: "Ensuring idempotency in Amazon EC2 API requests",
+///   docs.aws.amazon.com/ec2/latest/devguide/ec2-api-idempotency.html
+/// - Consistency: "Eventual consistency in the Amazon EC2 API",
+///   docs.aws.amazon.com/ec2/latest/devguide/eventual-consistency.html
+/// - Launching: "Troubleshoot launch issues", about capacity and limits,
+///   docs.aws.amazon.com/AWSEC2/latest/UserGuide/troubleshooting-launch.html
+/// - IAM: "Common errors" of IAM, docs.aws.amazon.com/IAM/latest/APIReference/CommonErrors.html
+/// - Load balancing: errors of each action in the Elastic Load Balancing API Reference,
+///   docs.aws.amazon.com/elasticloadbalancing/latest/APIReference
+const CODES: &[(ErrorMeaning, &[&str])] = &[
     // Retried later: EC2 did not process the call.
     (
         Refused(ErrorClass::Throttled),
         &[
-            ("RequestLimitExceeded", Source::Throttling),
-            ("Throttling", Source::Iam),
-            ("ThrottlingException", Source::Iam),
-            ("EC2ThrottledException", Source::Throttling),
+            // Throttling:
+            "RequestLimitExceeded",
+            "EC2ThrottledException",
+            // IAM:
+            "Throttling",
+            "ThrottlingException",
         ],
     ),
     // Retried later, and not counted as a failure: EC2 has no capacity now.
     (
         Refused(ErrorClass::Capacity),
         &[
-            ("InsufficientInstanceCapacity", Source::Launching),
-            ("InsufficientHostCapacity", Source::Launching),
-            ("InsufficientReservedInstanceCapacity", Source::Launching),
-            ("InsufficientAddressCapacity", Source::ErrorCodes),
-            ("InsufficientFreeAddressesInSubnet", Source::ErrorCodes),
-            ("InsufficientVolumeCapacity", Source::ErrorCodes),
-            ("InstanceLimitExceeded", Source::Launching),
-            ("VcpuLimitExceeded", Source::Launching),
-            ("VolumeLimitExceeded", Source::ErrorCodes),
-            ("MaxSpotInstanceCountExceeded", Source::ErrorCodes),
-            ("SpotMaxPriceTooLow", Source::ErrorCodes),
+            // Launching:
+            "InsufficientInstanceCapacity",
+            "InsufficientHostCapacity",
+            "InsufficientReservedInstanceCapacity",
+            "InstanceLimitExceeded",
+            "VcpuLimitExceeded",
+            // Error codes:
+            "InsufficientAddressCapacity",
+            "InsufficientFreeAddressesInSubnet",
+            "InsufficientVolumeCapacity",
+            "VolumeLimitExceeded",
+            "MaxSpotInstanceCountExceeded",
+            "SpotMaxPriceTooLow",
         ],
     ),
     // Retried after the next listing: a resource is not ready yet, or EC2 does not show it yet.
     (
         Refused(ErrorClass::NotYet),
         &[
-            ("IncorrectState", Source::ErrorCodes),
-            ("IncorrectInstanceState", Source::ErrorCodes),
-            ("InvalidAttachment.NotFound", Source::ErrorCodes),
-            ("InvalidInstanceID.NotFound", Source::Consistency),
-            ("InvalidVolume.NotFound", Source::Consistency),
-            ("InvalidVpcID.NotFound", Source::Consistency),
-            ("InvalidSubnetID.NotFound", Source::Consistency),
-            ("InvalidGroup.NotFound", Source::Consistency),
-            ("InvalidGroupId.NotFound", Source::Consistency),
-            ("InvalidInternetGatewayID.NotFound", Source::Consistency),
-            ("InvalidRouteTableID.NotFound", Source::Consistency),
-            ("InvalidNetworkInterfaceID.NotFound", Source::Consistency),
-            ("LoadBalancerNotFound", Source::LoadBalancing),
-            ("TargetGroupNotFound", Source::LoadBalancing),
-            ("InvalidTarget", Source::LoadBalancing),
-            ("ResourceInUse", Source::LoadBalancing),
+            // Error codes:
+            "IncorrectState",
+            "IncorrectInstanceState",
+            "InvalidAttachment.NotFound",
             // An Elastic IP needs an internet gateway.
-            ("Gateway.NotAttached", Source::ErrorCodes),
-            ("DependencyViolation", Source::ErrorCodes),
-            ("ConcurrentTagAccess", Source::ErrorCodes),
-            ("ConcurrentModification", Source::Iam),
-            ("ConcurrentIdempotentRequest", Source::Idempotency),
-            ("EntityTemporarilyUnmodifiable", Source::Iam),
+            "Gateway.NotAttached",
+            "DependencyViolation",
+            "ConcurrentTagAccess",
             // The clock of this machine is wrong by more than five minutes. It may be corrected.
-            ("RequestExpired", Source::ErrorCodes),
+            "RequestExpired",
+            // Consistency:
+            "InvalidInstanceID.NotFound",
+            "InvalidVolume.NotFound",
+            "InvalidVpcID.NotFound",
+            "InvalidSubnetID.NotFound",
+            "InvalidGroup.NotFound",
+            "InvalidGroupId.NotFound",
+            "InvalidInternetGatewayID.NotFound",
+            "InvalidRouteTableID.NotFound",
+            "InvalidNetworkInterfaceID.NotFound",
+            // Load balancing:
+            "LoadBalancerNotFound",
+            "TargetGroupNotFound",
+            "InvalidTarget",
+            "ResourceInUse",
+            // IAM:
+            "ConcurrentModification",
+            "EntityTemporarilyUnmodifiable",
+            // Idempotency:
+            "ConcurrentIdempotentRequest",
         ],
     ),
     // In use by something else.
     (
         Refused(ErrorClass::Conflict),
         &[
-            ("InvalidIPAddress.InUse", Source::ErrorCodes),
-            ("InvalidNetworkInterface.InUse", Source::ErrorCodes),
-            ("VolumeInUse", Source::ErrorCodes),
-            ("InvalidSubnet.Conflict", Source::ErrorCodes),
-            ("InvalidGroup.Duplicate", Source::ErrorCodes),
+            // Error codes:
+            "InvalidIPAddress.InUse",
+            "InvalidNetworkInterface.InUse",
+            "VolumeInUse",
+            "InvalidSubnet.Conflict",
+            "InvalidGroup.Duplicate",
         ],
     ),
     // Done already. For an Elastic IP, it only says that something uses it: the caller checks what.
     (
         AlreadySo,
         &[
-            ("Resource.AlreadyAssociated", Source::ErrorCodes),
-            ("RouteAlreadyExists", Source::ErrorCodes),
-            ("InvalidPermission.Duplicate", Source::ErrorCodes),
+            // Error codes:
+            "Resource.AlreadyAssociated",
+            "RouteAlreadyExists",
+            "InvalidPermission.Duplicate",
+            // Idempotency:
             // The machine that was created with this token is terminated. The next listing shows
             // it.
-            ("IdempotentInstanceTerminated", Source::Idempotency),
+            "IdempotentInstanceTerminated",
         ],
     ),
     // EC2 itself failed: the call may have had an effect.
     (
         Unknown,
         &[
-            ("InternalError", Source::ErrorCodes),
-            ("InternalFailure", Source::Iam),
-            ("ServiceFailure", Source::Iam),
-            ("ServiceUnavailable", Source::ErrorCodes),
-            ("Unavailable", Source::ErrorCodes),
+            // Error codes:
+            "InternalError",
+            "ServiceUnavailable",
+            "Unavailable",
+            // IAM:
+            "InternalFailure",
+            "ServiceFailure",
         ],
     ),
     // The same request always fails.
     (
         Refused(ErrorClass::Fatal),
         &[
-            ("IdempotentParameterMismatch", Source::Idempotency),
-            ("InvalidVolume.ZoneMismatch", Source::ErrorCodes),
-            ("InvalidAllocationID.NotFound", Source::ErrorCodes),
-            ("InvalidKeyPair.NotFound", Source::ErrorCodes),
-            ("InvalidAMIID.NotFound", Source::ErrorCodes),
-            ("InvalidAMIID.Malformed", Source::ErrorCodes),
-            ("InvalidParameterValue", Source::ErrorCodes),
-            ("InvalidParameterCombination", Source::ErrorCodes),
-            ("InvalidZone.NotFound", Source::ErrorCodes),
-            ("OperationNotPermitted", Source::ErrorCodes),
-            ("UnauthorizedOperation", Source::ErrorCodes),
-            ("AuthFailure", Source::ErrorCodes),
-            ("Blocked", Source::ErrorCodes),
-            ("Unsupported", Source::ErrorCodes),
-            ("UnsupportedOperation", Source::ErrorCodes),
-            ("OptInRequired", Source::ErrorCodes),
-            ("PendingVerification", Source::ErrorCodes),
+            // Idempotency:
+            "IdempotentParameterMismatch",
+            // Error codes:
+            "InvalidVolume.ZoneMismatch",
+            "InvalidAllocationID.NotFound",
+            "InvalidKeyPair.NotFound",
+            "InvalidAMIID.NotFound",
+            "InvalidAMIID.Malformed",
+            "InvalidParameterValue",
+            "InvalidParameterCombination",
+            "InvalidZone.NotFound",
+            "OperationNotPermitted",
+            "UnauthorizedOperation",
+            "AuthFailure",
+            "Blocked",
+            "Unsupported",
+            "UnsupportedOperation",
+            "OptInRequired",
+            "PendingVerification",
         ],
     ),
 ];
@@ -167,7 +172,7 @@ const CODES: &[(ErrorMeaning, &[(&str, Source)])] = &[
 pub fn known_codes() -> impl Iterator<Item = (&'static str, ErrorMeaning)> {
     CODES
         .iter()
-        .flat_map(|(meaning, codes)| codes.iter().map(|(code, _)| (*code, *meaning)))
+        .flat_map(|(meaning, codes)| codes.iter().map(|code| (*code, *meaning)))
 }
 
 /// Returns the meaning of a code with this HTTP status and message.
@@ -239,31 +244,24 @@ pub(crate) enum Failure {
     Silent(String),
 }
 
-impl Failure {
-    pub(crate) fn of<E>(error: &SdkError<E, HttpResponse>) -> Self
-    where
-        E: ProvideErrorMetadata + std::error::Error + 'static,
-    {
+impl<E: ProvideErrorMetadata + std::error::Error + 'static> From<SdkError<E>> for Failure {
+    fn from(error: SdkError<E>) -> Self {
+        let Some(code) = error.as_service_error().and_then(E::code) else {
+            return Self::Silent(in_words(&error));
+        };
         let status = error
             .raw_response()
             .map_or(0, |response| response.status().as_u16());
-        match error.as_service_error().and_then(|reply| reply.code()) {
-            Some(code) => {
-                let message = error
-                    .as_service_error()
-                    .and_then(|reply| reply.message())
-                    .unwrap_or_default();
-                let meaning = meaning_of(code, status, message);
-                Self::Answered {
-                    code: code.to_owned(),
-                    message: message.to_owned(),
-                    meaning,
-                }
-            }
-            None => Self::Silent(in_words(error)),
+        let message = error.message().unwrap_or_default();
+        Self::Answered {
+            code: code.to_owned(),
+            message: message.to_owned(),
+            meaning: meaning_of(code, status, message),
         }
     }
+}
 
+impl Failure {
     /// True if AWS answered with this code.
     pub(crate) fn is(&self, wanted: &str) -> bool {
         matches!(self, Self::Answered { code, .. } if code == wanted)
@@ -302,54 +300,34 @@ impl Failure {
     pub(crate) fn into_outcome(self) -> Outcome {
         match self {
             Self::Answered {
-                meaning: AlreadySo, ..
-            } => Outcome::Done,
-            Self::Answered {
-                code,
-                message,
-                meaning: Refused(class),
-            } => Outcome::Refused(CallError {
-                class,
-                code,
-                message,
-            }),
-            Self::Answered {
-                code,
-                message,
-                meaning: Unknown,
-            } => Outcome::Unknown(format!("{code}: {message}")),
-            Self::Silent(why) => Outcome::Unknown(why),
-        }
-    }
-
-    /// Error of a request that only reads.
-    pub(crate) fn into_provider(self) -> ProviderError {
-        match self {
-            Self::Answered {
                 code,
                 message,
                 meaning,
-            } => ProviderError {
+            } => match meaning {
+                AlreadySo => Outcome::Done,
+                Refused(class) => refused(class, &code, message),
+                Unknown => Outcome::Unknown(format!("{code}: {message}")),
+            },
+            Self::Silent(why) => Outcome::Unknown(why),
+        }
+    }
+}
+
+/// Error of a request that only reads.
+impl From<Failure> for ProviderError {
+    fn from(failure: Failure) -> Self {
+        match failure {
+            Failure::Answered {
+                code,
+                message,
+                meaning,
+            } => Self {
                 code,
                 message,
                 is_permanent: meaning == Refused(ErrorClass::Fatal),
             },
-            Self::Silent(message) => ProviderError::new("", message),
+            Failure::Silent(message) => Self::new("", message),
         }
-    }
-}
-
-impl<E: ProvideErrorMetadata + std::error::Error + 'static> From<SdkError<E, HttpResponse>>
-    for Failure
-{
-    fn from(error: SdkError<E, HttpResponse>) -> Self {
-        Self::of(&error)
-    }
-}
-
-impl From<Failure> for ProviderError {
-    fn from(failure: Failure) -> Self {
-        failure.into_provider()
     }
 }
 
@@ -412,6 +390,16 @@ pub(crate) fn refused(class: ErrorClass, code: &str, message: impl Into<String>)
         code: code.to_owned(),
         message: message.into(),
     })
+}
+
+/// Returns the refusal of a call that always fails.
+pub(crate) fn fatal(code: &str, message: impl Into<String>) -> Outcome {
+    refused(ErrorClass::Fatal, code, message)
+}
+
+/// Returns the refusal of a call that is retried after the next listing.
+pub(crate) fn not_yet(code: &str, message: impl Into<String>) -> Outcome {
+    refused(ErrorClass::NotYet, code, message)
 }
 
 pub(crate) fn failed(code: &str, message: impl Into<String>) -> ProviderError {

@@ -8,6 +8,7 @@ use kit_graph::Value;
 use kit_model::{MetadataAnswer, MetadataError, MetadataQuery};
 
 use crate::connection::http;
+use crate::metadata::argument;
 
 /// Timeout of the metadata service. It is local, and does not exist outside EC2.
 const TIME_LIMIT: Duration = Duration::from_secs(2);
@@ -58,11 +59,7 @@ pub(crate) async fn look_up(
             meta(&format!("network/interfaces/macs/{mac}/{path}-id"))
         }
         "tag" => {
-            let name = question
-                .arguments
-                .iter()
-                .find(|(name, _)| name == "name")
-                .and_then(|(_, name)| name.as_str());
+            let name = argument(question, "name").ok();
             let name = name.filter(|name| !name.is_empty() && !name.contains(['/', '?', '#', '%']));
             let name = name.ok_or_else(|| {
                 MetadataError::new("`name`: expected a tag name without `/`, `?`, `#` and `%`")

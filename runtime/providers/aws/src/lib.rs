@@ -45,7 +45,6 @@ pub use adoption::Adoptions;
 pub use cloudformation::{Stack, TemplateError};
 pub use definition::{DEFINITION, release};
 pub use errors::{ErrorMeaning, known_codes, meaning_of};
-pub use kit_provider::user_data::Program;
 pub use metadata::AwsSource;
 pub use policy::{NotAdoptable, of_administrator, of_importer, of_managers, of_operator};
 pub use provider::{AwsProvider, InvalidProvider, PROVIDER};

@@ -9,13 +9,14 @@ use aws_sdk_ec2::types::{
     self as ec2, Filter, InstanceLifecycleType, InstanceStateName, VolumeAttachmentState,
 };
 use kit_model::{
-    Attachment, ClusterUid, Details, Inventory, LiveResource, Machine, MachineId, MachineState,
-    Now, ResourceId, Timestamp, UnmanagedResource, Volume, VolumeId, VolumeState,
+    Address, Attachment, ClusterUid, Details, Inventory, LiveResource, Machine, MachineId,
+    MachineState, Now, Outcome, ResourceId, Timestamp, UnmanagedResource, Volume, VolumeId,
+    VolumeState,
 };
 use tokio::task::JoinSet;
 
 use crate::connection::Connection;
-use crate::errors::Failure;
+use crate::errors::{Failure, not_sent};
 use crate::tags::{self, ResourceTag};
 
 /// Size of a page: the maximum of EC2.
@@ -49,6 +50,23 @@ pub(crate) fn filter(name: &str, values: impl IntoIterator<Item = impl Into<Stri
 
 pub(crate) fn of_tag(name: &str, value: &str) -> Filter {
     filter(&format!("tag:{name}"), [value])
+}
+
+/// Returns the filters for everything of a member.
+pub(crate) fn of_member(uid: &ClusterUid, address: &Address) -> Vec<Filter> {
+    vec![
+        of_tag(tags::UID, uid.as_str()),
+        of_tag(tags::ADDRESS, address.as_str()),
+    ]
+}
+
+/// Returns the instances of an answer.
+pub(crate) fn instances_in(reservations: Vec<ec2::Reservation>) -> Vec<ec2::Instance> {
+    reservations
+        .into_iter()
+        .filter_map(|it| it.instances)
+        .flatten()
+        .collect()
 }
 
 impl Connection {
@@ -109,8 +127,6 @@ impl Connection {
         // Of two duplicates the first one counts. The operator who created the other deletes it.
         live.dedup_by(|later, first| later.address == first.address);
         Ok(Inventory {
-            unfinished: Vec::new(),
-            creates_in_steps: false,
             machines,
             volumes: of(false).collect(),
             retired: of(true).collect(),
@@ -119,14 +135,12 @@ impl Connection {
             complete: unclear.is_empty(),
             unclear,
             strong: false,
-            self_reported: false,
             ending: self.interrupted(instances.values()).await,
             snapshots: volumes.iter().filter_map(last_snapshot).collect(),
             load_balancers: reading.join_all().await.into_iter().collect(),
-            problems: [].into(),
-            busy: [].into(),
             details: details(instances.values(), &volumes),
             at,
+            ..Inventory::default()
         })
     }
 
@@ -145,21 +159,38 @@ impl Connection {
         &self,
         uid: &ClusterUid,
     ) -> Result<BTreeMap<String, ec2::Instance>, Failure> {
+        let instances = self.instances_by(of_tag(tags::UID, uid.as_str())).await?;
+        let with_id = |it: ec2::Instance| (it.instance_id.clone().unwrap_or_default(), it);
+        Ok(instances.into_iter().map(with_id).collect())
+    }
+
+    pub(crate) async fn instances_by(&self, filter: Filter) -> Result<Vec<ec2::Instance>, Failure> {
+        let request = self.reader.describe_instances().filters(filter);
+        let pages = request.into_paginator().page_size(PAGE).items().send();
+        Ok(instances_in(pages.try_collect().await?))
+    }
+
+    /// Returns the instances that match, in one call. For filters that only a few match.
+    pub(crate) async fn first_instances_by(
+        &self,
+        filters: Vec<Filter>,
+    ) -> Result<Vec<ec2::Instance>, Failure> {
+        let request = self.reader.describe_instances().set_filters(Some(filters));
+        Ok(instances_in(
+            request.send().await?.reservations.unwrap_or_default(),
+        ))
+    }
+
+    pub(crate) async fn interfaces_by(
+        &self,
+        filters: Vec<Filter>,
+    ) -> Result<Vec<ec2::NetworkInterface>, Failure> {
         let request = self
             .reader
-            .describe_instances()
-            .filters(of_tag(tags::UID, uid.as_str()));
-        let mut pages = request.into_paginator().page_size(PAGE).send();
-        let mut found = BTreeMap::new();
-        while let Some(page) = pages.next().await {
-            let page = page?;
-            for reservation in page.reservations.unwrap_or_default() {
-                for instance in reservation.instances.unwrap_or_default() {
-                    found.insert(instance.instance_id.clone().unwrap_or_default(), instance);
-                }
-            }
-        }
-        Ok(found)
+            .describe_network_interfaces()
+            .set_filters(Some(filters));
+        let pages = request.into_paginator().page_size(PAGE).items().send();
+        Ok(pages.try_collect().await?)
     }
 
     /// Returns the spot instances that EC2 will interrupt within two minutes. If there is no
@@ -224,41 +255,38 @@ impl Connection {
             ),
             filter("value", [format!("{uid}*")]),
         ];
-        let mut pages = self
-            .reader
-            .describe_tags()
-            .set_filters(Some(filters))
-            .into_paginator()
-            .page_size(PAGE)
-            .send();
-        let mut ownership = BTreeMap::new();
-        let (mut ready, mut adopted, mut balancers) =
-            (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
-        while let Some(page) = pages.next().await {
-            for tag in page?.tags.unwrap_or_default() {
-                let (Some(key), Some(value), Some(id)) = (tag.key, tag.value, tag.resource_id)
-                else {
-                    continue;
-                };
-                if key == tags::READY && value == uid.as_str() {
-                    ready.insert(id);
-                } else if key == tags::ADOPTED && value == uid.as_str() {
-                    adopted.insert(id);
-                } else if key == tags::LOAD_BALANCER && value == uid.as_str() {
-                    balancers.insert(id);
-                } else if let Some(mark) = ResourceTag::read(&value, uid) {
-                    ownership.insert(id, mark);
-                }
+        let request = self.reader.describe_tags().set_filters(Some(filters));
+        let pages = request.into_paginator().page_size(PAGE).items().send();
+        let (mut marks, mut flags) = (BTreeMap::new(), BTreeSet::new());
+        for tag in pages.try_collect().await? {
+            let (Some(key), Some(value), Some(id)) = (tag.key, tag.value, tag.resource_id) else {
+                continue;
+            };
+            if value == uid.as_str() {
+                flags.insert((id, key));
+            } else if let Some(mark) = ResourceTag::read(&value, uid) {
+                marks.insert(id, mark);
             }
         }
-        let resource = |(id, mark)| Resource {
-            ready: ready.contains(&id),
-            adopted: adopted.contains(&id),
-            is_load_balancer: balancers.contains(&id),
+        let has_flag = |id: &str, key: &str| flags.contains(&(id.to_owned(), key.to_owned()));
+        let resource = |(id, mark): (String, _)| Resource {
+            ready: has_flag(&id, tags::READY),
+            adopted: has_flag(&id, tags::ADOPTED),
+            is_load_balancer: has_flag(&id, tags::LOAD_BALANCER),
             id,
             mark,
         };
-        Ok(ownership.into_iter().map(resource).collect())
+        Ok(marks.into_iter().map(resource).collect())
+    }
+
+    /// Returns the declared resource with this address. Of duplicates, the first one.
+    pub(crate) async fn resource(
+        &self,
+        uid: &ClusterUid,
+        address: &Address,
+    ) -> Result<Option<Resource>, Outcome> {
+        let resources = self.resources(uid).await.map_err(not_sent)?;
+        Ok(resources.into_iter().find(|it| it.mark.address == *address))
     }
 
     /// Returns resources that use one of `ips` in the cluster's networks and do not belong to the
@@ -284,35 +312,31 @@ impl Connection {
                 "addresses.private-ip-address",
                 some.iter().map(ToString::to_string),
             );
-            let filters = vec![
-                addresses,
-                filter("vpc-id", vpcs.iter().map(|vpc| (*vpc).to_owned())),
-            ];
-            let request = self
-                .reader
-                .describe_network_interfaces()
-                .set_filters(Some(filters));
-            let mut pages = request.into_paginator().page_size(PAGE).send();
-            while let Some(page) = pages.next().await {
-                let page = page?;
-                for interface in page.network_interfaces.unwrap_or_default() {
-                    let of = interface
-                        .attachment()
-                        .and_then(|attachment| attachment.instance_id());
-                    let tags = tags::by_name(interface.tag_set());
-                    // Created with a machine, or declared. A declared one has the address even
-                    // without a machine.
-                    let ours = of.is_some_and(|id| instances.contains_key(id))
-                        || tags.get(tags::UID).is_some_and(|of| of == uid.as_str())
-                        || tags
-                            .get(tags::RESOURCE)
-                            .is_some_and(|mark| ResourceTag::read(mark, uid).is_some());
-                    if !ours {
-                        unmanaged.extend(held_by(&interface, some).map(|ip| UnmanagedResource {
-                            ip,
-                            what: describe_interface(&interface),
-                        }));
-                    }
+            let filters = vec![addresses, filter("vpc-id", vpcs.clone())];
+            for interface in self.interfaces_by(filters).await? {
+                let instance = interface.attachment().and_then(|it| it.instance_id());
+                // Created with a machine, or declared. A declared one has the address even without a
+                // machine.
+                if instance.is_some_and(|id| instances.contains_key(id))
+                    || tags::value(interface.tag_set(), tags::UID) == Some(uid.as_str())
+                    || ResourceTag::among(interface.tag_set(), uid).is_some()
+                {
+                    continue;
+                }
+                let id = interface.network_interface_id().unwrap_or_default();
+                let what = match instance {
+                    Some(instance) => format!("instance {instance}"),
+                    None => format!("network interface {id}"),
+                };
+                let primary = interface
+                    .private_ip_address()
+                    .and_then(|ip| ip.parse().ok());
+                for ip in ips_of(&interface)
+                    .chain(primary)
+                    .filter(|ip| some.contains(ip))
+                {
+                    let what = what.clone();
+                    unmanaged.push(UnmanagedResource { ip, what });
                 }
             }
         }
@@ -323,31 +347,10 @@ impl Connection {
     }
 }
 
-/// Returns those of `ips` that an interface has.
-fn held_by(interface: &ec2::NetworkInterface, ips: &[IpAddr]) -> impl Iterator<Item = IpAddr> {
-    let more = interface
-        .private_ip_addresses()
-        .iter()
-        .filter_map(|address| address.private_ip_address());
-    let address: BTreeSet<IpAddr> = interface
-        .private_ip_address()
-        .into_iter()
-        .chain(more)
-        .filter_map(|ip| ip.parse().ok())
-        .collect();
-    ips.iter().copied().filter(move |ip| address.contains(ip))
-}
-
-/// Describes an interface for the operator.
-fn describe_interface(interface: &ec2::NetworkInterface) -> String {
-    let id = interface.network_interface_id().unwrap_or_default();
-    match interface
-        .attachment()
-        .and_then(|attachment| attachment.instance_id())
-    {
-        Some(instance) => format!("instance {instance}"),
-        None => format!("network interface {id}"),
-    }
+/// Returns the private IP addresses of an interface.
+pub(crate) fn ips_of(interface: &ec2::NetworkInterface) -> impl Iterator<Item = IpAddr> {
+    let addresses = interface.private_ip_addresses().iter();
+    addresses.filter_map(|address| address.private_ip_address()?.parse().ok())
 }
 
 /// Instance types, volume sizes and creation times, by ID.
@@ -385,8 +388,8 @@ fn details<'a>(
 /// message begins with the code.
 fn termination_reason(instance: &ec2::Instance) -> Option<String> {
     let has_ended = matches!(
-        instance.state()?.name()?.as_str(),
-        "shutting-down" | "terminated"
+        state_of(instance),
+        MachineState::ShuttingDown | MachineState::Terminated
     );
     let reason = instance.state_reason().filter(|_| has_ended)?;
     let (code, message) = (reason.code()?, reason.message().unwrap_or_default());
@@ -404,11 +407,7 @@ pub(crate) fn timestamp(time: &DateTime) -> Option<Timestamp> {
 
 /// Returns the time of a volume's last snapshot, from its tag, or else that of its creation.
 fn last_snapshot(volume: &ec2::Volume) -> Option<(VolumeId, Timestamp)> {
-    let tag = volume
-        .tags()
-        .iter()
-        .find(|tag| tag.key() == Some(tags::SNAPSHOT))
-        .and_then(|tag| tag.value());
+    let tag = tags::value(volume.tags(), tags::SNAPSHOT);
     let tagged = tag.and_then(|text| DateTime::from_str(text, DateTimeFormat::DateTime).ok());
     Some((
         VolumeId::from(volume.volume_id()?),
@@ -420,13 +419,17 @@ fn last_snapshot(volume: &ec2::Volume) -> Option<(VolumeId, Timestamp)> {
 fn machine(instance: &ec2::Instance, uid: &ClusterUid) -> Option<Machine> {
     Some(Machine {
         id: MachineId::from(instance.instance_id()?),
-        ownership: tags::ownership(&tags::by_name(instance.tags()), uid)?,
-        state: state(instance.state().and_then(|state| state.name())),
+        ownership: tags::ownership(instance.tags(), uid)?,
+        state: state_of(instance),
         ip: instance.private_ip_address().and_then(|ip| ip.parse().ok()),
     })
 }
 
-pub(crate) const fn state(name: Option<&InstanceStateName>) -> MachineState {
+pub(crate) fn state_of(instance: &ec2::Instance) -> MachineState {
+    state(instance.state().and_then(|state| state.name()))
+}
+
+const fn state(name: Option<&InstanceStateName>) -> MachineState {
     match name {
         Some(InstanceStateName::Pending) => MachineState::Pending,
         Some(InstanceStateName::Running) => MachineState::Running,
@@ -446,14 +449,10 @@ fn unclear<'a>(
     volumes: &'a [ec2::Volume],
     uid: &ClusterUid,
 ) -> Vec<String> {
-    let unmarked = |tags: &[ec2::Tag]| tags::ownership(&tags::by_name(tags), uid).is_none();
-    let lives = |instance: &&ec2::Instance| {
-        !state(instance.state().and_then(|state| state.name())).is_terminal()
-    };
+    let unmarked = |tags: &[ec2::Tag]| tags::ownership(tags, uid).is_none();
     let instances = instances
         .into_iter()
-        .filter(lives)
-        .filter(|instance| unmarked(instance.tags()));
+        .filter(|instance| !state_of(instance).is_terminal() && unmarked(instance.tags()));
     let volumes = volumes
         .iter()
         .filter(|volume| !is_going(volume) && unmarked(volume.tags()));
@@ -474,7 +473,6 @@ pub(crate) fn is_going(volume: &ec2::Volume) -> bool {
 /// Converts a volume, and returns whether it is retired. None if it is deleted.
 fn volume_of(volume: &ec2::Volume, uid: &ClusterUid) -> Option<(Volume, bool)> {
     use ec2::VolumeState as Ec2State;
-    let tags = tags::by_name(volume.tags());
     if is_going(volume) {
         return None;
     }
@@ -494,11 +492,11 @@ fn volume_of(volume: &ec2::Volume, uid: &ClusterUid) -> Option<(Volume, bool)> {
     };
     let listed = Volume {
         id: VolumeId::from(volume.volume_id()?),
-        ownership: tags::ownership(&tags, uid)?,
+        ownership: tags::ownership(volume.tags(), uid)?,
         state,
-        formed: tags.contains_key(tags::FORMED),
+        formed: tags::value(volume.tags(), tags::FORMED).is_some(),
     };
-    Some((listed, tags::is_retired(&tags)))
+    Some((listed, tags::is_retired(volume.tags())))
 }
 
 #[cfg(test)]

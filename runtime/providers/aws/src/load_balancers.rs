@@ -15,12 +15,12 @@ use aws_sdk_elasticloadbalancingv2::types::{
 };
 use kit_graph::{Properties, Value};
 use kit_model::{
-    ErrorClass, GuardedCall, LoadBalancer, MachineId, Outcome, ResourceId, TargetState,
+    GuardedCall, LoadBalancer, MachineId, Outcome, ProviderError, ResourceId, TargetState,
 };
 use tokio::time::timeout;
 
 use crate::connection::Connection;
-use crate::errors::{Failure, if_found, not_sent, refused};
+use crate::errors::{Failure, fatal, if_found, not_sent};
 use crate::listing::filter;
 use crate::provider::{done, sent};
 use crate::references::{int, list, of_network, text};
@@ -46,13 +46,6 @@ fn name_of(group: &str) -> String {
     group.replacen("sg", "kit", 1)
 }
 
-/// Returns the listeners in the fields of a load balancer.
-pub(crate) fn listeners(fields: &Properties) -> impl Iterator<Item = &Properties> {
-    list(fields.get("listeners"))
-        .iter()
-        .filter_map(Value::as_map)
-}
-
 impl ResourceCreation<'_> {
     /// Creates or changes the load balancer of a security group, with its target groups and
     /// listeners. May be repeated.
@@ -75,7 +68,10 @@ impl ResourceCreation<'_> {
             .await
             .map_err(not_sent)?;
         let mut used = BTreeSet::new();
-        for listener in listeners(&self.instance.properties) {
+        for listener in list(self.fields.get("listeners"))
+            .iter()
+            .filter_map(Value::as_map)
+        {
             let targets = self
                 .apply_target_group(group, listener, &existing, call)
                 .await?;
@@ -161,7 +157,7 @@ impl ResourceCreation<'_> {
                 let why = format!(
                     "it exists and is {other}, which cannot change: give the resource another name"
                 );
-                return Err(refused(ErrorClass::Fatal, "InvalidScheme", why));
+                return Err(fatal("InvalidScheme", why));
             }
             let arn = id_of(existing.load_balancer_arn.clone())?;
             let before: BTreeSet<&str> = existing
@@ -181,10 +177,7 @@ impl ResourceCreation<'_> {
             }
             return Ok(arn);
         }
-        let groups = self
-            .known
-            .groups_of(self.connection, self.uid, &self.instance.properties)
-            .await?;
+        let groups = self.connection.groups_of(self.uid, self.fields).await?;
 
         let request = elb
             .create_load_balancer()
@@ -207,22 +200,21 @@ impl ResourceCreation<'_> {
     /// Returns the IDs of the load balancer's subnets, after comparing them with those of the
     /// machines.
     async fn load_balancer_subnets(&self) -> Result<Vec<String>, Outcome> {
-        let fields = &self.instance.properties;
         let mut ids = Vec::new();
-        for subnet in list(fields.get("subnets")) {
+        for subnet in list(self.fields.get("subnets")) {
             ids.push(self.resolve(Some(subnet), "subnets").await?);
         }
         let own = self
             .connection
             .reader
             .describe_subnets()
-            .filters(filter("subnet-id", ids.clone()))
+            .filters(filter("subnet-id", &ids))
             .send()
-            .await;
-        let own = own.map_err(not_sent)?;
+            .await
+            .map_err(not_sent)?;
         for subnet in self
-            .known
-            .subnets_for(self.connection, (self.cluster, self.uid), fields, None)
+            .connection
+            .subnets_for(self.cluster, self.uid, self.fields, None)
             .await?
         {
             let why = if ids.contains(&subnet.id) {
@@ -242,7 +234,7 @@ impl ResourceCreation<'_> {
             } else {
                 continue;
             };
-            return Err(refused(ErrorClass::Fatal, "InvalidSubnet", why));
+            return Err(fatal("InvalidSubnet", why));
         }
         Ok(ids)
     }
@@ -278,7 +270,7 @@ impl ResourceCreation<'_> {
                 .await?;
                 existing.target_group_arn.clone()
             } else {
-                let vpc = of_network(&self.instance.properties, "id");
+                let vpc = of_network(self.fields, "id");
                 let request = elb
                     .create_target_group()
                     .name(format!("{}-{port}", name_of(group)))
@@ -324,7 +316,7 @@ impl ResourceCreation<'_> {
     }
 
     fn is_internal(&self) -> bool {
-        self.instance.properties.get("internal") == Some(&Value::Bool(true))
+        self.fields.get("internal") == Some(&Value::Bool(true))
     }
 
     fn cluster_tag(&self) -> elb::Tag {
@@ -442,7 +434,7 @@ impl Connection {
         let error = read
             .as_ref()
             .err()
-            .map(|failure| failure.clone().into_provider().to_string());
+            .map(|failure| ProviderError::from(failure.clone()).to_string());
         let (dns_name, targets) = read.unwrap_or_default();
         LoadBalancer {
             id: group.into(),
@@ -460,14 +452,8 @@ impl Connection {
         is_registered: bool,
         call: &mut GuardedCall<'_>,
     ) -> Result<(), Outcome> {
-        let targets = || {
-            Some(
-                machines
-                    .iter()
-                    .map(|id| TargetDescription::builder().id(id.as_str()).build())
-                    .collect(),
-            )
-        };
+        let target = |id: &MachineId| TargetDescription::builder().id(id.as_str()).build();
+        let targets = || Some(machines.iter().map(target).collect());
         let (_, arns) = self.target_groups(group.as_str()).await.map_err(not_sent)?;
         for arn in arns {
             if is_registered {

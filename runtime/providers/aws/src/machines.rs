@@ -10,28 +10,29 @@ use aws_sdk_ec2::types::{
     BlockDeviceMapping, EbsBlockDevice, EventCode, HttpTokensState,
     IamInstanceProfileSpecification, InstanceMarketOptionsRequest, InstanceMetadataEndpointState,
     InstanceMetadataOptionsRequest, InstanceNetworkInterfaceSpecification, InstanceType,
-    MarketType, NetworkInterface, Placement, ResourceType, ShutdownBehavior, SpotInstanceType,
-    SpotMarketOptions, SummaryStatus, Tag, VolumeType,
+    MarketType, Placement, ResourceType, ShutdownBehavior, SpotInstanceType, SpotMarketOptions,
+    SummaryStatus, Tag, VolumeType,
 };
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use kit_graph::{Properties, Script, Value, parse_bytes};
+use kit_graph::{Properties, Script, Value};
 use kit_model::{
     Address, Authority, BootDisk, BootDocument, CallError, ClusterUid, ContentHash, DataDisk,
-    Epoch, ErrorClass, GuardedCall, MachineId, MachineRequest, Outcome, OwnershipTags,
+    Epoch, ErrorClass, GuardedCall, MachineId, MachineRequest, Outcome,
 };
 
 use crate::cluster_claim;
 use crate::connection::Connection;
-use crate::errors::{Failure, not_sent, refused};
+use crate::errors::{Failure, fatal, not_sent, not_yet, refused};
 use crate::listing::{filter, of_tag};
 use crate::policy::types_of;
 use crate::provider::{done, send_request};
-use crate::references::{Attempt, IdCache, int, of_network, text};
+use crate::references::{Attempt, gib, int, of_network, text};
 use crate::subnets::{Subnet, rotate};
 use crate::tags::{self, ResourceTag};
 use crate::volumes::{self, MemberVolume};
 use kit_provider::user_data::{Program, UserData, UserDataError};
+use kit_system::machine::JOIN_PORT;
 
 /// Maximum size of user data on EC2, before base64 encoding.
 pub(crate) const MAX_USER_DATA_BYTES: usize = 16 << 10;
@@ -48,7 +49,6 @@ const HOP_LIMIT: i32 = 1;
 /// Inputs for creating a machine.
 pub(crate) struct InstanceLaunch<'a> {
     pub(crate) connection: &'a Connection,
-    pub(crate) known: &'a IdCache,
     pub(crate) cluster: &'a str,
     pub(crate) uid: &'a ClusterUid,
     pub(crate) request: &'a MachineRequest,
@@ -56,8 +56,8 @@ pub(crate) struct InstanceLaunch<'a> {
     pub(crate) authority: Authority,
     /// The revision, for the machine that initializes the Swarm.
     pub(crate) revision: Option<&'a [u8]>,
-    /// Port and path of `kitc` on the managers.
-    pub(crate) kitc: Option<&'a (u16, String)>,
+    /// Path of `kitc` on the managers.
+    pub(crate) kitc_path: Option<&'a str>,
     /// The `kitc` for machines whose configuration names none.
     pub(crate) release: Option<&'a Program>,
 }
@@ -101,12 +101,11 @@ pub(crate) fn check_user_data_size(
     let managers: Vec<String> = others
         .map(|ip| format!("http://{ip}:65535/kitc/{hash}"))
         .collect();
-    let (program, setup) = (program.as_ref(), setup.as_ref());
     UserData {
         boot: &boot,
-        program,
+        program: program.as_ref(),
         managers: &managers,
-        setup,
+        setup: setup.as_ref(),
         revision,
     }
     .render(MAX_USER_DATA_BYTES)
@@ -228,7 +227,7 @@ impl InstanceLaunch<'_> {
                 "the aws provider cannot create a machine of type {}",
                 request.machine.kind
             );
-            return Err(refused(ErrorClass::Fatal, "UnknownKind", why));
+            return Err(fatal("UnknownKind", why));
         }
         let volume = self
             .volume(request.boot.has_volume.then(|| request.address.clone()))
@@ -236,24 +235,14 @@ impl InstanceLaunch<'_> {
         let interface = self.interface(volume.as_ref()).await?;
         let user_data = STANDARD.encode(self.user_data(volume).await?);
         let spot = is_spot(machine);
-        let ownership = OwnershipTags {
-            uid: self.uid.clone(),
-            address: request.address.clone(),
-            generation: request.generation,
-            content: request.content.clone(),
-            token: request.token.clone(),
-        };
-        let mut own = tags::of_ownership(self.cluster, &ownership, &request.hash);
-        tags::add_labels(&mut own, machine.get("labels"));
-        tags::add_labels(&mut own, machine.get("tags"));
-        let part = tags::of_part(self.cluster, &request.address);
+        let own = tags::of_machine(self.cluster, self.uid, request);
         let mut tagged = vec![tags::specification(ResourceType::Instance, own)];
         // EC2 refuses tags for an interface that exists already.
         if let Interface::New { .. } = interface {
-            let mut tags = part.clone();
-            tags.push(tags::tag(tags::UID, self.uid.as_str()));
+            let tags = tags::of_listed_part(self.cluster, self.uid, &request.address);
             tagged.push(tags::specification(ResourceType::NetworkInterface, tags));
         }
+        let part = tags::of_part(self.cluster, &request.address);
         tagged.push(tags::specification(ResourceType::Volume, part));
         let metadata = InstanceMetadataOptionsRequest::builder()
             .http_endpoint(InstanceMetadataEndpointState::Enabled)
@@ -310,15 +299,12 @@ impl InstanceLaunch<'_> {
         let machine = &self.request.machine.properties;
         if let declared @ Some(Value::Ref(_)) = machine.get("interface") {
             return Ok(Interface::Declared(
-                self.known
-                    .id(self.connection, self.uid, declared, "interface")
-                    .await?,
+                self.connection.id(self.uid, declared, "interface").await?,
             ));
         }
-        let of = (self.cluster, self.uid);
         let mut subnets = self
-            .known
-            .subnets_for(self.connection, of, machine, self.request.ip)
+            .connection
+            .subnets_for(self.cluster, self.uid, machine, self.request.ip)
             .await?;
         match volume {
             Some(volume) => subnets.retain(|subnet| subnet.zone == volume.zone),
@@ -334,10 +320,7 @@ impl InstanceLaunch<'_> {
             );
             return Err(refused(ErrorClass::Conflict, "VolumeInOtherZone", why));
         }
-        let groups = self
-            .known
-            .groups_of(self.connection, self.uid, machine)
-            .await?;
+        let groups = self.connection.groups_of(self.uid, machine).await?;
         Ok(Interface::New { subnets, groups })
     }
 
@@ -361,10 +344,10 @@ impl InstanceLaunch<'_> {
                 .collect(),
         };
         let has_others = options.len() > 1;
-        let token = &self.request.token;
+        let (known, token) = (&self.connection.known, &self.request.token);
         let chooses_ip = self.reserve_or_choose_ip(subnets.first(), call).await?;
         let varies = has_others || chooses_ip;
-        let mut attempt = match self.known.next_attempt(token) {
+        let mut attempt = match known.next_attempt(token) {
             Some(attempt) => attempt,
             None if !varies
                 || !self
@@ -385,7 +368,7 @@ impl InstanceLaunch<'_> {
             }
             // Without an answer, the same request is sent again: the machine may exist.
             if varies {
-                self.known.record_attempt(token, attempt);
+                known.record_attempt(token, attempt);
             }
             let interface =
                 interface.specification(subnet, self.request.ip.or(attempt.ip), machine);
@@ -410,19 +393,19 @@ impl InstanceLaunch<'_> {
                         };
                         continue;
                     }
-                    self.known.record_attempt(token, Attempt::default());
+                    known.record_attempt(token, Attempt::default());
                     // Capacity may return, so that error counts.
                     Err(lack_of_capacity.unwrap_or(failure).into_outcome())
                 }
                 // Another machine took it first.
                 Err(failure) if failure.is("InvalidIPAddress.InUse") && attempt.ip.is_some() => {
                     tried.extend(attempt.ip.take());
-                    self.known.record_attempt(token, attempt);
+                    known.record_attempt(token, attempt);
                     if tried.len() < MAX_ADDRESSES {
                         continue;
                     }
                     let why = "other machines took all IP addresses that were chosen; the next attempt chooses another one";
-                    Err(refused(ErrorClass::NotYet, "InvalidIPAddress.InUse", why))
+                    Err(not_yet("InvalidIPAddress.InUse", why))
                 }
                 // An earlier request with this token had other user data: since then, the volume
                 // was marked as formed, or the Swarm got a new key. The machine of the earlier
@@ -433,24 +416,34 @@ impl InstanceLaunch<'_> {
                 Err(failure) => Err(self.explain(failure, kind).await),
             };
         }
-        Err(refused(
-            ErrorClass::Fatal,
-            "MissingType",
-            "the machine has no instance type",
-        ))
+        Err(fatal("MissingType", "the machine has no instance type"))
     }
 
     /// Returns the outcome of a refused launch with the instance type `kind`, with any advice.
     async fn explain(&self, failure: Failure, kind: &str) -> Outcome {
-        if failure.is("UnauthorizedOperation") {
-            not_allowed(failure, kind)
-        } else if failure.is("InvalidKeyPair.NotFound") {
-            self.no_key_pair(failure)
-        } else if failure.is("InvalidIPAddress.InUse") {
-            self.explain_ip_conflict(failure).await
-        } else {
-            failure.into_outcome()
+        let mut outcome = failure.into_outcome();
+        let Outcome::Refused(CallError { code, message, .. }) = &mut outcome else {
+            return outcome;
+        };
+        match code.as_str() {
+            // The managers' role lists the instance types, and only an administrator can change it.
+            "UnauthorizedOperation" => {
+                *message = format!(
+                    "{message}; if the managers' role does not allow {kind} yet, run `kitc aws iam FILE --apply`"
+                );
+            }
+            "InvalidKeyPair.NotFound" => {
+                let key = text(&self.request.machine.properties, "key").unwrap_or_default();
+                *message = self.connection.missing_key_pair(key);
+            }
+            "InvalidIPAddress.InUse" => {
+                if let Some(why) = self.explain_ip_conflict().await {
+                    *message = why;
+                }
+            }
+            _ => {}
         }
+        outcome
     }
 
     /// True if Kit chooses a free IP address of the subnet, because EC2 might assign a member's. A
@@ -474,10 +467,8 @@ impl InstanceLaunch<'_> {
             return Ok(None);
         }
         let image = text(machine, "image").unwrap_or_default();
-        let device = self.known.root_device(self.connection, image).await?;
-        let size = text(machine, "disk")
-            .and_then(|size| parse_bytes(size).ok())
-            .map(volumes::gib_of);
+        let device = self.connection.root_device(image).await?;
+        let size = gib(machine, "disk");
         let key = text(machine, "disk_key");
         let disk = EbsBlockDevice::builder()
             .set_volume_size(size.and_then(|gib| i32::try_from(gib).ok()))
@@ -507,13 +498,13 @@ impl InstanceLaunch<'_> {
         if !waits
             || alone
             || self
+                .connection
                 .known
                 .is_past_listing_delay(&self.request.token, Instant::now())
         {
             return Ok(false);
         }
-        Err(refused(
-            ErrorClass::NotYet,
+        Err(not_yet(
             "NotShownYet",
             "another manager may have created it with another instance type; EC2 shows that within a minute",
         ))
@@ -523,24 +514,11 @@ impl InstanceLaunch<'_> {
     /// such machine.
     async fn was_created(&self) -> Result<Option<bool>, Failure> {
         let by_token = of_tag(tags::TOKEN, self.request.token.as_str());
-        let answer = self
-            .connection
-            .reader
-            .describe_instances()
-            .filters(by_token)
-            .send()
-            .await?;
-        let mut machines = answer
-            .reservations()
-            .iter()
-            .flat_map(|reservation| reservation.instances());
-        let tags = machines
-            .next()
-            .map(|instance| tags::by_name(instance.tags()));
-        Ok(tags.map(|tags| {
-            tags.get(tags::REQUEST)
-                .is_some_and(|tagged_hash| tagged_hash == self.request.hash.as_str())
-        }))
+        let instances = self.connection.first_instances_by(vec![by_token]).await?;
+        let hash = Some(self.request.hash.as_str());
+        Ok(instances
+            .first()
+            .map(|instance| tags::value(instance.tags(), tags::REQUEST) == hash))
     }
 
     /// Outcome if EC2 refuses the token because another request used it: success if that request
@@ -554,50 +532,30 @@ impl InstanceLaunch<'_> {
         {
             Some(true) => Ok(()),
             Some(false) => Err(failure.into_outcome()),
-            None => Err(refused(
-                ErrorClass::NotYet,
+            None => Err(not_yet(
                 "IdempotentParameterMismatch",
                 "an earlier request created this machine, and EC2 does not show it yet",
             )),
         }
     }
 
-    /// Outcome if the IP address is in use. Names the interface of the file that has it, if the
-    /// machine does not refer to that.
-    async fn explain_ip_conflict(&self, failure: Failure) -> Outcome {
-        let refusal = failure.into_outcome();
-        let Some(ip) = self.request.ip else {
-            return refusal;
-        };
+    /// Returns the message for an IP address that is in use, if an interface of the file has it and
+    /// the machine does not refer to that.
+    async fn explain_ip_conflict(&self) -> Option<String> {
+        let ip = self.request.ip?;
         let at_ip = filter("addresses.private-ip-address", [ip.to_string()]);
-        let Ok(answer) = self
-            .connection
-            .reader
-            .describe_network_interfaces()
-            .filters(at_ip)
-            .send()
-            .await
-        else {
-            return refusal;
-        };
-        let mark = |interface: &NetworkInterface| {
-            tags::by_name(interface.tag_set())
-                .get(tags::RESOURCE)
-                .and_then(|mark| ResourceTag::read(mark, self.uid))
-        };
-        match answer.network_interfaces().iter().find_map(mark) {
-            Some(mark) => {
-                let own = mark.address;
-                let why = format!(
-                    "IP address {ip} belongs to {own}: set `interface = {own}` of the machine"
-                );
-                refused(ErrorClass::Conflict, "InvalidIPAddress.InUse", why)
-            }
-            None => refusal,
-        }
+        let request = self.connection.reader.describe_network_interfaces();
+        let answer = request.filters(at_ip).send().await.ok()?;
+        let mut interfaces = answer.network_interfaces().iter();
+        let own = interfaces
+            .find_map(|it| ResourceTag::among(it.tag_set(), self.uid))?
+            .address;
+        Some(format!(
+            "IP address {ip} belongs to {own}: set `interface = {own}` of the machine"
+        ))
     }
 
-    async fn user_data(&self, volume: Option<MemberVolume>) -> Result<Vec<u8>, Outcome> {
+    async fn user_data(&self, volume: Option<MemberVolume>) -> Result<String, Outcome> {
         let data = data_mount(&self.request.machine.properties)
             .map(|_| self.request.address.data_volume());
         let boot = boot_document(self.request, volume, self.volume(data).await?);
@@ -605,35 +563,28 @@ impl InstanceLaunch<'_> {
             None | Some(Value::Null) => None,
             Some(Value::Script(script)) => Some(self.setup(script).await?),
             Some(_) => {
-                return Err(refused(
-                    ErrorClass::Fatal,
-                    "InvalidScript",
-                    "`setup`: expected a script",
-                ));
+                return Err(fatal("InvalidScript", "`setup`: expected a script"));
             }
         };
         let program = Program::of(&self.request.machine, self.release);
-        let program =
-            program.map_err(|why| refused(ErrorClass::Fatal, "InvalidProgram", why.to_string()))?;
+        let program = program.map_err(|why| fatal("InvalidProgram", why.to_string()))?;
         let managers = self.managers_kitc();
-        let (program, setup) = (program.as_ref(), setup.as_ref());
         UserData {
             boot: &boot,
-            program,
+            program: program.as_ref(),
             managers: &managers,
-            setup,
+            setup: setup.as_ref(),
             revision: self.revision,
         }
         .render(MAX_USER_DATA_BYTES)
-        .map(String::into_bytes)
-        .map_err(|error| refused(ErrorClass::Fatal, "UserDataTooLong", error.to_string()))
+        .map_err(|error| fatal("UserDataTooLong", error.to_string()))
     }
 
     /// Returns the URLs of the managers' `kitc`. Empty for the first machine, and for one that an
     /// operator creates.
     fn managers_kitc(&self) -> Vec<String> {
         let boot = &self.request.boot;
-        let Some((port, path)) = self.kitc.filter(|_| !boot.seed) else {
+        let Some(path) = self.kitc_path.filter(|_| !boot.seed) else {
             return Vec::new();
         };
         let others = boot
@@ -641,28 +592,26 @@ impl InstanceLaunch<'_> {
             .iter()
             .filter(|ip| Some(**ip) != self.request.ip);
         others
-            .map(|ip| format!("http://{}{path}", SocketAddr::new(*ip, *port)))
+            .map(|ip| format!("http://{}{path}", SocketAddr::new(*ip, JOIN_PORT)))
             .collect()
     }
 
     async fn setup(&self, script: &Script) -> Result<Script, Outcome> {
-        let resources: BTreeMap<String, String> = if script.variables.is_empty() {
-            BTreeMap::new()
-        } else {
-            let live = self
+        let mut resources = BTreeMap::new();
+        if !script.variables.is_empty() {
+            for live in self
                 .connection
                 .resources(self.uid)
                 .await
-                .map_err(not_sent)?;
-            live.into_iter()
-                .map(|live| (format!("{}.id", live.mark.address), live.id))
-                .collect()
-        };
+                .map_err(not_sent)?
+            {
+                resources.insert(format!("{}.id", live.mark.address), live.id);
+            }
+        }
         script
             .resolve(&|address| resources.get(address).cloned())
             .map_err(|why| {
-                refused(
-                    ErrorClass::Fatal,
+                fatal(
                     "InvalidScript",
                     format!("the setup script cannot run: {why}"),
                 )
@@ -674,43 +623,13 @@ impl InstanceLaunch<'_> {
         let Some(address) = &address else {
             return Ok(None);
         };
-        let volume = volumes::of_member(self.connection, self.uid, address).await?;
+        let volume = self.connection.member_volume(self.uid, address).await?;
         volume.map(Some).ok_or_else(|| {
-            refused(
-                ErrorClass::NotYet,
+            not_yet(
                 "NoSuchVolume",
                 format!("the volume of {address} does not exist yet"),
             )
         })
-    }
-
-    /// Outcome if the EC2 key pair does not exist.
-    fn no_key_pair(&self, failure: Failure) -> Outcome {
-        let key = text(&self.request.machine.properties, "key").unwrap_or_default();
-        match failure.into_outcome() {
-            Outcome::Refused(error) => Outcome::Refused(CallError {
-                message: self.connection.missing_key_pair(key),
-                ..error
-            }),
-            other => other,
-        }
-    }
-}
-
-/// Outcome if the managers' role does not allow the launch. The role lists the instance types, and
-/// only an administrator can change it.
-fn not_allowed(failure: Failure, kind: &str) -> Outcome {
-    match failure.into_outcome() {
-        Outcome::Refused(error) => {
-            let help = format!(
-                "if the managers' role does not allow {kind} yet, run `kitc aws iam FILE --apply`"
-            );
-            Outcome::Refused(CallError {
-                message: format!("{}; {help}", error.message),
-                ..error
-            })
-        }
-        other => other,
     }
 }
 

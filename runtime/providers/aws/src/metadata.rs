@@ -5,11 +5,12 @@ use std::collections::BTreeSet;
 
 use aws_sdk_ec2::types::ImageState;
 use kit_graph::Value;
-use kit_model::{MetadataAnswer, MetadataError, MetadataQuery, MetadataSource};
+use kit_model::{MetadataAnswer, MetadataError, MetadataQuery, MetadataSource, ProviderError};
 
 use crate::connection::{Connection, ambient_region};
 use crate::errors::Failure;
-use crate::listing::filter;
+use crate::listing::{filter, of_tag};
+use crate::references::text;
 use crate::{instance, stacks};
 
 /// Default of the argument `vpc` of `meta.aws.subnets`.
@@ -49,25 +50,28 @@ impl MetadataSource for AwsSource {
 }
 
 /// Returns an argument of the question.
-pub(crate) fn argument(question: &MetadataQuery, wanted: &str) -> Result<String, MetadataError> {
-    let found = question
-        .arguments
-        .iter()
-        .find(|(name, _)| name == wanted)
-        .and_then(|(_, value)| value.as_str());
+pub(crate) fn argument<'q>(
+    question: &'q MetadataQuery,
+    wanted: &str,
+) -> Result<&'q str, MetadataError> {
+    let found = question.arguments.iter().find(|(name, _)| name == wanted);
     found
-        .map(str::to_owned)
+        .and_then(|(_, value)| value.as_str())
         .ok_or_else(|| MetadataError::new(format!("missing argument `{wanted}`")))
+}
+
+/// Returns the error of a request to AWS. `what` is its purpose.
+pub(crate) fn cannot(what: &str, error: impl Into<Failure>) -> MetadataError {
+    let reply = ProviderError::from(error.into());
+    MetadataError::new(format!("cannot {what}: {reply}"))
+        .with_help("to see the credentials that are used, run `aws sts get-caller-identity`")
 }
 
 /// Returns the region of the cluster.
 pub(crate) fn region_of(question: &MetadataQuery) -> Result<&str, MetadataError> {
-    let region = question
-        .provider
-        .as_ref()
-        .and_then(|provider| provider.properties.get("region"));
-    region
-        .and_then(Value::as_str)
+    let provider = question.provider.as_ref();
+    provider
+        .and_then(|provider| text(&provider.properties, "region"))
         .ok_or_else(|| MetadataError::new("the provider has no region"))
 }
 
@@ -77,8 +81,8 @@ async fn region() -> Result<MetadataAnswer, MetadataError> {
             .with_help("run `export AWS_REGION=eu-west-1`, or set `region` in ~/.aws/config")
     })?;
     let by = match std::env::var("AWS_REGION") {
-        Ok(_) => "AWS_REGION".to_owned(),
-        Err(_) => "the AWS profile or the metadata service".to_owned(),
+        Ok(_) => "AWS_REGION",
+        Err(_) => "the AWS profile or the metadata service",
     };
     Ok(MetadataAnswer::data(Value::String(region), by))
 }
@@ -89,47 +93,35 @@ async fn network(question: &MetadataQuery) -> Result<MetadataAnswer, MetadataErr
     let (name, tag) = (argument(question, "name")?, argument(question, "tag")?);
     let region = region_of(question)?;
     let ec2 = Connection::to(region).await.reader;
-    let by_tag = filter(&format!("tag:{tag}"), [name.clone()]);
-    let failed = |failure: Failure| {
-        MetadataError::new(format!(
-            "cannot search {region}: {}",
-            failure.into_provider()
-        ))
-        .with_help("to see the credentials that are used, run `aws sts get-caller-identity`")
-    };
+    let by_tag = of_tag(tag, name);
+    let search = format!("search {region}");
     let found: Vec<(String, String)> = match question.path.as_str() {
         "vpc" => {
-            let description = ec2
-                .describe_vpcs()
-                .filters(by_tag)
-                .send()
-                .await
-                .map_err(|error| failed(Failure::of(&error)))?;
-            let vpcs = description.vpcs.unwrap_or_default();
+            let answer = ec2.describe_vpcs().filters(by_tag).send().await;
+            let vpcs = answer.map_err(|error| cannot(&search, error))?.vpcs;
             vpcs.into_iter()
-                .filter_map(|one| Some((one.vpc_id?, one.cidr_block?)))
+                .flatten()
+                .filter_map(|one| one.vpc_id.zip(one.cidr_block))
                 .collect()
         }
         "subnets" => {
-            let vpc = argument(question, "vpc").ok().filter(|vpc| vpc != ANY_VPC);
-            let filters = [by_tag]
-                .into_iter()
-                .chain(vpc.map(|vpc| filter("vpc-id", [vpc])));
-            let answer = ec2
-                .describe_subnets()
-                .set_filters(Some(filters.collect()))
+            let mut request = ec2.describe_subnets().filters(by_tag);
+            if let Ok(vpc) = argument(question, "vpc")
+                && vpc != ANY_VPC
+            {
+                request = request.filters(filter("vpc-id", [vpc]));
+            }
+            let answer = request
                 .send()
-                .await;
-            let subnets = answer
-                .map_err(|error| failed(Failure::of(&error)))?
-                .subnets
-                .unwrap_or_default();
+                .await
+                .map_err(|error| cannot(&search, error))?;
+            let subnets = answer.subnets.unwrap_or_default();
             let vpcs: BTreeSet<&str> = subnets
                 .iter()
                 .filter_map(|subnet| subnet.vpc_id())
                 .collect();
-            if let [first, _, ..] = Vec::from_iter(vpcs.iter().copied())[..] {
-                let vpcs = Vec::from_iter(vpcs).join(", ");
+            if let vpcs @ [first, _, ..] = &Vec::from_iter(vpcs)[..] {
+                let vpcs = vpcs.join(", ");
                 return Err(MetadataError::new(format!(
                     "subnets with the tag {tag} = {name} are in several VPCs: {vpcs}"
                 ))
@@ -139,17 +131,16 @@ async fn network(question: &MetadataQuery) -> Result<MetadataAnswer, MetadataErr
             }
             subnets
                 .into_iter()
-                .filter_map(|one| Some((one.subnet_id?, one.cidr_block?)))
+                .filter_map(|one| one.subnet_id.zip(one.cidr_block))
                 .collect()
         }
         _ => {
-            let description = ec2.describe_security_groups().filters(by_tag).send().await;
-            let groups = description
-                .map_err(|error| failed(Failure::of(&error)))?
+            let answer = ec2.describe_security_groups().filters(by_tag).send().await;
+            let answer = answer.map_err(|error| cannot(&search, error))?;
+            answer
                 .security_groups
-                .unwrap_or_default();
-            groups
                 .into_iter()
+                .flatten()
                 .filter_map(|one| Some((one.group_id?, one.group_name.unwrap_or_default())))
                 .collect()
         }
@@ -182,31 +173,24 @@ async fn image(question: &MetadataQuery) -> Result<MetadataAnswer, MetadataError
     let (name, owner) = (argument(question, "name")?, argument(question, "owner")?);
     let region = region_of(question)?;
     let connection = Connection::to(region).await;
-    let request = connection.reader.describe_images().owners(&owner);
+    let request = connection.reader.describe_images().owners(owner);
     let request = request
-        .filters(filter("name", [name.clone()]))
+        .filters(filter("name", [name]))
         .filters(filter("state", ["available"]));
-    let mut pages = request.into_paginator().send();
-    let mut newest: Option<(String, String, String)> = None;
-    while let Some(page) = pages.next().await {
-        let page = page.map_err(|error| {
-            let reply = Failure::of(&error).into_provider();
-            MetadataError::new(format!("cannot list images in {region}: {reply}")).with_help(
-                "to see the credentials that are used, run `aws sts get-caller-identity`",
-            )
-        })?;
-        for image in page.images.unwrap_or_default() {
-            let available = image.state == Some(ImageState::Available);
-            let (Some(id), Some(created)) = (image.image_id, image.creation_date) else {
-                continue;
-            };
-            // The ID decides between two images of the same time.
-            let candidate = (created, image.name.unwrap_or_default(), id);
-            if available && newest.as_ref().is_none_or(|newest| *newest < candidate) {
-                newest = Some(candidate);
-            }
-        }
-    }
+    let images = request.into_paginator().items().send().try_collect().await;
+    let images = images.map_err(|error| cannot(&format!("list images in {region}"), error))?;
+    let newest = images
+        .into_iter()
+        .filter(|image| image.state == Some(ImageState::Available))
+        // The ID decides between two images of the same time.
+        .filter_map(|image| {
+            Some((
+                image.creation_date?,
+                image.name.unwrap_or_default(),
+                image.image_id?,
+            ))
+        })
+        .max();
     Ok(match newest {
         Some((_, found, id)) => {
             MetadataAnswer::data(Value::String(id), format!("EC2 in {region}, as {found}"))

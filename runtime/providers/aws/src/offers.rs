@@ -2,17 +2,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use aws_sdk_ec2::types::{Image, LocationType};
-use kit_graph::parse_bytes;
+use aws_sdk_ec2::types::{Image, InstanceTypeInfo, LocationType};
 use kit_model::{Address, MachineRequest, ProviderError, Spec};
 
 use crate::connection::Connection;
 use crate::errors::Failure;
 use crate::listing::filter;
 use crate::policy::{types_in, types_of};
-use crate::references::text;
+use crate::references::{gib, text};
 use crate::subnets::{Declared, declared};
-use crate::volumes::gib_of;
 
 impl Connection {
     /// Checks that images and instance types exist and fit together, as `RunInstances` does.
@@ -26,29 +24,9 @@ impl Connection {
             .iter()
             .flat_map(|one| types_of(&one.machine.properties))
             .collect();
-        let by_name = filter("instance-type", kinds);
-        let offered = self
-            .reader
-            .describe_instance_types()
-            .filters(by_name)
-            .into_paginator()
-            .items()
-            .send();
-        let Ok(offered) = offered.try_collect().await else {
+        let Some(offers) = self.instance_types(kinds).await else {
             return Ok(());
         };
-        let mut architectures = BTreeMap::new();
-        for kind in &offered {
-            let supported = kind
-                .processor_info()
-                .map(|processor| processor.supported_architectures());
-            let supported: Vec<&str> = supported
-                .unwrap_or_default()
-                .iter()
-                .map(|one| one.as_str())
-                .collect();
-            architectures.extend(kind.instance_type().map(|name| (name.as_str(), supported)));
-        }
         let mut images = BTreeMap::new();
         for one in machines {
             let machine = &one.machine.properties;
@@ -64,9 +42,12 @@ impl Connection {
             }
             let image = images.get(id).and_then(Option::as_ref);
             for kind in types_of(machine) {
-                let Some(supported) = architectures.get(kind) else {
+                let Some(offer) = offers.get(kind) else {
                     return Err(refused(format!("the region has no instance type {kind}")));
                 };
+                let processor = offer.processor_info().into_iter();
+                let supported = processor.flat_map(|it| it.supported_architectures());
+                let supported: Vec<&str> = supported.map(|it| it.as_str()).collect();
                 if let Some(of_image) = image.and_then(Image::architecture).map(|one| one.as_str())
                     && !supported.contains(&of_image)
                 {
@@ -76,10 +57,7 @@ impl Connection {
                     )));
                 }
             }
-            let disk = text(machine, "disk")
-                .and_then(|size| parse_bytes(size).ok())
-                .map(gib_of);
-            if let (Some(disk), Some(least)) = (disk, image.and_then(root_gib))
+            if let (Some(disk), Some(least)) = (gib(machine, "disk"), image.and_then(root_gib))
                 && disk < least
             {
                 return Err(refused(format!(
@@ -88,6 +66,20 @@ impl Connection {
             }
         }
         Ok(())
+    }
+
+    /// Returns those of these instance types that exist, by name. None if EC2 does not answer.
+    pub(crate) async fn instance_types(
+        &self,
+        names: BTreeSet<&str>,
+    ) -> Option<BTreeMap<String, InstanceTypeInfo>> {
+        let request = self
+            .reader
+            .describe_instance_types()
+            .filters(filter("instance-type", names));
+        let offers = request.into_paginator().items().send().try_collect().await;
+        let with_name = |offer: InstanceTypeInfo| Some((offer.instance_type()?.to_string(), offer));
+        Some(offers.ok()?.into_iter().filter_map(with_name).collect())
     }
 
     /// Checks that the zone of each member in the groups of `machines` offers one of its instance
@@ -183,7 +175,7 @@ impl Connection {
             .describe_instance_type_offerings()
             .location_type(LocationType::AvailabilityZone);
         let pages = request
-            .filters(filter("instance-type", types.iter().cloned()))
+            .filters(filter("instance-type", types))
             .into_paginator()
             .items()
             .send();
@@ -211,7 +203,7 @@ impl Connection {
             .filter_map(|one| Some((text(&one.machine.properties, "key")?, &one.address)));
         for (key, address) in keys.rev().collect::<BTreeMap<_, _>>() {
             let answer = self.reader.describe_key_pairs().key_names(key).send().await;
-            if answer.is_err_and(|error| Failure::of(&error).is_not_found()) {
+            if answer.is_err_and(|error| Failure::from(error).is_not_found()) {
                 return Err((address.clone(), self.missing_key_pair(key)));
             }
         }
@@ -228,17 +220,13 @@ impl Connection {
 
     /// Returns an image, or nothing if EC2 does not answer.
     pub(crate) async fn image(&self, id: &str) -> Result<Option<Image>, ProviderError> {
-        match self.reader.describe_images().image_ids(id).send().await {
+        let response = self.reader.describe_images().image_ids(id).send().await;
+        match response.map_err(Failure::from) {
             Ok(answer) => Ok(answer.images.unwrap_or_default().pop()),
-            Err(error) => {
-                let failure = Failure::of(&error);
-                let is_missing = failure.is_not_found() || failure.is("InvalidAMIID.Malformed");
-                if is_missing {
-                    Err(failure.into_provider())
-                } else {
-                    Ok(None)
-                }
+            Err(failure) if failure.is_not_found() || failure.is("InvalidAMIID.Malformed") => {
+                Err(failure.into())
             }
+            Err(_) => Ok(None),
         }
     }
 }

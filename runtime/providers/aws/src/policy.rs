@@ -17,8 +17,9 @@ use crate::account::VCPU_QUOTA;
 use crate::cluster_claim;
 use crate::load_balancers::LOAD_BALANCER;
 use crate::machines::{has_root_disk, is_spot};
-use crate::references::{of_network, security_groups, text};
-use crate::tags::CLUSTER;
+use crate::references::{list, of_network, security_groups, text};
+use crate::secrets;
+use crate::tags::{ADOPTED, CLUSTER, FORMED, RETIRED, SNAPSHOT, TOKEN};
 
 /// Trust policy of the managers' role: EC2 assumes it for machines with its instance profile.
 pub(crate) const TRUST: &str = r#"{"Version":"2012-10-17","Statement":[{"Effect":"Allow","Principal":{"Service":"ec2.amazonaws.com"},"Action":"sts:AssumeRole"}]}"#;
@@ -60,18 +61,59 @@ fn allow_if(
 
 /// Returns the statement for launching machines with these roles.
 fn allow_passing(sid: &str, roles: impl Into<Value>) -> Value {
-    let to_ec2 = json!({ "StringEquals": { "iam:PassedToService": "ec2.amazonaws.com" } });
+    let to_ec2 = equals("iam:PassedToService", "ec2.amazonaws.com");
     allow_if(sid, "iam:PassRole", roles, to_ec2)
+}
+
+/// Returns the condition that `key` has this value, or one of these values.
+fn equals(key: &str, value: impl Into<Value>) -> Value {
+    json!({ "StringEquals": { key: value.into() } })
 }
 
 /// Returns the condition that a resource has the cluster's tag.
 fn has_tag(cluster: &str) -> Value {
-    json!({ "StringEquals": { format!("aws:ResourceTag/{CLUSTER}"): cluster } })
+    equals(&format!("aws:ResourceTag/{CLUSTER}"), cluster)
+}
+
+/// Returns the condition that a resource has the cluster's tag, and not the tag `absent`.
+fn has_tag_without(cluster: &str, absent: &str) -> Value {
+    let mut condition = has_tag(cluster);
+    condition["Null"][format!("aws:ResourceTag/{absent}")] = "true".into();
+    condition
 }
 
 /// Returns the condition that a request gives a new resource the cluster's tag.
 fn gets_tag(cluster: &str) -> Value {
-    json!({ "StringEquals": { format!("aws:RequestTag/{CLUSTER}"): cluster } })
+    equals(&format!("aws:RequestTag/{CLUSTER}"), cluster)
+}
+
+/// Returns the statement for setting these tags of the cluster's volumes, and no others.
+fn allow_volume_tags(sid: &str, cluster: &str, region: &str, keys: &[&str]) -> Value {
+    let mut condition = has_tag(cluster);
+    condition["ForAllValues:StringEquals"]["aws:TagKeys"] = keys.into();
+    allow_if(sid, "ec2:CreateTags", arns(region, &["volume"]), condition)
+}
+
+/// Returns the full names of actions of a service.
+fn actions<'a>(service: &str, names: impl IntoIterator<Item = &'a str>) -> Value {
+    names
+        .into_iter()
+        .map(|name| format!("{service}:{name}"))
+        .collect()
+}
+
+/// Returns the ARNs of the managers' role and of its instance profile.
+fn role_and_profile_arns(cluster: &str) -> [String; 2] {
+    let name = cluster_claim::name(cluster);
+    ["role", "instance-profile"].map(|kind| format!("arn:aws:iam::*:{kind}/{name}"))
+}
+
+/// Returns the ARN of the secret for the first manager. AWS adds a random suffix to its name.
+fn secret_arn(cluster: &str, region: &str) -> String {
+    format!(
+        "arn:aws:secretsmanager:{region}:*:secret:{}-*",
+        secrets::name(cluster)
+    )
 }
 
 /// Returns the ARN of the managers' role.
@@ -86,10 +128,7 @@ pub(crate) fn region_of(provider: &Properties) -> &str {
 
 /// Returns the instance types that a machine may have, the preferred one first.
 pub(crate) fn types_of(machine: &Properties) -> impl Iterator<Item = &str> {
-    let others = match machine.get("or_types") {
-        Some(Field::List(others)) => others.as_slice(),
-        _ => &[],
-    };
+    let others = list(machine.get("or_types"));
     machine
         .get("type")
         .into_iter()
@@ -99,9 +138,7 @@ pub(crate) fn types_of(machine: &Properties) -> impl Iterator<Item = &str> {
 
 /// Returns the instance types of all machines of a cluster.
 pub(crate) fn types_in(spec: &Spec) -> BTreeSet<String> {
-    let machines = spec.groups.values().map(|group| &group.machine);
-    let machines = machines.chain(spec.members.values().map(|member| &member.machine));
-    machines
+    spec.machines()
         .flat_map(|machine| types_of(&machine.properties))
         .map(str::to_owned)
         .collect()
@@ -115,26 +152,13 @@ pub fn of_managers(spec: &Spec) -> Value {
 
 /// Returns the policy of managers that launch machines of these types.
 pub(crate) fn managers(spec: &Spec, region: &str, types: &BTreeSet<String>) -> Value {
-    let mut policy = managers_of(&spec.cluster, region, types);
-    let machines = spec.groups.values().map(|group| &group.machine);
-    let machines = machines
-        .chain(spec.members.values().map(|member| &member.machine))
-        .map(|one| &one.properties);
+    let machines = spec.machines().map(|machine| &machine.properties);
     let volumes = spec
         .members
         .values()
         .filter_map(|member| member.volume.as_deref());
     let used = ExternalResources::by(machines, volumes);
-    if let Some(read_actions) = policy["Statement"][0]["Action"].as_array_mut() {
-        read_actions.extend(
-            used.read_actions
-                .iter()
-                .map(|look| format!("ec2:{look}").into()),
-        );
-    }
-    let Some(statements) = policy["Statement"].as_array_mut() else {
-        return policy;
-    };
+    let mut statements = managers_of(&spec.cluster, region, types, &used.read_actions);
     statements.extend(used.statements(region, &["ec2:RunInstances"]));
     if used.spot {
         statements.push(of_service_linked_role(
@@ -165,40 +189,41 @@ pub(crate) fn managers(spec: &Spec, region: &str, types: &BTreeSet<String>) -> V
                 "secretsmanager:DeleteSecret",
                 "secretsmanager:GetSecretValue",
             ],
-            format!(
-                "arn:aws:secretsmanager:{region}:*:secret:{}-*",
-                crate::secrets::name(&spec.cluster)
-            ),
+            secret_arn(&spec.cluster, region),
         ));
     }
-    policy
+    document(statements)
 }
 
-fn managers_of(cluster: &str, region: &str, types: &BTreeSet<String>) -> Value {
-    document(vec![
+/// Returns the statements that all managers need, with these additional EC2 actions that read.
+fn managers_of(
+    cluster: &str,
+    region: &str,
+    types: &BTreeSet<String>,
+    more_reads: &BTreeSet<&str>,
+) -> Vec<Value> {
+    let reads = [
+        "DescribeInstanceStatus",
+        "DescribeInstances",
+        "DescribeNetworkInterfaces",
+        "DescribeSubnets",
+        "DescribeTags",
+        "DescribeVolumes",
+        "GetSubnetCidrReservations",
+    ];
+    vec![
         allow_if(
             "Look",
-            [
-                "ec2:DescribeInstanceStatus",
-                "ec2:DescribeInstances",
-                "ec2:DescribeNetworkInterfaces",
-                "ec2:DescribeSubnets",
-                "ec2:DescribeTags",
-                "ec2:DescribeVolumes",
-                "ec2:GetSubnetCidrReservations",
-            ],
+            actions("ec2", reads.into_iter().chain(more_reads.clone())),
             "*",
-            json!({ "StringEquals": { "aws:RequestedRegion": region } }),
+            equals("aws:RequestedRegion", region),
         ),
         // Not in a subnet that existed before the cluster.
         allow_if(
             "ReserveIpsOfMembers",
             "ec2:CreateSubnetCidrReservation",
             "arn:aws:ec2:*:*:subnet/*",
-            json!({
-                "StringEquals": { format!("aws:ResourceTag/{CLUSTER}"): cluster },
-                "Null": { format!("aws:ResourceTag/{}", crate::tags::ADOPTED): "true" },
-            }),
+            has_tag_without(cluster, ADOPTED),
         ),
         allow("WhoseItIs", "iam:GetRole", role_arn(cluster)),
         allow_if(
@@ -238,17 +263,9 @@ fn managers_of(cluster: &str, region: &str, types: &BTreeSet<String>) -> Value {
             "TagWhatIsMade",
             "ec2:CreateTags",
             arns(region, &["instance", "network-interface", "volume"]),
-            json!({ "StringEquals": { "ec2:CreateAction": ["RunInstances", "CreateVolume"] } }),
+            equals("ec2:CreateAction", ["RunInstances", "CreateVolume"]),
         ),
-        allow_if(
-            "MarkVolumes",
-            "ec2:CreateTags",
-            arns(region, &["volume"]),
-            json!({
-                "StringEquals": { format!("aws:ResourceTag/{CLUSTER}"): cluster },
-                "ForAllValues:StringEquals": { "aws:TagKeys": [crate::tags::FORMED, crate::tags::RETIRED] },
-            }),
-        ),
+        allow_volume_tags("MarkVolumes", cluster, region, &[FORMED, RETIRED]),
         allow_if(
             "ChangeWhatIsOurs",
             [
@@ -263,7 +280,7 @@ fn managers_of(cluster: &str, region: &str, types: &BTreeSet<String>) -> Value {
             has_tag(cluster),
         ),
         allow_passing("GiveManagersTheirRole", role_arn(cluster)),
-    ])
+    ]
 }
 
 /// Returns the statements for taking snapshots, and for creating volumes from them. Since January
@@ -287,7 +304,7 @@ fn of_snapshots(cluster: &str, region: &str) -> [Value; 6] {
             "TagSnapshots",
             "ec2:CreateTags",
             arns(region, &["snapshot"]),
-            json!({ "StringEquals": { "ec2:CreateAction": "CreateSnapshot" } }),
+            equals("ec2:CreateAction", "CreateSnapshot"),
         ),
         allow_if(
             "RestoreSnapshots",
@@ -300,20 +317,9 @@ fn of_snapshots(cluster: &str, region: &str) -> [Value; 6] {
             "DeleteSnapshots",
             "ec2:DeleteSnapshot",
             arns(region, &["snapshot"]),
-            json!({
-                "StringEquals": { format!("aws:ResourceTag/{CLUSTER}"): cluster },
-                "Null": { format!("aws:ResourceTag/{}", crate::tags::TOKEN): "true" },
-            }),
+            has_tag_without(cluster, TOKEN),
         ),
-        allow_if(
-            "NoteSnapshots",
-            "ec2:CreateTags",
-            arns(region, &["volume"]),
-            json!({
-                "StringEquals": { format!("aws:ResourceTag/{CLUSTER}"): cluster },
-                "ForAllValues:StringEquals": { "aws:TagKeys": [crate::tags::SNAPSHOT] },
-            }),
-        ),
+        allow_volume_tags("NoteSnapshots", cluster, region, &[SNAPSHOT]),
     ]
 }
 
@@ -370,7 +376,7 @@ fn of_load_balancer_operator(cluster: &str) -> Vec<Value> {
             "TagLoadBalancers",
             elb(&["AddTags"]),
             "*",
-            json!({ "StringEquals": { "elasticloadbalancing:CreateAction": tagged } }),
+            equals("elasticloadbalancing:CreateAction", tagged),
         ),
         of_service_linked_role(
             "CreateRoleOfLoadBalancers",
@@ -388,15 +394,12 @@ fn of_service_linked_role(sid: &str, service: &str) -> Value {
         sid,
         "iam:CreateServiceLinkedRole",
         format!("arn:aws:iam::*:role/aws-service-role/{service}/*"),
-        json!({ "StringEquals": { "iam:AWSServiceName": service } }),
+        equals("iam:AWSServiceName", service),
     )
 }
 
-fn elb(actions: &[&str]) -> Vec<String> {
-    actions
-        .iter()
-        .map(|action| format!("elasticloadbalancing:{action}"))
-        .collect()
+fn elb(names: &[&str]) -> Value {
+    actions("elasticloadbalancing", names.iter().copied())
 }
 
 /// Resources outside the cluster that the machines of a file use.
@@ -436,24 +439,20 @@ impl ExternalResources {
                 .extend(is_spot(machine).then_some("DescribeSpotInstanceRequests"));
             used.roles.extend(owned(machine, "role"));
             used.keys.extend(owned(machine, "disk_key"));
-            used.existing_resources.extend(
-                text(machine, "placement_group").map(|group| format!("placement-group/{group}")),
-            );
-            if let Some(Field::Map(subnets)) = of_network(machine, "subnets") {
+            let mut exists = |kind: &str, id: Option<&str>| {
                 used.existing_resources
-                    .extend(subnets.iter().map(|(subnet, _)| format!("subnet/{subnet}")));
-                used.existing_resources.extend(
-                    of_network(machine, "id")
-                        .and_then(Field::as_str)
-                        .map(|vpc| format!("vpc/{vpc}")),
-                );
+                    .extend(id.map(|id| format!("{kind}/{id}")));
+            };
+            exists("placement-group", text(machine, "placement_group"));
+            if let Some(Field::Map(subnets)) = of_network(machine, "subnets") {
+                for (subnet, _) in subnets {
+                    exists("subnet", Some(subnet));
+                }
+                exists("vpc", of_network(machine, "id").and_then(Field::as_str));
             }
-            let groups = security_groups(machine);
-            used.existing_resources.extend(
-                groups
-                    .filter_map(Field::as_str)
-                    .map(|group| format!("security-group/{group}")),
-            );
+            for group in security_groups(machine) {
+                exists("security-group", group.as_str());
+            }
         }
         for volume in volumes {
             used.keys.extend(owned(volume, "kms_key"));
@@ -477,7 +476,7 @@ impl ExternalResources {
             statements.push(allow(
                 "UseWhatExists",
                 actions,
-                existing_resources.collect::<Vec<_>>(),
+                existing_resources.collect::<Value>(),
             ));
         }
         if !self.roles.is_empty() {
@@ -487,21 +486,19 @@ impl ExternalResources {
                 .map(|role| format!("arn:aws:iam::*:role/{role}"));
             statements.push(allow_passing(
                 "GiveMachinesTheirRoles",
-                roles.collect::<Vec<_>>(),
+                roles.collect::<Value>(),
             ));
         }
         if !self.keys.is_empty() {
             // IAM compares the ARN of a key. That of an alias or an ID is not known.
-            let is_arn = |key: &&String| key.starts_with("arn:") && key.contains(":key/");
-            let keys: Vec<String> = match self.keys.iter().all(|key| is_arn(&key)) {
+            let is_arn = |key: &String| key.starts_with("arn:") && key.contains(":key/");
+            let keys: Vec<String> = match self.keys.iter().all(is_arn) {
                 true => self.keys.iter().cloned().collect(),
                 false => vec![format!("arn:aws:kms:{region}:*:key/*")],
             };
             let by_ec2 = match region {
                 "*" => json!({ "StringLike": { "kms:ViaService": "ec2.*.amazonaws.com" } }),
-                region => {
-                    json!({ "StringEquals": { "kms:ViaService": format!("ec2.{region}.amazonaws.com") } })
-                }
+                region => equals("kms:ViaService", format!("ec2.{region}.amazonaws.com")),
             };
             // The actions of "How Amazon EBS encryption works" in the EBS User Guide, December 2026.
             statements.push(allow_if(
@@ -561,45 +558,31 @@ pub(crate) fn allows_all(policy: &Value, wanted: &Value) -> bool {
 
 /// Merges `wanted` into `policy`. Everything else that `policy` allows stays, in the same
 /// statements and in others.
-pub(crate) fn completed(policy: Option<Value>, wanted: Value) -> Value {
-    const STATEMENTS: &str = "Statement";
-    let Some(existing) = policy
-        .as_ref()
-        .and_then(|policy| policy[STATEMENTS].as_array())
-    else {
+pub(crate) fn completed(policy: Option<Value>, mut wanted: Value) -> Value {
+    let policy = policy.unwrap_or_default();
+    let (Some(existing), Some(statements)) = (
+        policy["Statement"].as_array(),
+        wanted["Statement"].as_array_mut(),
+    ) else {
         return wanted;
     };
-    let mut whole = wanted;
-    let Some(statements) = whole[STATEMENTS].as_array_mut() else {
-        return whole;
-    };
     for former in existing {
-        match statements
-            .iter_mut()
-            .find(|statement| statement["Sid"] == former["Sid"])
+        let Some(statement) = statements.iter_mut().find(|it| it["Sid"] == former["Sid"]) else {
+            statements.push(former.clone());
+            continue;
+        };
+        let mut with_our_actions = former.clone();
+        with_our_actions["Action"] = statement["Action"].clone();
+        // With other resources or conditions, the statement is replaced.
+        if with_our_actions == *statement
+            && let Some(ours) = statement["Action"].as_array_mut()
+            && let Some(mut more) = former["Action"].as_array().cloned()
         {
-            None => statements.push(former.clone()),
-            Some(statement) => {
-                let mut with_our_actions = former.clone();
-                with_our_actions["Action"] = statement["Action"].clone();
-                // With other resources or conditions, the statement is replaced.
-                let is_of_the_same = with_our_actions == *statement;
-                if let (true, Some(ours), Some(theirs)) = (
-                    is_of_the_same,
-                    statement["Action"].as_array_mut(),
-                    former["Action"].as_array(),
-                ) {
-                    let more: Vec<Value> = theirs
-                        .iter()
-                        .filter(|action| !ours.contains(action))
-                        .cloned()
-                        .collect();
-                    ours.extend(more);
-                }
-            }
+            more.retain(|action| !ours.contains(action));
+            ours.extend(more);
         }
     }
-    whole
+    wanted
 }
 
 /// Kinds of resources, the action that creates each, and the actions on existing ones with the
@@ -659,12 +642,7 @@ pub fn of_operator(graph: &Graph) -> Value {
     if kinds.contains(LOAD_BALANCER) {
         kinds.insert("aws.SecurityGroup");
     }
-    let ec2 = |names: BTreeSet<&str>| {
-        names
-            .into_iter()
-            .map(|name| format!("ec2:{name}"))
-            .collect::<Vec<_>>()
-    };
+    let ec2 = |names: BTreeSet<&str>| actions("ec2", names);
     let machines = graph.groups.iter().map(|group| &group.machine.properties);
     let members = || graph.groups.iter().flat_map(|group| group.members());
     let volumes = members().filter_map(|member| member.volume.as_deref());
@@ -673,11 +651,10 @@ pub fn of_operator(graph: &Graph) -> Value {
         volumes,
     );
     let (creates, changes) = operator_writes(&kinds);
-    let name = cluster_claim::name(cluster);
     let mut untagged = vec!["internet-gateway", "subnet", "vpc"];
     // A deleted one is shown for an hour, so it loses its tags.
     untagged.extend(kinds.contains("aws.NatGateway").then_some("natgateway"));
-    let mut policy = document(vec![
+    let mut statements = vec![
         allow("Look", ec2(operator_reads(graph, &kinds, &used)), "*"),
         allow_if(
             "MakeWhatIsTagged",
@@ -700,14 +677,9 @@ pub fn of_operator(graph: &Graph) -> Value {
             "TagWhatIsMade",
             "ec2:CreateTags",
             "*",
-            json!({ "StringEquals": { "ec2:CreateAction": creates } }),
+            equals("ec2:CreateAction", Vec::from_iter(creates)),
         ),
-        allow_if(
-            "ChangeWhatIsOurs",
-            ec2(changes.into_iter().chain(["CreateTags"]).collect()),
-            "*",
-            has_tag(cluster),
-        ),
+        allow_if("ChangeWhatIsOurs", ec2(changes), "*", has_tag(cluster)),
         // Machines and volumes keep their tags.
         allow_if(
             "LetGoOfWhatWasAdopted",
@@ -733,17 +705,12 @@ pub fn of_operator(graph: &Graph) -> Value {
                 "iam:GetRolePolicy",
                 "iam:RemoveRoleFromInstanceProfile",
             ],
-            [
-                role_arn(cluster),
-                format!("arn:aws:iam::*:instance-profile/{name}"),
-            ],
+            role_and_profile_arns(cluster),
         ),
         allow_passing("GiveManagersTheirRole", role_arn(cluster)),
-    ]);
-    if let Some(statements) = policy["Statement"].as_array_mut() {
-        statements.extend(optional_statements(graph, &kinds, &used));
-    }
-    policy
+    ];
+    statements.extend(optional_statements(graph, &kinds, &used));
+    document(statements)
 }
 
 /// Returns the EC2 actions with which the operator reads, for resources of these `kinds`.
@@ -791,28 +758,24 @@ fn operator_reads(
 /// Returns the EC2 actions with which the operator creates resources of these `kinds`, and those
 /// with which it changes them.
 fn operator_writes(kinds: &BTreeSet<&str>) -> (BTreeSet<&'static str>, BTreeSet<&'static str>) {
-    let here = || KINDS.iter().filter(|(kind, ..)| kinds.contains(kind));
-    let creates: BTreeSet<&str> = here()
-        .map(|(_, creates, _)| *creates)
-        .chain(["CreateVolume", "RunInstances"])
-        .collect();
-    let changes: BTreeSet<&str> = here()
-        .flat_map(|(_, _, changes)| changes.iter().copied())
+    let mut creates = BTreeSet::from(["CreateVolume", "RunInstances"]);
+    // `kitc recover` and `kitc destroy` do this without a manager.
+    let mut changes = BTreeSet::from([
+        "AttachVolume",
+        "DetachVolume",
+        "ModifyVolume",
+        "StartInstances",
+        "TerminateInstances",
+    ]);
+    changes.insert("CreateTags");
+    for &(_, create, others) in KINDS.iter().filter(|(kind, ..)| kinds.contains(kind)) {
+        creates.insert(create);
+        changes.extend(others);
         // A subnet and other resources of a VPC are created in an existing resource.
-        .chain(
-            here()
-                .map(|(_, creates, _)| *creates)
-                .filter(|creates| !["CreateVpc", "CreateInternetGateway"].contains(creates)),
-        )
-        // `kitc recover` and `kitc destroy` do this without a manager.
-        .chain([
-            "AttachVolume",
-            "DetachVolume",
-            "ModifyVolume",
-            "StartInstances",
-            "TerminateInstances",
-        ])
-        .collect();
+        if !["CreateVpc", "CreateInternetGateway"].contains(&create) {
+            changes.insert(create);
+        }
+    }
     (creates, changes)
 }
 
@@ -868,10 +831,7 @@ fn optional_statements(
                 "secretsmanager:DeleteSecret",
                 "secretsmanager:PutSecretValue",
             ],
-            format!(
-                "arn:aws:secretsmanager:*:*:secret:{}-*",
-                crate::secrets::name(cluster)
-            ),
+            secret_arn(cluster, "*"),
         ));
     }
     let interfaces = graph
@@ -916,13 +876,11 @@ pub(crate) fn boundary_of(provider: &Properties) -> Option<&str> {
 /// when the file has new instance types. With a permissions boundary, it allows no role without
 /// that boundary. The command compiles the file, so it also allows the graph's `lookups`.
 #[must_use]
-pub fn of_administrator(spec: &Spec, lookups: &BTreeMap<String, kit_graph::Value>) -> Value {
-    let name = cluster_claim::name(&spec.cluster);
+pub fn of_administrator(spec: &Spec, lookups: &BTreeMap<String, Field>) -> Value {
     let role = role_arn(&spec.cluster);
     let reads = std::iter::once("DescribeInstances").chain(actions_of_lookups(lookups));
-    let reads: Vec<String> = reads.map(|action| format!("ec2:{action}")).collect();
-    let mut policy = document(vec![
-        allow("Look", reads, "*"),
+    let mut statements = vec![
+        allow("Look", actions("ec2", reads), "*"),
         within_boundary(
             "WriteTheRole",
             &["iam:CreateRole", "iam:PutRolePolicy"],
@@ -939,23 +897,16 @@ pub fn of_administrator(spec: &Spec, lookups: &BTreeMap<String, kit_graph::Value
                 "iam:GetRolePolicy",
                 "iam:TagRole",
             ],
-            [
-                role.clone(),
-                format!("arn:aws:iam::*:instance-profile/{name}"),
-            ],
+            role_and_profile_arns(&spec.cluster),
         ),
         allow_passing("GiveManagersTheirRole", role),
-    ]);
-    if let Some(statements) = policy["Statement"].as_array_mut() {
-        statements.extend(reads_stacks(lookups));
-    }
-    policy
+    ];
+    statements.extend(reads_stacks(lookups));
+    document(statements)
 }
 
 /// Returns the EC2 actions that answer the data sources of a graph.
-fn actions_of_lookups(
-    lookups: &BTreeMap<String, kit_graph::Value>,
-) -> impl Iterator<Item = &'static str> {
+fn actions_of_lookups(lookups: &BTreeMap<String, Field>) -> impl Iterator<Item = &'static str> {
     let actions = [
         ("image", "DescribeImages"),
         ("vpc", "DescribeVpcs"),
@@ -974,7 +925,7 @@ fn actions_of_lookups(
 }
 
 /// Returns the statement for `meta.aws.stack`, if a graph uses that.
-fn reads_stacks(lookups: &BTreeMap<String, kit_graph::Value>) -> Option<Value> {
+fn reads_stacks(lookups: &BTreeMap<String, Field>) -> Option<Value> {
     lookups
         .keys()
         .any(|key| key.starts_with("aws.stack."))
@@ -990,13 +941,16 @@ fn reads_stacks(lookups: &BTreeMap<String, kit_graph::Value>) -> Option<Value> {
 /// Returns a statement that allows actions on a role, if the role has or gets the permissions
 /// boundary of the file.
 fn within_boundary(sid: &str, actions: &[&str], role: &str, provider: &Properties) -> Value {
-    let mut statement = allow(sid, actions, role);
-    if let Some(boundary) = boundary_of(provider) {
-        let set = ["iam:PutRolePermissionsBoundary"];
-        statement["Action"] = json!([actions, set.as_slice()].concat());
-        statement["Condition"] = json!({ "StringEquals": { "iam:PermissionsBoundary": boundary } });
-    }
-    statement
+    let Some(boundary) = boundary_of(provider) else {
+        return allow(sid, actions, role);
+    };
+    let actions = [actions, &["iam:PutRolePermissionsBoundary"]].concat();
+    allow_if(
+        sid,
+        actions,
+        role,
+        equals("iam:PermissionsBoundary", boundary),
+    )
 }
 
 /// Reason why there is no policy for an adoption.
@@ -1013,7 +967,7 @@ pub enum NotAdoptable {
 }
 
 /// Kinds of EC2 resources that can be adopted, by the prefix of their IDs.
-const ADOPTED: [(&str, &str); 5] = [
+const ADOPTABLE: [(&str, &str); 5] = [
     ("i-", "instance"),
     ("igw-", "internet-gateway"),
     ("subnet-", "subnet"),
@@ -1029,7 +983,7 @@ pub fn of_importer(spec: &Spec, adoptions: &[(Address, String)]) -> Result<Value
     let region = region_of(&spec.provider.properties);
     let mut resources = Vec::with_capacity(adoptions.len());
     for (address, id) in adoptions {
-        let Some((_, kind)) = ADOPTED.iter().find(|(start, _)| id.starts_with(start)) else {
+        let Some((_, kind)) = ADOPTABLE.iter().find(|(start, _)| id.starts_with(start)) else {
             return Err(NotAdoptable::UnknownKind(id.clone()));
         };
         let has_volume = spec
@@ -1077,8 +1031,12 @@ pub fn of_importer(spec: &Spec, adoptions: &[(Address, String)]) -> Result<Value
 mod tests {
     use super::*;
 
+    fn policy_of(cluster: &str, types: &BTreeSet<String>) -> Value {
+        document(managers_of(cluster, "eu-west-1", types, &BTreeSet::new()))
+    }
+
     fn demo() -> Value {
-        managers_of("demo", "eu-west-1", &["t3.small".to_owned()].into())
+        policy_of("demo", &["t3.small".to_owned()].into())
     }
 
     #[test]
@@ -1109,10 +1067,7 @@ mod tests {
             allows_all(&now, &before),
             "what a later version allows is not taken away"
         );
-        assert!(!allows_all(
-            &managers_of("other", "eu-west-1", &types_allowed(&now)),
-            &now
-        ));
+        assert!(!allows_all(&policy_of("other", &types_allowed(&now)), &now));
         let mut other = before.clone();
         other["Statement"][0]["Sid"] = json!("ByHand");
         let whole = completed(Some(other.clone()), now.clone());

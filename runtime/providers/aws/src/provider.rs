@@ -7,19 +7,17 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
-use aws_sdk_ec2::error::{ProvideErrorMetadata, SdkError};
 use aws_smithy_runtime_api::client::http::{
-    HttpClient, HttpConnector, HttpConnectorFuture, HttpConnectorSettings, SharedHttpClient,
-    SharedHttpConnector,
+    HttpClient, HttpConnector, HttpConnectorFuture, SharedHttpClient, SharedHttpConnector,
+    http_client_fn,
 };
-use aws_smithy_runtime_api::client::orchestrator::{HttpRequest, HttpResponse};
+use aws_smithy_runtime_api::client::orchestrator::HttpRequest;
 use aws_smithy_runtime_api::client::result::ConnectorError;
-use aws_smithy_runtime_api::client::runtime_components::RuntimeComponents;
-use kit_graph::{Instance, Secrets, Value};
+use kit_graph::{Instance, Secrets};
 use kit_model::{
-    Action, Address, Admission, Call, ClusterClaim, ClusterUid, Console, ErrorClass, GuardedCall,
-    Inventory, MachineId, MachineRequest, Outcome, Permissions, Provider, ProviderError,
-    RevisionId, SecretStore, Snapshot, Snapshots, Spec, VolumeId,
+    Action, Address, Admission, Call, ClusterClaim, ClusterUid, Console, GuardedCall, Inventory,
+    MachineId, MachineRequest, Outcome, Permissions, Provider, ProviderError, RevisionId,
+    SecretStore, Snapshot, Snapshots, Spec, VolumeId,
 };
 use kit_system::clock::{Clock as _, SystemClock};
 use parking_lot::Mutex;
@@ -27,12 +25,14 @@ use tokio::sync::{OnceCell, mpsc, oneshot};
 
 use crate::adoption::{AdoptionInput, Adoptions};
 use crate::connection::Connection;
-use crate::errors::{self, Failure, failed, not_sent, refused};
+use crate::errors::{self, Failure, failed, fatal, not_sent};
+use crate::machines::{InstanceLaunch, check_user_data_size};
 use crate::policy::{boundary_of, types_in};
-use crate::references::IdCache;
-use crate::{account, machines, resources, snapshots, tags, volumes};
+use crate::references::text;
+use crate::resources::ResourceCreation;
+use crate::{account, tags, volumes};
 use kit_provider::FirstManager;
-use kit_provider::user_data::{Program, UserDataError};
+use kit_provider::user_data::Program;
 
 /// The provider type of this crate.
 pub const PROVIDER: &str = "aws.Provider";
@@ -49,16 +49,16 @@ pub struct AwsProvider {
     /// The permissions boundary of the managers' role.
     boundary: Option<String>,
     connection: OnceCell<Connection>,
-    known: IdCache,
     /// The last claim that IAM returned, and when.
     cluster_claim: Mutex<Option<(String, ClusterClaim, Instant)>>,
-    first_manager: FirstManager,
+    pub(crate) first_manager: FirstManager,
     /// Instance types of the first revision. The zone of a new subnet must offer them.
     instance_types: Mutex<BTreeSet<String>>,
-    /// Port and path of `kitc` on the managers.
-    kitc: Option<(u16, String)>,
-    /// The `kitc` for machines whose configuration names none.
-    release: Option<Program>,
+    /// Path at which new machines fetch `kitc` from the managers. It ends with the SHA-256 of the
+    /// program.
+    pub(crate) kitc_path: Option<String>,
+    /// The `kitc` for machines whose configuration names none, unless a manager has another.
+    pub(crate) release: Option<Program>,
 }
 
 /// Reason why a provider's block does not describe an AWS account.
@@ -82,63 +82,23 @@ impl AwsProvider {
         if provider.kind != PROVIDER {
             return Err(InvalidProvider::OtherKind(provider.kind.clone()));
         }
-        let region = provider
-            .properties
-            .get("region")
-            .and_then(Value::as_str)
-            .unwrap_or_default();
-        if region.is_empty() {
-            return Err(InvalidProvider::NoRegion);
-        }
+        let region = text(&provider.properties, "region").filter(|region| !region.is_empty());
         Ok(Self {
             cluster: cluster.to_owned(),
-            region: region.to_owned(),
+            region: region.ok_or(InvalidProvider::NoRegion)?.to_owned(),
             boundary: boundary_of(&provider.properties).map(str::to_owned),
             connection: OnceCell::new(),
-            known: IdCache::default(),
             cluster_claim: Mutex::new(None),
             first_manager: FirstManager::default(),
             instance_types: Mutex::default(),
-            kitc: None,
+            kitc_path: None,
             release: None,
         })
-    }
-
-    /// Machines whose configuration names no `kitc` get this one, unless a manager has another.
-    #[must_use]
-    pub fn with_release(self, release: Option<Program>) -> Self {
-        Self { release, ..self }
-    }
-
-    /// New machines fetch `kitc` from the managers, at this port and path. The path ends with the
-    /// SHA-256 of the program.
-    #[must_use]
-    pub fn with_kitc(mut self, port: u16, path: String) -> Self {
-        self.kitc = Some((port, path));
-        self
     }
 
     /// Sets the first revision, which the first manager writes into the Swarm.
     pub fn set_first_revision(&self, revision: RevisionId, bytes: Arc<[u8]>) {
         self.first_manager.set_revision(revision, bytes);
-    }
-
-    /// Sets all secrets of the cluster, by fingerprint, for the first manager. See
-    /// [`AwsProvider::ensure_manager_role`].
-    pub fn set_first_secrets(&self, secrets: Secrets) {
-        self.first_manager.set_secrets(secrets);
-    }
-
-    /// Checks that `revision` fits into the user data of the first manager's machine.
-    ///
-    /// # Errors
-    /// If it does not fit; the reason.
-    pub fn check_user_data_size(
-        &self,
-        request: &MachineRequest,
-        revision: &[u8],
-    ) -> Result<(), UserDataError> {
-        machines::check_user_data_size(request, Some(revision), self.release.as_ref())
     }
 
     /// Checks that existing resources match the file, and describes each for the operator. Changes
@@ -193,15 +153,13 @@ impl AwsProvider {
             .into_iter()
             .map(|resource| (resource.mark.address, resource.id))
             .collect();
-        if let Some((address, id)) = wanted
-            .iter()
-            .find(|(address, id)| known.get(*address).is_some_and(|is| is != *id))
-        {
-            let is = &known[address];
-            return Err(failed(
-                "AlreadyExists",
-                format!("{address} already exists as {is}, so {id} cannot be adopted for it"),
-            ));
+        for (address, id) in wanted {
+            if let Some(is) = known.get(address).filter(|is| *is != id) {
+                return Err(failed(
+                    "AlreadyExists",
+                    format!("{address} already exists as {is}, so {id} cannot be adopted for it"),
+                ));
+            }
         }
         Ok(AdoptionInput {
             connection,
@@ -260,7 +218,7 @@ impl AwsProvider {
         call: &mut GuardedCall<'_>,
     ) -> Result<(), Outcome> {
         let connection = self.connection().await;
-        let cluster = self.cluster.as_str();
+        let (cluster, address) = (self.cluster.as_str(), &provider_call.address);
         match &provider_call.action {
             Action::CreateResource { .. }
             | Action::CreateVolume { .. }
@@ -270,14 +228,16 @@ impl AwsProvider {
                 since,
                 keep,
             } => {
-                let taking = snapshots::SnapshotRequest {
-                    connection,
-                    cluster,
-                    uid,
-                    address: &provider_call.address,
-                    volume,
-                };
-                taking.take(*since, *keep as usize, call).await
+                connection
+                    .take_snapshot(
+                        (cluster, uid),
+                        address,
+                        volume,
+                        *since,
+                        *keep as usize,
+                        call,
+                    )
+                    .await
             }
             Action::StartMachine { machine } => connection.start(machine, call).await,
             Action::RebootMachine { machine } => connection.reboot(machine, call).await,
@@ -285,9 +245,7 @@ impl AwsProvider {
             // EC2 creates a machine with one request, so none is ever unfinished.
             Action::DiscardMachine { .. } => Ok(()),
             Action::AttachVolume { volume, machine } => {
-                connection
-                    .attach(&provider_call.address, volume, machine, call)
-                    .await
+                connection.attach(address, volume, machine, call).await
             }
             Action::ForceDetach { volume, machine } => {
                 connection.force_detach(volume, machine, call).await
@@ -333,7 +291,7 @@ impl AwsProvider {
                     "\"{}\" is a request for the Swarm, not for the provider",
                     provider_call.action.verb()
                 );
-                Err(refused(ErrorClass::Fatal, "NotTheProviders", why))
+                Err(fatal("NotTheProviders", why))
             }
         }
     }
@@ -346,7 +304,7 @@ impl AwsProvider {
         call: &mut GuardedCall<'_>,
     ) -> Result<(), Outcome> {
         let connection = self.connection().await;
-        let (known, cluster) = (&self.known, self.cluster.as_str());
+        let cluster = self.cluster.as_str();
         match &provider_call.action {
             Action::CreateResource {
                 address,
@@ -355,21 +313,19 @@ impl AwsProvider {
                 changes,
                 token,
             } => {
-                let changes = *changes;
                 let instance_types = &self.instance_types.lock().clone();
-                let creation = resources::ResourceCreation {
+                let creation = ResourceCreation {
                     connection,
-                    known,
                     cluster,
                     uid,
                     address,
-                    instance,
+                    kind: &instance.kind,
+                    fields: &instance.properties,
                     content,
-                    changes,
                     token,
                     instance_types,
                 };
-                creation.run(call).await
+                creation.run(*changes, call).await
             }
             Action::CreateVolume {
                 address,
@@ -380,37 +336,27 @@ impl AwsProvider {
                 snapshot,
                 token,
             } => {
-                let (generation, ip) = (*generation, *ip);
-                let creation = volumes::VolumeCreation {
-                    connection,
-                    known,
-                    cluster,
-                    uid,
-                    address,
-                    generation,
-                    properties,
-                    machine,
-                    ip,
-                    snapshot: snapshot.as_ref(),
-                    token,
-                };
-                creation.run(call).await
+                let subnets = connection
+                    .subnets_for(cluster, uid, &machine.properties, *ip)
+                    .await?;
+                let zone = volumes::zone_of(address, &subnets);
+                let tags =
+                    volumes::ownership(cluster, uid, address, *generation, properties, token);
+                connection
+                    .create_volume(zone, properties, snapshot.as_ref(), token, tags, call)
+                    .await
             }
             Action::CreateMachine(request) => {
                 let revision = self.first_manager.revision_for(&request.boot);
-                let revision = revision.as_deref();
-                let authority = provider_call.authority;
-                let (kitc, release) = (self.kitc.as_ref(), self.release.as_ref());
-                let creation = machines::InstanceLaunch {
+                let creation = InstanceLaunch {
                     connection,
-                    known,
                     cluster,
                     uid,
                     request,
-                    authority,
-                    revision,
-                    kitc,
-                    release,
+                    authority: provider_call.authority,
+                    revision: revision.as_deref(),
+                    kitc_path: self.kitc_path.as_deref(),
+                    release: self.release.as_ref(),
                 };
                 creation.run(call).await
             }
@@ -460,7 +406,7 @@ impl Provider for AwsProvider {
         machines: &[MachineRequest],
     ) -> Result<(), (Address, String)> {
         for request in machines {
-            machines::check_user_data_size(request, None, self.release.as_ref())
+            check_user_data_size(request, None, self.release.as_ref())
                 .map_err(|why| (request.address.clone(), why.to_string()))?;
         }
         let connection = self.connection().await;
@@ -468,10 +414,9 @@ impl Provider for AwsProvider {
         connection.check_zones(spec, machines).await?;
         connection.check_key_pairs(machines).await?;
         if machines.is_empty() {
-            Ok(())
-        } else {
-            connection.check_quota(spec).await
+            return Ok(());
         }
+        connection.beyond_quota(spec).await.map_or(Ok(()), Err)
     }
 
     async fn warnings(&self, spec: &Spec, committed: Option<&Spec>) -> Vec<String> {
@@ -518,17 +463,17 @@ impl Provider for AwsProvider {
 
     async fn list(&self, uid: &ClusterUid, ips: &[IpAddr]) -> Result<Inventory, ProviderError> {
         let at = SystemClock.now();
-        let inventory = self.connection().await.list(uid, ips, at).await?;
-        self.known.learn(uid, &inventory);
+        let connection = self.connection().await;
+        let inventory = connection.list(uid, ips, at).await?;
+        connection.known.learn(uid, &inventory);
         Ok(inventory)
     }
 
     async fn send(&self, uid: &ClusterUid, call: &Call, admission: Admission<'_>) -> Outcome {
-        let mut admitted = GuardedCall::by(admission);
-        match self.execute(uid, call, &mut admitted).await {
-            Ok(()) => Outcome::Done,
-            Err(outcome) => outcome,
-        }
+        let result = self
+            .execute(uid, call, &mut GuardedCall::by(admission))
+            .await;
+        result.err().unwrap_or(Outcome::Done)
     }
 
     async fn remove_resource(
@@ -551,11 +496,7 @@ impl Provider for AwsProvider {
 #[async_trait]
 impl Console for AwsProvider {
     async fn output(&self, machine: &MachineId) -> Result<String, ProviderError> {
-        self.connection()
-            .await
-            .console_output(machine)
-            .await
-            .map_err(Failure::into_provider)
+        Ok(self.connection().await.console_output(machine).await?)
     }
 }
 
@@ -566,11 +507,7 @@ impl Snapshots for AwsProvider {
         uid: &ClusterUid,
         address: &Address,
     ) -> Result<Vec<Snapshot>, ProviderError> {
-        self.connection()
-            .await
-            .snapshots(uid, address)
-            .await
-            .map_err(Failure::into_provider)
+        Ok(self.connection().await.snapshots(uid, address).await?)
     }
 }
 
@@ -601,13 +538,10 @@ tokio::task_local! {
 ///
 /// # Errors
 /// The outcome of the call. [`Outcome::Done`] if there was nothing to do.
-pub(crate) fn sent<T, E>(
+pub(crate) fn sent<T, E: Into<Failure>>(
     call: &mut GuardedCall<'_>,
-    sending: impl Future<Output = Result<T, SdkError<E, HttpResponse>>>,
-) -> impl Future<Output = Result<T, Outcome>>
-where
-    E: ProvideErrorMetadata + std::error::Error + 'static,
-{
+    sending: impl Future<Output = Result<T, E>>,
+) -> impl Future<Output = Result<T, Outcome>> {
     // The SDK's futures are large, and each `async fn` that took one would add a copy of it to the
     // stack.
     let sending = Box::pin(sending);
@@ -622,36 +556,52 @@ where
 ///
 /// # Errors
 /// If it was not sent.
-pub(crate) fn send_request<T, E>(
+pub(crate) fn send_request<T, E: Into<Failure>>(
     call: &mut GuardedCall<'_>,
-    sending: impl Future<Output = Result<T, SdkError<E, HttpResponse>>>,
-) -> impl Future<Output = Result<Result<T, Failure>, Outcome>>
-where
-    E: ProvideErrorMetadata + std::error::Error + 'static,
-{
+    sending: impl Future<Output = Result<T, E>>,
+) -> impl Future<Output = Result<Result<T, Failure>, Outcome>> {
     let sending = Box::pin(sending);
     async move {
-        match send_guarded(call, sending).await? {
-            Attempt::Sent(answer) => Ok(answer.map_err(Failure::from)),
+        let (sender, mut requests) = mpsc::unbounded_channel::<oneshot::Sender<bool>>();
+        let mut sending = pin!(ADMISSION.scope(sender, sending));
+        let mut left = false;
+        let mut refused = None;
+        // The one request that changes something is sent only if the guard admits `call`.
+        let answer = loop {
+            tokio::select! {
+                biased;
+                Some(answer) = requests.recv() => {
+                    let admitted = if left {
+                        // One attempt: the caller decides about retries.
+                        Err(Outcome::Unknown("the request was already sent once".to_owned()))
+                    } else {
+                        call.check_lease()
+                    };
+                    left |= admitted.is_ok();
+                    // The request may have been cancelled.
+                    let _ = answer.send(admitted.is_ok());
+                    refused = admitted.err();
+                }
+                answer = &mut sending => break answer,
+            }
+        };
+        match (refused, answer) {
+            (Some(outcome), _) => Err(outcome),
+            (None, answer) if left => Ok(answer.map_err(Into::into)),
+            (None, Ok(_)) => Err(Outcome::Unknown(
+                "got an answer to a request that was not sent".to_owned(),
+            )),
             // For example without credentials: nothing was sent.
-            Attempt::NotSent(answer) => match answer {
-                Ok(_) => Err(Outcome::Unknown(
-                    "got an answer to a request that was not sent".to_owned(),
-                )),
-                Err(error) => Err(call.unsent(not_sent(error))),
-            },
+            (None, Err(error)) => Err(call.unsent(not_sent(error))),
         }
     }
 }
 
 /// Sends a request of an operator, which needs no lease. The outer error means that it was not
 /// sent.
-pub(crate) fn send_as_operator<T, E>(
-    sending: impl Future<Output = Result<T, SdkError<E, HttpResponse>>>,
-) -> impl Future<Output = Result<Result<T, Failure>, ProviderError>>
-where
-    E: ProvideErrorMetadata + std::error::Error + 'static,
-{
+pub(crate) fn send_as_operator<T, E: Into<Failure>>(
+    sending: impl Future<Output = Result<T, E>>,
+) -> impl Future<Output = Result<Result<T, Failure>, ProviderError>> {
     let sending = Box::pin(sending);
     async move {
         let answer = send_request(&mut GuardedCall::by(&|| Ok(())), sending).await;
@@ -663,13 +613,10 @@ where
 ///
 /// # Errors
 /// The outcome of the call.
-pub(crate) fn done<T, E>(
+pub(crate) fn done<T, E: Into<Failure>>(
     call: &mut GuardedCall<'_>,
-    sending: impl Future<Output = Result<T, SdkError<E, HttpResponse>>>,
-) -> impl Future<Output = Result<(), Outcome>>
-where
-    E: ProvideErrorMetadata + std::error::Error + 'static,
-{
+    sending: impl Future<Output = Result<T, E>>,
+) -> impl Future<Output = Result<(), Outcome>> {
     let sending = Box::pin(sending);
     async move {
         match sent(call, sending).await {
@@ -679,69 +626,14 @@ where
     }
 }
 
-/// Result of sending one request.
-#[derive(Debug)]
-enum Attempt<T> {
-    /// It was sent; its result.
-    Sent(T),
-    /// It was not sent, and the guard was not asked; the error before that.
-    NotSent(T),
+/// Returns an HTTP client that asks the lease guard before each request that changes something.
+pub(crate) fn guarded(http: SharedHttpClient) -> SharedHttpClient {
+    http_client_fn(move |settings, components| {
+        SharedHttpConnector::new(GuardedConnector(http.http_connector(settings, components)))
+    })
 }
 
-/// Runs `sending`. Its one request that changes something is sent only if the guard admits `call`.
-///
-/// # Errors
-/// If the guard refuses it.
-async fn send_guarded<T>(
-    call: &mut GuardedCall<'_>,
-    sending: impl Future<Output = T>,
-) -> Result<Attempt<T>, Outcome> {
-    let (sender, mut requests) = mpsc::unbounded_channel::<oneshot::Sender<bool>>();
-    let mut sending = pin!(ADMISSION.scope(sender, sending));
-    let mut left = false;
-    let mut refused = None;
-    let done = loop {
-        tokio::select! {
-            biased;
-            Some(answer) = requests.recv() => {
-                let admitted = if left {
-                    // One attempt: the caller decides about retries.
-                    Err(Outcome::Unknown("the request was already sent once".to_owned()))
-                } else {
-                    call.check_lease()
-                };
-                left |= admitted.is_ok();
-                // The request may have been cancelled.
-                let _ = answer.send(admitted.is_ok());
-                refused = admitted.err();
-            }
-            done = &mut sending => break done,
-        }
-    };
-    match refused {
-        Some(outcome) => Err(outcome),
-        None if left => Ok(Attempt::Sent(done)),
-        None => Ok(Attempt::NotSent(done)),
-    }
-}
-
-/// HTTP client that asks the lease guard before each request that changes something.
-#[derive(Debug)]
-pub(crate) struct GuardedClient(pub(crate) SharedHttpClient);
-
-impl HttpClient for GuardedClient {
-    fn http_connector(
-        &self,
-        settings: &HttpConnectorSettings,
-        components: &RuntimeComponents,
-    ) -> SharedHttpConnector {
-        SharedHttpConnector::new(GuardedConnector(
-            self.0.http_connector(settings, components),
-        ))
-    }
-}
-
-/// Connector of [`GuardedClient`].
+/// Connector of a [`guarded`] client.
 #[derive(Debug)]
 struct GuardedConnector(SharedHttpConnector);
 

@@ -6,13 +6,14 @@ use std::net::IpAddr;
 use std::time::{Duration, Instant};
 
 use ipnet::IpNet;
-use kit_graph::{Properties, Value};
-use kit_model::{Address, ClusterUid, ErrorClass, Inventory, Outcome, Token};
+use kit_graph::{Properties, Value, parse_bytes};
+use kit_model::{Address, ClusterUid, Inventory, Outcome, Token};
 use parking_lot::Mutex;
 
 use crate::connection::Connection;
-use crate::errors::{not_sent, refused};
+use crate::errors::{fatal, not_sent, not_yet};
 use crate::subnets::Subnet;
+use crate::volumes::GIB;
 
 /// The field of a resource that has its EC2 ID.
 const ID: &str = ".id";
@@ -59,7 +60,8 @@ pub(crate) struct IdCache {
     resources: Mutex<BTreeMap<(ClusterUid, Address), String>>,
     pub(crate) subnets: Mutex<BTreeMap<String, (Instant, Vec<Subnet>)>>,
     root_devices: Mutex<BTreeMap<String, String>>,
-    reserved: Mutex<BTreeMap<String, Vec<IpNet>>>,
+    /// The ranges of each subnet that are known to be reserved.
+    pub(crate) reserved: Mutex<BTreeMap<String, Vec<IpNet>>>,
     launches: Mutex<BTreeMap<Token, Launch>>,
 }
 
@@ -112,121 +114,82 @@ impl IdCache {
             Launch::NotListed(since) => now.duration_since(*since) >= LISTING_DELAY,
         }
     }
+}
 
+impl Connection {
     /// Returns the ID that a field refers to: that of a declared resource, or a literal one.
     pub(crate) async fn id(
         &self,
-        connection: &Connection,
         uid: &ClusterUid,
         value: Option<&Value>,
         what: &str,
     ) -> Result<String, Outcome> {
         let address = match value {
             Some(Value::String(id)) => return Ok(id.clone()),
-            Some(Value::Ref(reference)) => {
-                Address::from(reference.strip_suffix(ID).unwrap_or(reference))
-            }
-            _ => {
-                return Err(refused(
-                    ErrorClass::Fatal,
-                    "MissingReference",
-                    format!("`{what}` is missing"),
-                ));
-            }
+            Some(Value::Ref(reference)) => Address::from(referenced(reference)),
+            _ => return Err(fatal("MissingReference", format!("`{what}` is missing"))),
         };
-        let key = (uid.clone(), address);
-        let known = self.resources.lock().get(&key).cloned();
-        if let Some(id) = known {
-            return Ok(id);
+        let key = (uid.clone(), address.clone());
+        if let Some(id) = self.known.resources.lock().get(&key) {
+            return Ok(id.clone());
         }
-        let resources = connection.resources(uid).await.map_err(not_sent)?;
-        let found = resources
-            .into_iter()
-            .find(|resource| resource.mark.address == key.1)
-            .map(|resource| resource.id);
-        let id = found.ok_or_else(|| {
-            refused(
-                ErrorClass::NotYet,
+        let resource = self.resource(uid, &address).await?.ok_or_else(|| {
+            not_yet(
                 "NoSuchResource",
-                format!("{} does not exist yet (needed for `{what}`)", key.1),
+                format!("{address} does not exist yet (needed for `{what}`)"),
             )
         })?;
-        self.resources.lock().insert(key, id.clone());
-        Ok(id)
+        self.known.resources.lock().insert(key, resource.id.clone());
+        Ok(resource.id)
     }
 
     /// Returns the security groups of a machine or interface.
     pub(crate) async fn groups_of(
         &self,
-        connection: &Connection,
         uid: &ClusterUid,
         described: &Properties,
     ) -> Result<Vec<String>, Outcome> {
         let mut ids = Vec::new();
         for group in security_groups(described) {
-            ids.push(
-                self.id(connection, uid, Some(group), "security_groups")
-                    .await?,
-            );
+            ids.push(self.id(uid, Some(group), "security_groups").await?);
         }
         Ok(ids)
     }
 
     /// Returns the device name of an image's root disk.
-    pub(crate) async fn root_device(
-        &self,
-        connection: &Connection,
-        image: &str,
-    ) -> Result<String, Outcome> {
-        let known = self.root_devices.lock().get(image).cloned();
-        if let Some(device) = known {
-            return Ok(device);
+    pub(crate) async fn root_device(&self, image: &str) -> Result<String, Outcome> {
+        let known = &self.known.root_devices;
+        if let Some(device) = known.lock().get(image) {
+            return Ok(device.clone());
         }
-        let answer = connection
-            .reader
-            .describe_images()
-            .image_ids(image)
-            .send()
-            .await
-            .map_err(not_sent)?;
+        let request = self.reader.describe_images().image_ids(image);
+        let answer = request.send().await.map_err(not_sent)?;
         let device = answer
             .images()
             .first()
-            .and_then(|image| image.root_device_name())
+            .and_then(|image| image.root_device_name.clone())
             .ok_or_else(|| {
-                refused(
-                    ErrorClass::Fatal,
+                fatal(
                     "InvalidAMIID.NotFound",
                     format!("image {image} does not exist, or has no root disk"),
                 )
             })?;
-        let mut known = self.root_devices.lock();
         Ok(known
+            .lock()
             .entry(image.to_owned())
-            .or_insert_with(|| device.to_owned())
+            .or_insert(device)
             .clone())
     }
+}
 
-    /// Returns the ranges of a subnet that are known to be reserved.
-    pub(crate) fn reserved(&self, subnet: &str) -> Vec<IpNet> {
-        self.reserved
-            .lock()
-            .get(subnet)
-            .cloned()
-            .unwrap_or_default()
-    }
-
-    /// Stores the reserved ranges of a subnet.
-    pub(crate) fn learn_reserved(&self, subnet: &str, ranges: Vec<IpNet>) {
-        self.reserved.lock().insert(subnet.to_owned(), ranges);
-    }
+/// Returns the address of the resource in a reference to it or to its ID.
+pub(crate) fn referenced(reference: &str) -> &str {
+    reference.strip_suffix(ID).unwrap_or(reference)
 }
 
 /// Returns a field of the `network` of a machine or interface.
 pub(crate) fn of_network<'p>(described: &'p Properties, field: &str) -> Option<&'p Value> {
-    described
-        .get("network")
-        .and_then(|network| network.get(field))
+    described.get("network")?.get(field)
 }
 
 /// Returns the security groups of a machine or interface: those of its network, then its own.
@@ -247,10 +210,13 @@ pub(crate) fn list(value: Option<&Value>) -> &[Value] {
 
 /// Returns the number in a field.
 pub(crate) fn int(properties: &Properties, field: &str) -> Option<i32> {
-    properties
-        .get(field)
-        .and_then(Value::as_int)
-        .and_then(|number| i32::try_from(number).ok())
+    properties.get(field)?.as_int()?.try_into().ok()
+}
+
+/// Returns the size in a field in GiB, rounded up.
+pub(crate) fn gib(properties: &Properties, field: &str) -> Option<u32> {
+    let bytes = parse_bytes(text(properties, field)?).ok()?;
+    Some(bytes.div_ceil(GIB).try_into().unwrap_or(u32::MAX))
 }
 
 /// Returns the string in a field.

@@ -14,7 +14,7 @@ macro_rules! call {
         match send_as_operator($request.send()).await? {
             Ok(_) => Ok(()),
             Err(failure) if failure.is_not_found() || failure.is("Gateway.NotAttached") => Ok(()),
-            Err(failure) => Err(failure.into_provider()),
+            Err(failure) => Err(ProviderError::from(failure)),
         }
     };
 }
@@ -94,8 +94,8 @@ impl Connection {
                 let Some(answer) = if_found(response)? else {
                     return Ok(());
                 };
-                let attached = answer.internet_gateways();
-                for vpc in attached
+                for vpc in answer
+                    .internet_gateways()
                     .iter()
                     .flat_map(|gateway| gateway.attachments())
                     .filter_map(|to| to.vpc_id())

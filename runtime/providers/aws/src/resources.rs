@@ -9,27 +9,25 @@ use aws_sdk_ec2::types::{
     AvailabilityMode, IpPermission, IpRange, Ipv6Range, NatGatewayState, ResourceType, Tag,
     TagSpecification, UserIdGroupPair,
 };
-use kit_graph::{Instance, Value};
+use kit_graph::{Properties, Value};
 use kit_model::{Address, ClusterUid, ContentHash, ErrorClass, GuardedCall, Outcome, Token};
 
 use crate::connection::Connection;
-use crate::errors::{not_sent, refused};
+use crate::errors::{fatal, not_sent, not_yet, refused};
 use crate::load_balancers::LOAD_BALANCER;
 use crate::provider::{done, send_request, sent};
-use crate::references::{IdCache, list, of_network, text};
+use crate::references::{list, of_network, text};
 use crate::tags::{self, ResourceTag};
 
 /// Inputs for creating a resource.
 pub(crate) struct ResourceCreation<'a> {
     pub(crate) connection: &'a Connection,
-    pub(crate) known: &'a IdCache,
     pub(crate) cluster: &'a str,
     pub(crate) uid: &'a ClusterUid,
     pub(crate) address: &'a Address,
-    pub(crate) instance: &'a Instance,
+    pub(crate) kind: &'a str,
+    pub(crate) fields: &'a Properties,
     pub(crate) content: &'a ContentHash,
-    /// True if the resource exists with another configuration.
-    pub(crate) changes: bool,
     pub(crate) token: &'a Token,
     /// Instance types that the zone of a new subnet should offer.
     pub(crate) instance_types: &'a BTreeSet<String>,
@@ -37,23 +35,20 @@ pub(crate) struct ResourceCreation<'a> {
 
 impl ResourceCreation<'_> {
     /// Creates the resource, finishes an earlier attempt, or changes an existing one.
-    pub(crate) async fn run(&self, call: &mut GuardedCall<'_>) -> Result<(), Outcome> {
-        let resources = self
-            .connection
-            .resources(self.uid)
-            .await
-            .map_err(not_sent)?;
-        let id = match resources
-            .into_iter()
-            .find(|existing| existing.mark.address == *self.address)
-        {
+    /// `changes` is true if the resource exists with another configuration.
+    pub(crate) async fn run(
+        &self,
+        changes: bool,
+        call: &mut GuardedCall<'_>,
+    ) -> Result<(), Outcome> {
+        let id = match self.connection.resource(self.uid, self.address).await? {
             // The operator corrected the file after AWS refused a part of it, such as a
             // certificate.
             Some(existing) if existing.mark.content != *self.content && !existing.ready => {
                 self.change(&existing.id, call).await?;
                 return self.mark_ready(&existing.id, call).await;
             }
-            Some(existing) if self.changes && existing.ready => {
+            Some(existing) if changes && existing.ready => {
                 return self.change(&existing.id, call).await;
             }
             Some(existing) if existing.mark.content != *self.content => {
@@ -78,15 +73,11 @@ impl ResourceCreation<'_> {
     /// Changes an existing resource. Its tag is changed last, so that an interrupted change is
     /// repeated.
     async fn change(&self, id: &str, call: &mut GuardedCall<'_>) -> Result<(), Outcome> {
-        match self.instance.kind.as_str() {
+        match self.kind {
             "aws.SecurityGroup" | LOAD_BALANCER => {
                 // Until the end, it has neither configuration, so that the former one can be
                 // applied again.
-                let mark = ResourceCreation {
-                    content: &"changing".into(),
-                    ..*self
-                }
-                .mark()?;
+                let mark = self.mark(&"changing".into())?;
                 self.connection.add_tag(id, mark, call).await?;
                 // In this order, a port with another range of addresses is never closed.
                 self.finish(id, call).await?;
@@ -95,23 +86,27 @@ impl ResourceCreation<'_> {
             "aws.RouteTable" => self.finish_routes(id, call).await?,
             _ => return Err(self.is_fixed(id)),
         }
-        self.connection.add_tag(id, self.mark()?, call).await
+        self.connection
+            .add_tag(id, self.mark(self.content)?, call)
+            .await
     }
 
     async fn create(&self, call: &mut GuardedCall<'_>) -> Result<String, Outcome> {
         let ec2 = &self.connection.writer;
-        let field = |name: &str| text(&self.instance.properties, name).unwrap_or_default();
-        match self.instance.kind.as_str() {
+        match self.kind {
             "aws.Vpc" => {
-                let request = ec2.create_vpc().cidr_block(field("cidr"));
+                let request = ec2.create_vpc().cidr_block(self.field("cidr"));
                 let request = request.tag_specifications(self.tags(ResourceType::Vpc)?);
                 let created = sent(call, request.send()).await?;
                 let id = id_of(created.vpc.and_then(|vpc| vpc.vpc_id))?;
                 self.only_one(id, call).await
             }
             "aws.Subnet" => {
-                let vpc = self.reference("vpc").await?;
-                let request = ec2.create_subnet().vpc_id(vpc).cidr_block(field("cidr"));
+                let vpc = self.vpc().await?;
+                let request = ec2
+                    .create_subnet()
+                    .vpc_id(vpc)
+                    .cidr_block(self.field("cidr"));
                 let request = request
                     .set_availability_zone(self.zone().await?)
                     .tag_specifications(self.tags(ResourceType::Subnet)?);
@@ -119,10 +114,9 @@ impl ResourceCreation<'_> {
                 id_of(created.subnet.and_then(|subnet| subnet.subnet_id))
             }
             "aws.InternetGateway" => {
-                let specification = self.tags(ResourceType::InternetGateway)?;
                 let request = ec2
                     .create_internet_gateway()
-                    .tag_specifications(specification);
+                    .tag_specifications(self.tags(ResourceType::InternetGateway)?);
                 let created = sent(call, request.send()).await?;
                 let id = id_of(
                     created
@@ -132,18 +126,18 @@ impl ResourceCreation<'_> {
                 self.only_one(id, call).await
             }
             "aws.RouteTable" => {
-                let vpc = self.reference("vpc").await?;
+                let vpc = self.vpc().await?;
                 let request = ec2
                     .create_route_table()
                     .client_token(self.token_in(&vpc))
-                    .vpc_id(vpc);
-                let specification = self.tags(ResourceType::RouteTable)?;
-                let created = sent(call, request.tag_specifications(specification).send()).await?;
+                    .vpc_id(vpc)
+                    .tag_specifications(self.tags(ResourceType::RouteTable)?);
+                let created = sent(call, request.send()).await?;
                 let id = id_of(created.route_table.and_then(|table| table.route_table_id))?;
                 self.only_one(id, call).await
             }
             "aws.NatGateway" => {
-                let vpc = self.reference("vpc").await?;
+                let vpc = self.vpc().await?;
                 // It gets its Elastic IPs from EC2.
                 let request = ec2
                     .create_nat_gateway()
@@ -162,14 +156,14 @@ impl ResourceCreation<'_> {
             "aws.Interface" => self.create_interface(call).await,
             other => {
                 let why = format!("this version of kitc cannot create a resource of type {other}");
-                Err(refused(ErrorClass::Fatal, "UnknownKind", why))
+                Err(fatal("UnknownKind", why))
             }
         }
     }
 
     async fn create_security_group(&self, call: &mut GuardedCall<'_>) -> Result<String, Outcome> {
         let ec2 = &self.connection.writer;
-        let fields = &self.instance.properties;
+        let fields = self.fields;
         let vpc = fields
             .get("vpc_id")
             .or_else(|| fields.get("vpc"))
@@ -178,10 +172,7 @@ impl ResourceCreation<'_> {
         let request = ec2
             .create_security_group()
             .group_name(format!("kit-{}-{}", self.cluster, self.address))
-            .description(format!(
-                "{} of the cluster {}, by Kit",
-                self.address, self.cluster
-            ))
+            .description(tags::description(self.cluster, self.address))
             .vpc_id(vpc)
             .tag_specifications(self.tags(ResourceType::SecurityGroup)?);
         id_of(sent(call, request.send()).await?.group_id)
@@ -189,30 +180,20 @@ impl ResourceCreation<'_> {
 
     async fn create_interface(&self, call: &mut GuardedCall<'_>) -> Result<String, Outcome> {
         let ec2 = &self.connection.writer;
-        let field = |name: &str| text(&self.instance.properties, name).unwrap_or_default();
-        let (of, ip) = ((self.cluster, self.uid), field("ip").parse().ok());
+        let ip = self.field("ip");
         let subnets = self
-            .known
-            .subnets_for(self.connection, of, &self.instance.properties, ip)
+            .connection
+            .subnets_for(self.cluster, self.uid, self.fields, ip.parse().ok())
             .await?;
-        let subnet = subnets
-            .first()
-            .map(|subnet| subnet.id.clone())
-            .unwrap_or_default();
-        let groups = self
-            .known
-            .groups_of(self.connection, self.uid, &self.instance.properties)
-            .await?;
+        let subnet = subnets.first().map_or("", |subnet| &subnet.id);
+        let groups = self.connection.groups_of(self.uid, self.fields).await?;
         let request = ec2
             .create_network_interface()
-            .description(format!(
-                "{} of the cluster {}, by Kit",
-                self.address, self.cluster
-            ))
-            .client_token(self.token_in(&subnet))
+            .description(tags::description(self.cluster, self.address))
+            .client_token(self.token_in(subnet))
             .subnet_id(subnet)
             .set_groups(Some(groups))
-            .private_ip_address(field("ip"))
+            .private_ip_address(ip)
             .tag_specifications(self.tags(ResourceType::NetworkInterface)?);
         let created = sent(call, request.send()).await?;
         id_of(
@@ -232,7 +213,7 @@ impl ResourceCreation<'_> {
     /// Returns the availability zone of a subnet: the one in the file, or that of the cluster's
     /// existing volumes, or one that offers its instance types. None if EC2 must choose.
     async fn zone(&self) -> Result<Option<String>, Outcome> {
-        if let Some(zone) = text(&self.instance.properties, "zone") {
+        if let Some(zone) = text(self.fields, "zone") {
             return Ok(Some(zone.to_owned()));
         }
         let volumes = self.connection.volumes(self.uid).await.map_err(not_sent)?;
@@ -253,7 +234,7 @@ impl ResourceCreation<'_> {
                     "the cluster has volumes in {one} and {other}: set `zone` of {}",
                     self.address
                 );
-                Err(refused(ErrorClass::Fatal, "SeveralZones", why))
+                Err(fatal("SeveralZones", why))
             }
         }
     }
@@ -261,41 +242,28 @@ impl ResourceCreation<'_> {
     /// Resolves duplicates, which two operators or a repeated request can create: the first one
     /// stays, and the new one, which is still empty, is deleted. Returns the ID that stays.
     async fn only_one(&self, id: String, call: &mut GuardedCall<'_>) -> Result<String, Outcome> {
-        let existing = self
-            .connection
-            .resources(self.uid)
-            .await
-            .map_err(not_sent)?;
-        let first = existing
-            .into_iter()
-            .find(|existing| existing.mark.address == *self.address)
-            .map(|existing| existing.id);
-        match first.filter(|first| *first < id) {
-            None => Ok(id),
-            Some(first) => {
-                let ec2 = &self.connection.writer;
-                match self.instance.kind.as_str() {
-                    "aws.Vpc" => done(call, ec2.delete_vpc().vpc_id(id).send()).await?,
-                    "aws.InternetGateway" => {
-                        done(
-                            call,
-                            ec2.delete_internet_gateway().internet_gateway_id(id).send(),
-                        )
-                        .await?;
-                    }
-                    _ => done(call, ec2.delete_route_table().route_table_id(id).send()).await?,
-                }
-                Ok(first)
+        let first = self.connection.resource(self.uid, self.address).await?;
+        let Some(first) = first.filter(|first| first.id < id) else {
+            return Ok(id);
+        };
+        let ec2 = &self.connection.writer;
+        match self.kind {
+            "aws.Vpc" => done(call, ec2.delete_vpc().vpc_id(id).send()).await?,
+            "aws.InternetGateway" => {
+                let request = ec2.delete_internet_gateway().internet_gateway_id(id);
+                done(call, request.send()).await?;
             }
+            _ => done(call, ec2.delete_route_table().route_table_id(id).send()).await?,
         }
+        Ok(first.id)
     }
 
     /// Sends the requests that follow the creation. Each may be repeated.
     async fn finish(&self, id: &str, call: &mut GuardedCall<'_>) -> Result<(), Outcome> {
         let ec2 = &self.connection.writer;
-        match self.instance.kind.as_str() {
+        match self.kind {
             "aws.InternetGateway" => {
-                let vpc = self.reference("vpc").await?;
+                let vpc = self.vpc().await?;
                 done(
                     call,
                     ec2.attach_internet_gateway()
@@ -319,7 +287,7 @@ impl ResourceCreation<'_> {
 
     async fn finish_routes(&self, id: &str, call: &mut GuardedCall<'_>) -> Result<(), Outcome> {
         let ec2 = &self.connection.writer;
-        for route in list(self.instance.properties.get("routes")) {
+        for route in list(self.fields.get("routes")) {
             let to = route.get("to").and_then(Value::as_str).unwrap_or_default();
             let request = ec2
                 .create_route()
@@ -329,10 +297,7 @@ impl ResourceCreation<'_> {
                 nat @ Some(Value::Ref(_)) => {
                     request.nat_gateway_id(self.resolve(nat, "nat").await?)
                 }
-                _ => {
-                    let through = route.get("through");
-                    request.gateway_id(self.resolve(through, "through").await?)
-                }
+                _ => request.gateway_id(self.resolve(route.get("through"), "through").await?),
             };
             done(call, request.send()).await?;
         }
@@ -350,7 +315,7 @@ impl ResourceCreation<'_> {
             .flat_map(|table| table.associations())
             .filter_map(|association| association.subnet_id())
             .collect();
-        for subnet in list(self.instance.properties.get("subnets")) {
+        for subnet in list(self.fields.get("subnets")) {
             let subnet = self.resolve(Some(subnet), "subnet").await?;
             if !associated.contains(&subnet.as_str()) {
                 done(
@@ -368,23 +333,24 @@ impl ResourceCreation<'_> {
 
     /// Returns the ports that the file opens.
     fn ports(&self, id: &str) -> Vec<IngressRule> {
-        let properties = &self.instance.properties;
-        let outside = list(properties.get("allow")).iter().map(|rule| {
+        let field = |name: &str| list(self.fields.get(name));
+        let mut ports = Vec::new();
+        for rule in field("allow") {
             let from = rule.get("from").and_then(Value::as_str).unwrap_or_default();
-            IngressRule::of(rule, Source::Addresses(from.to_owned()))
-        });
-        let inside = list(properties.get("inside"))
-            .iter()
-            .map(|rule| IngressRule::of(rule, Source::Group(id.to_owned())));
-        let clients = list(properties.get("from"))
-            .iter()
-            .filter_map(Value::as_str)
-            .flat_map(|from| {
-                let listeners = list(properties.get("listeners")).iter();
-                listeners
-                    .map(|listener| IngressRule::of(listener, Source::Addresses(from.to_owned())))
-            });
-        outside.chain(inside).chain(clients).collect()
+            ports.push(IngressRule::of(rule, Source::Addresses(from.to_owned())));
+        }
+        for rule in field("inside") {
+            ports.push(IngressRule::of(rule, Source::Group(id.to_owned())));
+        }
+        for from in field("from").iter().filter_map(Value::as_str) {
+            for listener in field("listeners") {
+                ports.push(IngressRule::of(
+                    listener,
+                    Source::Addresses(from.to_owned()),
+                ));
+            }
+        }
+        ports
     }
 
     async fn open_ports(&self, id: &str, call: &mut GuardedCall<'_>) -> Result<(), Outcome> {
@@ -393,23 +359,14 @@ impl ResourceCreation<'_> {
         if rules.is_empty() {
             return Ok(());
         }
-        let all = ec2
-            .authorize_security_group_ingress()
-            .group_id(id)
-            .set_ip_permissions(Some(rules.clone()));
+        let request = ec2.authorize_security_group_ingress().group_id(id);
+        let all = request.clone().set_ip_permissions(Some(rules.clone()));
         match sent(call, all.send()).await {
             Ok(_) => Ok(()),
             // If one rule exists already, EC2 refuses all of them.
             Err(Outcome::Done) => {
                 for rule in rules {
-                    done(
-                        call,
-                        ec2.authorize_security_group_ingress()
-                            .group_id(id)
-                            .ip_permissions(rule)
-                            .send(),
-                    )
-                    .await?;
+                    done(call, request.clone().ip_permissions(rule).send()).await?;
                 }
                 Ok(())
             }
@@ -453,7 +410,7 @@ impl ResourceCreation<'_> {
 
     /// Associates the Elastic IP of an interface, unless something else uses it.
     async fn finish_address(&self, id: &str, call: &mut GuardedCall<'_>) -> Result<(), Outcome> {
-        let elastic_ip = text(&self.instance.properties, "elastic_ip").unwrap_or_default();
+        let elastic_ip = self.field("elastic_ip");
         let associate = self
             .connection
             .writer
@@ -498,19 +455,18 @@ impl ResourceCreation<'_> {
     }
 
     fn is_created_atomically(&self) -> bool {
-        matches!(self.instance.kind.as_str(), "aws.Vpc" | "aws.Subnet")
+        matches!(self.kind, "aws.Vpc" | "aws.Subnet")
     }
 
     /// Returns the tag with the address and the configuration.
-    fn mark(&self) -> Result<Tag, Outcome> {
+    fn mark(&self, content: &ContentHash) -> Result<Tag, Outcome> {
         let mark = ResourceTag {
             address: self.address.clone(),
-            content: self.content.clone(),
+            content: content.clone(),
             token: self.token.clone(),
         };
         let value = mark.value(self.uid).ok_or_else(|| {
-            refused(
-                ErrorClass::Fatal,
+            fatal(
                 "AddressTooLong",
                 format!("address {} is too long for an EC2 tag", self.address),
             )
@@ -519,20 +475,25 @@ impl ResourceCreation<'_> {
     }
 
     fn tags(&self, kind: ResourceType) -> Result<TagSpecification, Outcome> {
-        let mut tags = tags::of_resource(self.cluster, self.address, &self.instance.properties);
-        if self.instance.kind == LOAD_BALANCER {
+        let mut tags = tags::of_resource(self.cluster, self.address, self.fields);
+        if self.kind == LOAD_BALANCER {
             tags.push(tags::tag(tags::LOAD_BALANCER, self.uid.as_str()));
         }
-        tags.push(self.mark()?);
+        tags.push(self.mark(self.content)?);
         if self.is_created_atomically() {
             tags.push(tags::tag(tags::READY, self.uid.as_str()));
         }
         Ok(tags::specification(kind, tags))
     }
 
-    async fn reference(&self, field: &str) -> Result<String, Outcome> {
-        self.resolve(self.instance.properties.get(field), field)
-            .await
+    /// Returns the string in a field. Empty without one.
+    fn field(&self, name: &str) -> &str {
+        text(self.fields, name).unwrap_or_default()
+    }
+
+    /// Returns the ID of the VPC in the field `vpc`.
+    async fn vpc(&self) -> Result<String, Outcome> {
+        self.resolve(self.fields.get("vpc"), "vpc").await
     }
 
     /// Returns the ID of the resource that `value` refers to. `what` names the field in errors.
@@ -541,7 +502,7 @@ impl ResourceCreation<'_> {
         value: Option<&Value>,
         what: &str,
     ) -> Result<String, Outcome> {
-        self.known.id(self.connection, self.uid, value, what).await
+        self.connection.id(self.uid, value, what).await
     }
 
     /// Waits until a NAT gateway can be used, which takes two minutes.
@@ -566,8 +527,7 @@ impl ResourceCreation<'_> {
                 );
                 Err(refused(ErrorClass::Conflict, "NatGatewayFailed", why))
             }
-            _ => Err(refused(
-                ErrorClass::NotYet,
+            _ => Err(not_yet(
                 "NatGatewayPending",
                 format!("NAT gateway {id} is being created"),
             )),

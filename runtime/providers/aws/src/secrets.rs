@@ -56,12 +56,10 @@ impl Connection {
                     .put_secret_value()
                     .secret_id(&name)
                     .secret_binary(Blob::new(json.to_vec()));
-                put.send()
-                    .await
-                    .map(|_| ())
-                    .map_err(|error| Failure::of(&error).into_provider())
+                put.send().await.map_err(Failure::from)?;
+                Ok(())
             }
-            Err(failure) => Err(failure.into_provider()),
+            Err(failure) => Err(failure.into()),
         }
     }
 
@@ -81,7 +79,7 @@ impl Connection {
                     .map_err(|why| failed("InvalidSecrets", why.to_string()))
             }
             Err(failure) if is_missing(&failure) => Ok(None),
-            Err(failure) => Err(failure.into_provider()),
+            Err(failure) => Err(failure.into()),
         }
     }
 
@@ -93,7 +91,7 @@ impl Connection {
             .secret_id(name(cluster))
             .force_delete_without_recovery(true);
         match delete.send().await.map_err(Failure::from) {
-            Err(failure) if !is_missing(&failure) => Err(failure.into_provider()),
+            Err(failure) if !is_missing(&failure) => Err(failure.into()),
             _ => Ok(()),
         }
     }

@@ -11,63 +11,48 @@ use kit_model::{
 
 use crate::connection::Connection;
 use crate::errors::{Failure, not_sent};
-use crate::listing::{filter, of_tag, timestamp};
+use crate::listing::{filter, of_member, timestamp};
 use crate::provider::{done, sent};
 use crate::tags;
 
-/// Inputs for a snapshot.
-pub(crate) struct SnapshotRequest<'a> {
-    pub(crate) connection: &'a Connection,
-    pub(crate) cluster: &'a str,
-    pub(crate) uid: &'a ClusterUid,
-    pub(crate) address: &'a Address,
-    pub(crate) volume: &'a VolumeId,
-}
-
-impl SnapshotRequest<'_> {
+impl Connection {
     /// Takes a snapshot, unless the volume has one that is later than `since`. Then deletes
     /// the oldest complete ones, so that `keep` are left. Snapshots of other tools have the
     /// volume's token if they copied its tags, and do not count.
-    pub(crate) async fn take(
+    pub(crate) async fn take_snapshot(
         &self,
+        (cluster, uid): (&str, &ClusterUid),
+        address: &Address,
+        volume: &VolumeId,
         since: Timestamp,
         keep: usize,
         call: &mut GuardedCall<'_>,
     ) -> Result<(), Outcome> {
-        let acts = &self.connection.writer;
         let existing = self
-            .connection
-            .tagged_snapshots(self.uid, self.address)
+            .tagged_snapshots(uid, address)
             .await
             .map_err(not_sent)?;
         let is_own = |existing: &&ec2::Snapshot| {
-            existing.volume_id() == Some(self.volume.as_str())
-                && !existing
+            existing.volume_id() == Some(volume.as_str())
+                && existing
                     .tags()
                     .iter()
-                    .any(|tag| tag.key() == Some(tags::TOKEN))
+                    .all(|tag| tag.key() != Some(tags::TOKEN))
         };
         let snapshots: Vec<Snapshot> = existing
             .iter()
             .filter(is_own)
             .filter_map(snapshot)
             .collect();
-        let recent = snapshots
-            .first()
-            .map(|last| last.at)
-            .filter(|at| *at > since);
-        let at = match recent {
-            Some(at) => Some(at),
-            None => {
-                let mut ownership = tags::of_part(self.cluster, self.address);
-                ownership.push(tags::tag(tags::UID, self.uid.as_str()));
-                let request = acts
+        let at = match snapshots.first() {
+            Some(last) if last.at > since => Some(last.at),
+            _ => {
+                let ownership = tags::of_listed_part(cluster, uid, address);
+                let request = self
+                    .writer
                     .create_snapshot()
-                    .volume_id(self.volume.as_str())
-                    .description(format!(
-                        "{} of the cluster {}, by Kit",
-                        self.address, self.cluster
-                    ))
+                    .volume_id(volume.as_str())
+                    .description(tags::description(cluster, address))
                     .tag_specifications(tags::specification(ResourceType::Snapshot, ownership));
                 sent(call, request.send())
                     .await?
@@ -81,9 +66,7 @@ impl SnapshotRequest<'_> {
         let Some(at) = at.and_then(|at| at.fmt(DateTimeFormat::DateTime).ok()) else {
             return Err(Outcome::Unknown("the answer of EC2 has no time".to_owned()));
         };
-        self.connection
-            .note(self.volume, tags::SNAPSHOT, &at, call)
-            .await?;
+        self.note(volume, tags::SNAPSHOT, &at, call).await?;
         for old in snapshots
             .iter()
             .filter(|snapshot| snapshot.complete)
@@ -92,15 +75,16 @@ impl SnapshotRequest<'_> {
             // One that an image uses cannot be deleted. The next round tries again.
             let _ = done(
                 call,
-                acts.delete_snapshot().snapshot_id(old.id.as_str()).send(),
+                self.writer
+                    .delete_snapshot()
+                    .snapshot_id(old.id.as_str())
+                    .send(),
             )
             .await;
         }
         Ok(())
     }
-}
 
-impl Connection {
     /// Returns the snapshots of a member's volumes, the newest first.
     pub(crate) async fn snapshots(
         &self,
@@ -122,18 +106,19 @@ impl Connection {
         uid: &ClusterUid,
         address: &Address,
     ) -> Result<Vec<ec2::Snapshot>, Failure> {
-        let filters = [
-            of_tag(tags::UID, uid.as_str()),
-            of_tag(tags::ADDRESS, address.as_str()),
-            filter("status", ["pending", "completed"]),
-        ];
+        let mut filters = of_member(uid, address);
+        filters.push(filter("status", ["pending", "completed"]));
         let request = self
             .reader
             .describe_snapshots()
             .owner_ids("self")
-            .set_filters(Some(filters.into()));
-        let found = request.into_paginator().items().send().try_collect().await;
-        let mut found = found?;
+            .set_filters(Some(filters));
+        let mut found = request
+            .into_paginator()
+            .items()
+            .send()
+            .try_collect()
+            .await?;
         found.sort_by_key(|snapshot| {
             (
                 Reverse(snapshot.start_time().and_then(timestamp)),

@@ -6,7 +6,7 @@ use kit_model::{MetadataAnswer, MetadataError, MetadataQuery};
 
 use crate::connection::http;
 use crate::errors::Failure;
-use crate::metadata::{argument, region_of};
+use crate::metadata::{argument, cannot, region_of};
 
 /// CloudFormation's error code for an invalid request. A stack that does not exist has it, too.
 const INVALID: &str = "ValidationError";
@@ -22,24 +22,15 @@ pub(crate) async fn look_up(
         aws_config::defaults(BehaviorVersion::latest()).region(Region::new(region.to_owned()));
     let client = aws_sdk_cloudformation::Client::new(&config.http_client(http()).load().await);
     let by = format!("CloudFormation stack {stack} in {region}");
-    let described = match client.describe_stacks().stack_name(&stack).send().await {
-        Ok(answer) => answer.stacks.unwrap_or_default().into_iter().next(),
-        Err(error) => match Failure::of(&error) {
-            failure if failure.is(INVALID) => {
-                return Ok(MetadataAnswer::absent(failure.into_provider().message));
-            }
-            failure => {
-                let reply = failure.into_provider();
-                return Err(MetadataError::new(format!(
-                    "cannot read stack {stack} in {region}: {reply}"
-                ))
-                .with_help(
-                    "to see the credentials that are used, run `aws sts get-caller-identity`",
-                ));
-            }
-        },
+    let response = client.describe_stacks().stack_name(stack).send().await;
+    let stacks = match response.map_err(Failure::from) {
+        Ok(answer) => answer.stacks,
+        Err(Failure::Answered { code, message, .. }) if code == INVALID => {
+            return Ok(MetadataAnswer::absent(message));
+        }
+        Err(failure) => return Err(cannot(&format!("read stack {stack} in {region}"), failure)),
     };
-    let Some(described) = described else {
+    let Some(described) = stacks.into_iter().flatten().next() else {
         return Ok(MetadataAnswer::absent(format!(
             "no stack {stack} in {region}"
         )));
@@ -48,13 +39,13 @@ pub(crate) async fn look_up(
         "output" => {
             let outputs = described.outputs.unwrap_or_default().into_iter();
             outputs
-                .filter(|output| output.output_key() == Some(&name))
+                .filter(|output| output.output_key() == Some(name))
                 .find_map(|output| output.output_value)
         }
         "parameter" => {
             let parameters = described.parameters.unwrap_or_default().into_iter();
             let mut matching =
-                parameters.filter(|parameter| parameter.parameter_key() == Some(&name));
+                parameters.filter(|parameter| parameter.parameter_key() == Some(name));
             // For a parameter of an SSM type, the resolved value is the one that the stack uses.
             matching.find_map(|parameter| parameter.resolved_value.or(parameter.parameter_value))
         }

@@ -4,15 +4,15 @@
 use std::net::IpAddr;
 use std::time::{Duration, Instant};
 
-use aws_sdk_ec2::types::{self as ec2, Filter};
+use aws_sdk_ec2::types as ec2;
 use ipnet::{IpNet, Ipv4Net};
 use kit_graph::{Properties, Value};
-use kit_model::{ClusterUid, ErrorClass, Outcome, ResourceSpec, Spec};
+use kit_model::{ClusterUid, Outcome, ResourceSpec, Spec};
 
 use crate::connection::Connection;
-use crate::errors::{Failure, not_sent, refused};
+use crate::errors::{not_sent, not_yet};
 use crate::listing::{filter, of_tag};
-use crate::references::{IdCache, of_network, text};
+use crate::references::{of_network, text};
 use crate::tags;
 
 /// Time for which the subnets of a network are cached. A new revision can add one.
@@ -32,12 +32,12 @@ pub(crate) struct Subnet {
 }
 
 impl Subnet {
-    fn has(&self, ip: IpAddr) -> bool {
+    pub(crate) fn has(&self, ip: IpAddr) -> bool {
         matches!(ip, IpAddr::V4(ip) if self.cidr.contains(&ip))
     }
 }
 
-impl IdCache {
+impl Connection {
     /// Returns the subnets in which a machine or interface can be, in order of their zones: the one
     /// with `ip`, or all of its network.
     ///
@@ -45,20 +45,17 @@ impl IdCache {
     /// If EC2 shows none yet, or does not answer.
     pub(crate) async fn subnets_for(
         &self,
-        connection: &Connection,
-        (cluster, uid): (&str, &ClusterUid),
+        cluster: &str,
+        uid: &ClusterUid,
         described: &Properties,
         ip: Option<IpAddr>,
     ) -> Result<Vec<Subnet>, Outcome> {
         let filters = match of_network(described, "subnets") {
-            Some(Value::Map(existing)) => vec![filter(
-                "subnet-id",
-                existing.iter().map(|(id, _)| id.clone()),
-            )],
+            Some(Value::Map(existing)) => {
+                vec![filter("subnet-id", existing.iter().map(|(id, _)| id))]
+            }
             _ => {
-                let vpc = self
-                    .id(connection, uid, of_network(described, "id"), "network")
-                    .await?;
+                let vpc = self.id(uid, of_network(described, "id"), "network").await?;
                 let ours = of_tag(tags::CLUSTER, cluster);
                 vec![filter("vpc-id", [vpc]), ours]
             }
@@ -71,7 +68,7 @@ impl IdCache {
                 .collect()
         };
         let network = format!("{filters:?}");
-        let known = self.subnets.lock().get(&network).cloned();
+        let known = self.known.subnets.lock().get(&network).cloned();
         if let Some((at, known)) = known
             && at.elapsed() < CACHE_TTL
             && let found = wanted(&known)
@@ -79,39 +76,25 @@ impl IdCache {
         {
             return Ok(found);
         }
-        let described = connection.subnets(filters).await.map_err(not_sent)?;
+        let request = self.reader.describe_subnets().set_filters(Some(filters));
+        let described = request.into_paginator().items().send().try_collect().await;
+        let mut described: Vec<Subnet> =
+            described.map_err(not_sent)?.iter().filter_map(of).collect();
+        described.sort_by(|a, b| (&a.zone, &a.id).cmp(&(&b.zone, &b.id)));
         let found = wanted(&described);
-        self.subnets
+        self.known
+            .subnets
             .lock()
             .insert(network, (Instant::now(), described));
         if found.is_empty() {
             let what = ip.map_or("a subnet of the network".to_owned(), |ip| {
                 format!("the subnet of {ip}")
             });
-            return Err(refused(
-                ErrorClass::NotYet,
+            return Err(not_yet(
                 "NoSuchResource",
                 format!("EC2 does not show {what} yet"),
             ));
         }
-        Ok(found)
-    }
-}
-
-impl Connection {
-    /// Returns the subnets that match, in order of their zones.
-    async fn subnets(&self, filters: Vec<Filter>) -> Result<Vec<Subnet>, Failure> {
-        let mut pages = self
-            .reader
-            .describe_subnets()
-            .set_filters(Some(filters))
-            .into_paginator()
-            .send();
-        let mut found = Vec::new();
-        while let Some(page) = pages.next().await {
-            found.extend(page?.subnets.unwrap_or_default().iter().filter_map(of));
-        }
-        found.sort_by(|a, b| (&a.zone, &a.id).cmp(&(&b.zone, &b.id)));
         Ok(found)
     }
 }

@@ -1,11 +1,13 @@
 //! Tags that identify the resources of a cluster. The call that creates a resource sets them, so no
 //! resource is ever without them. Tags that are added later are added once.
 
-use std::collections::BTreeMap;
-
 use aws_sdk_ec2::types::{ResourceType, Tag, TagSpecification};
 use kit_graph::{Properties, Value};
-use kit_model::{Address, ClusterUid, ContentHash, OwnershipTags, Token};
+use kit_model::{
+    Address, ClusterUid, ContentHash, Generation, MachineRequest, OwnershipTags, ResourceSpec,
+    Token,
+};
+use kit_provider::labels::{self, Labels};
 
 /// The cluster's name, for people and for the conditions of IAM policies.
 pub(crate) const CLUSTER: &str = "kit:cluster";
@@ -47,12 +49,19 @@ pub(crate) const NAME: &str = "Name";
 /// Maximum length of a tag's value.
 pub(crate) const MAX_VALUE_CHARACTERS: usize = 256;
 
-/// Tags by name.
-pub(crate) type Tags = BTreeMap<String, String>;
+/// Returns the value of a tag.
+pub(crate) fn value<'t>(tags: &'t [Tag], name: &str) -> Option<&'t str> {
+    tags.iter().find(|tag| tag.key() == Some(name))?.value()
+}
 
 /// True if a volume with these tags was retired, and not returned to its member since.
-pub(crate) fn is_retired(tags: &Tags) -> bool {
-    tags.get(RETIRED).is_some_and(|value| value != "false")
+pub(crate) fn is_retired(tags: &[Tag]) -> bool {
+    value(tags, RETIRED).is_some_and(|value| value != "false")
+}
+
+/// Returns the description of a resource, which the AWS console shows.
+pub(crate) fn description(cluster: &str, address: &Address) -> String {
+    format!("{address} of the cluster {cluster}, by Kit")
 }
 
 pub(crate) fn tag(name: &str, value: impl Into<String>) -> Tag {
@@ -76,6 +85,24 @@ pub(crate) fn of_part(cluster: &str, address: &Address) -> Vec<Tag> {
     ]
 }
 
+/// Returns the tags of a resource that belongs to `address`, and is found by the cluster's ID.
+pub(crate) fn of_listed_part(cluster: &str, uid: &ClusterUid, address: &Address) -> Vec<Tag> {
+    let mut tags = of_part(cluster, address);
+    tags.push(tag(UID, uid.as_str()));
+    tags
+}
+
+/// Returns [`RESOURCE`] and [`READY`] for a resource that the provider does not create itself.
+/// None if its address is too long.
+pub(crate) fn of_ready_resource(uid: &ClusterUid, resource: &ResourceSpec) -> Option<[Tag; 2]> {
+    let mark = ResourceTag {
+        address: resource.address.clone(),
+        content: resource.content.clone(),
+        token: Token::of_generation(uid, &resource.address, Generation(0)),
+    };
+    Some([tag(RESOURCE, mark.value(uid)?), tag(READY, uid.as_str())])
+}
+
 /// Returns the tags of a declared resource with these fields, without [`RESOURCE`] and [`READY`].
 pub(crate) fn of_resource(cluster: &str, address: &Address, fields: &Properties) -> Vec<Tag> {
     let mut tags = of_part(cluster, address);
@@ -94,14 +121,29 @@ pub(crate) fn of_ownership(
     ownership: &OwnershipTags,
     request: &ContentHash,
 ) -> Vec<Tag> {
-    let mut tags = of_part(cluster, &ownership.address);
+    let mut tags = of_listed_part(cluster, &ownership.uid, &ownership.address);
     tags.extend([
-        tag(UID, ownership.uid.as_str()),
         tag(GENERATION, ownership.generation.to_string()),
         tag(CONTENT, ownership.content.as_str()),
         tag(TOKEN, ownership.token.as_str()),
         tag(REQUEST, request.as_str()),
     ]);
+    tags
+}
+
+/// Returns all tags of a new machine.
+pub(crate) fn of_machine(cluster: &str, uid: &ClusterUid, request: &MachineRequest) -> Vec<Tag> {
+    let ownership = OwnershipTags {
+        uid: uid.clone(),
+        address: request.address.clone(),
+        generation: request.generation,
+        content: request.content.clone(),
+        token: request.token.clone(),
+    };
+    let mut tags = of_ownership(cluster, &ownership, &request.hash);
+    for field in ["labels", "tags"] {
+        add_labels(&mut tags, request.machine.properties.get(field));
+    }
     tags
 }
 
@@ -126,7 +168,7 @@ pub(crate) fn add_labels(tags: &mut Vec<Tag>, labels: Option<&Value>) {
     }
 }
 
-pub(crate) fn by_name(tags: &[Tag]) -> Tags {
+pub(crate) fn by_name(tags: &[Tag]) -> Labels {
     tags.iter()
         .filter_map(|tag| Some((tag.key.clone()?, tag.value.clone()?)))
         .collect()
@@ -134,8 +176,8 @@ pub(crate) fn by_name(tags: &[Tag]) -> Tags {
 
 /// Reads the ownership tags of a resource of `uid`. None if it belongs to another cluster, or a tag
 /// is missing or invalid.
-pub(crate) fn ownership(tags: &Tags, uid: &ClusterUid) -> Option<OwnershipTags> {
-    kit_provider::labels::ownership(tags, "kit:", uid)
+pub(crate) fn ownership(tags: &[Tag], uid: &ClusterUid) -> Option<OwnershipTags> {
+    labels::ownership(&by_name(tags), "kit:", uid)
 }
 
 /// Separator in the tag of a resource. It occurs in no ID, hash or address.
@@ -160,6 +202,11 @@ impl ResourceTag {
         ];
         let value = parts.join(&BETWEEN.to_string());
         (value.chars().count() <= MAX_VALUE_CHARACTERS).then_some(value)
+    }
+
+    /// Returns it, if `tags` are those of a declared resource of `uid`.
+    pub(crate) fn among(tags: &[Tag], uid: &ClusterUid) -> Option<Self> {
+        Self::read(value(tags, RESOURCE)?, uid)
     }
 
     pub(crate) fn read(value: &str, uid: &ClusterUid) -> Option<Self> {
@@ -189,16 +236,16 @@ mod tests {
             content: "c".into(),
             token: "t".into(),
         };
-        let tags = by_name(&of_ownership("demo", &ownership_written, &"r".into()));
+        let tags = of_ownership("demo", &ownership_written, &"r".into());
         assert_eq!(
-            tags.len(),
+            by_name(&tags).len(),
             8,
             "std/aws leaves room for so many among the 50 that EC2 takes"
         );
         assert_eq!(ownership(&tags, &"u".into()), Some(ownership_written));
         assert_eq!(ownership(&tags, &"v".into()), None);
-        assert_eq!(tags[CLUSTER], "demo");
-        let parts = by_name(&of_part("demo", &"managers.m1".into()));
+        assert_eq!(value(&tags, CLUSTER), Some("demo"));
+        let parts = of_part("demo", &"managers.m1".into());
         assert_eq!(
             ownership(&parts, &"u".into()),
             None,

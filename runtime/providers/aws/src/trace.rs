@@ -4,30 +4,22 @@
 //! can contain secrets and account IDs.
 
 use aws_smithy_runtime_api::client::http::{
-    HttpClient, HttpConnector, HttpConnectorFuture, HttpConnectorSettings, SharedHttpClient,
-    SharedHttpConnector,
+    HttpClient, HttpConnector, HttpConnectorFuture, SharedHttpClient, SharedHttpConnector,
+    http_client_fn,
 };
 use aws_smithy_runtime_api::client::orchestrator::{HttpRequest, HttpResponse};
 use aws_smithy_runtime_api::client::result::ConnectorError;
-use aws_smithy_runtime_api::client::runtime_components::RuntimeComponents;
 use aws_smithy_types::body::SdkBody;
 use aws_smithy_types::byte_stream::ByteStream;
 use kit_model::TRACE_TARGET;
 use tokio::time::Instant;
 use tracing::debug;
 
-/// HTTP client that traces each attempt of a request.
-#[derive(Debug)]
-pub(crate) struct TracedClient(pub(crate) SharedHttpClient);
-
-impl HttpClient for TracedClient {
-    fn http_connector(
-        &self,
-        settings: &HttpConnectorSettings,
-        components: &RuntimeComponents,
-    ) -> SharedHttpConnector {
-        SharedHttpConnector::new(TracedConnector(self.0.http_connector(settings, components)))
-    }
+/// Returns an HTTP client that traces each attempt of a request.
+pub(crate) fn traced(http: SharedHttpClient) -> SharedHttpClient {
+    http_client_fn(move |settings, components| {
+        SharedHttpConnector::new(TracedConnector(http.http_connector(settings, components)))
+    })
 }
 
 #[derive(Debug)]

@@ -2,23 +2,22 @@
 //! finds its volume by the serial number, which is the volume's ID, and not by the device name,
 //! which the kernel chooses.
 
-use std::net::IpAddr;
-
 use aws_sdk_ec2::types::{
     self as ec2, ResourceType, VolumeAttachmentState, VolumeModificationState, VolumeType,
 };
-use kit_graph::{Instance, Properties, Value, parse_bytes};
+use kit_graph::{Properties, Value};
 use kit_model::{
-    Address, ClusterUid, ContentHash, ErrorClass, Generation, GuardedCall, MachineId, Outcome,
-    OwnershipTags, ProviderError, SnapshotId, Token, VolumeId,
+    Address, ClusterUid, ContentHash, Generation, GuardedCall, MachineId, Outcome, OwnershipTags,
+    ProviderError, SnapshotId, Token, VolumeId,
 };
 
 use crate::connection::Connection;
-use crate::errors::{Failure, failed, if_found, not_sent, refused};
-use crate::listing::{filter, is_going, of_tag, state};
+use crate::errors::{Failure, failed, fatal, if_found, not_sent, not_yet};
+use crate::listing::{filter, instances_in, is_going, of_member, state_of};
 use crate::provider::{done, send_as_operator, send_request, sent};
-use crate::references::{IdCache, int, text};
-use crate::tags::{self, Tags};
+use crate::references::{gib, int, text};
+use crate::subnets::Subnet;
+use crate::tags;
 
 /// Device name for attaching a volume. EC2 requires one, but no machine uses it.
 pub(crate) const DEVICE: &str = "/dev/sdf";
@@ -26,7 +25,7 @@ pub(crate) const DEVICE: &str = "/dev/sdf";
 /// Device name of a member's data volume.
 pub(crate) const DATA_DEVICE: &str = "/dev/sdg";
 
-const GIB: u64 = 1 << 30;
+pub(crate) const GIB: u64 = 1 << 30;
 
 /// A member's volume.
 #[derive(Debug, Clone)]
@@ -38,93 +37,28 @@ pub(crate) struct MemberVolume {
     pub(crate) zone: String,
 }
 
-/// Inputs for creating a volume.
-pub(crate) struct VolumeCreation<'a> {
-    pub(crate) connection: &'a Connection,
-    pub(crate) known: &'a IdCache,
-    pub(crate) cluster: &'a str,
-    pub(crate) uid: &'a ClusterUid,
-    pub(crate) address: &'a Address,
-    pub(crate) generation: Generation,
-    pub(crate) properties: &'a Properties,
-    /// The machine of the member and its fixed IP address, which must be in the same availability
-    /// zone.
-    pub(crate) machine: &'a Instance,
-    pub(crate) ip: Option<IpAddr>,
-    /// The snapshot with its first content.
-    pub(crate) snapshot: Option<&'a SnapshotId>,
-    pub(crate) token: &'a Token,
-}
-
-impl VolumeCreation<'_> {
-    pub(crate) async fn run(&self, call: &mut GuardedCall<'_>) -> Result<(), Outcome> {
-        let (of, machine) = ((self.cluster, self.uid), &self.machine.properties);
-        let subnets = self
-            .known
-            .subnets_for(self.connection, of, machine, self.ip)
-            .await?;
-        // Without an IP address, members are distributed over the zones by their names.
-        let number = self
-            .address
-            .as_str()
-            .bytes()
-            .map(usize::from)
-            .sum::<usize>()
-            % subnets.len();
-        let zone = subnets[number].zone.as_str();
-        let (ownership, request) = ownership(
-            self.uid,
-            self.address,
-            self.generation,
-            self.properties,
-            self.token,
-        );
-        let kind = text(self.properties, "type").unwrap_or("gp3");
-        let encrypted = !matches!(self.properties.get("encrypted"), Some(Value::Bool(false)));
-        let create = self
-            .connection
-            .writer
-            .create_volume()
-            .client_token(self.token.as_str())
-            .availability_zone(zone)
-            .size(gib_in(self.properties)?)
-            .volume_type(VolumeType::from(kind))
-            .set_iops(int(self.properties, "iops"))
-            .set_throughput(int(self.properties, "throughput"))
-            .set_snapshot_id(self.snapshot.map(ToString::to_string))
-            // A volume from an encrypted snapshot is always encrypted, and EC2 refuses the
-            // opposite.
-            .set_encrypted((encrypted || self.snapshot.is_none()).then_some(encrypted))
-            .set_kms_key_id(text(self.properties, "kms_key").map(str::to_owned))
-            .tag_specifications(tags::specification(
-                ResourceType::Volume,
-                tags::of_ownership(self.cluster, &ownership, &request),
-            ));
-        sent(call, create.send()).await.map(drop)
-    }
+/// Returns the availability zone of a new volume, from the `subnets` that its machine can use.
+pub(crate) fn zone_of<'s>(address: &Address, subnets: &'s [Subnet]) -> &'s str {
+    // Without an IP address, members are distributed over the zones by their names.
+    let number: usize = address.as_str().bytes().map(usize::from).sum();
+    &subnets[number % subnets.len()].zone
 }
 
 /// Returns the size in the fields of a volume, in GiB.
 fn gib_in(properties: &Properties) -> Result<i32, Outcome> {
-    let size = text(properties, "size").and_then(|size| parse_bytes(size).ok());
-    let gib = size.and_then(|bytes| i32::try_from(gib_of(bytes)).ok());
-    gib.ok_or_else(|| {
-        refused(
-            ErrorClass::Fatal,
-            "InvalidSize",
-            "the volume has no valid size",
-        )
-    })
+    let size = gib(properties, "size").and_then(|size| size.try_into().ok());
+    size.ok_or_else(|| fatal("InvalidSize", "the volume has no valid size"))
 }
 
-/// Returns the ownership tags of a volume, and the hash of its request.
+/// Returns the ownership tags of a volume, with the hash of its request.
 pub(crate) fn ownership(
+    cluster: &str,
     uid: &ClusterUid,
     address: &Address,
     generation: Generation,
     properties: &Properties,
     token: &Token,
-) -> (OwnershipTags, ContentHash) {
+) -> Vec<ec2::Tag> {
     let fields = serde_json::to_vec(properties).unwrap_or_default();
     let ownership = OwnershipTags {
         uid: uid.clone(),
@@ -133,19 +67,12 @@ pub(crate) fn ownership(
         content: ContentHash::of(&[&fields]),
         token: token.clone(),
     };
-    (
-        ownership,
-        ContentHash::of(&[
-            address.as_str().as_bytes(),
-            &generation.0.to_be_bytes(),
-            &fields,
-        ]),
-    )
-}
-
-/// Converts bytes to GiB, rounded up.
-pub(crate) fn gib_of(bytes: u64) -> u32 {
-    u32::try_from(bytes.div_ceil(GIB)).unwrap_or(u32::MAX)
+    let request = ContentHash::of(&[
+        address.as_str().as_bytes(),
+        &generation.0.to_be_bytes(),
+        &fields,
+    ]);
+    tags::of_ownership(cluster, &ownership, &request)
 }
 
 /// Returns the serial number that the machine sees: the volume's ID without the hyphen.
@@ -161,36 +88,22 @@ fn has_ended<'a>(
     let instances: Vec<&ec2::Instance> = instances.into_iter().collect();
     matches!(instances.as_slice(), [one]
         if one.instance_id() == Some(machine.as_str())
-            && state(one.state().and_then(|state| state.name())).is_terminal())
-}
-
-/// Returns the volume of a member, if it has one.
-pub(crate) async fn of_member(
-    connection: &Connection,
-    uid: &ClusterUid,
-    address: &Address,
-) -> Result<Option<MemberVolume>, Outcome> {
-    let filters = vec![
-        of_tag(tags::UID, uid.as_str()),
-        of_tag(tags::ADDRESS, address.as_str()),
-    ];
-    let volumes = connection.volumes_by(filters).await.map_err(not_sent)?;
-    Ok(current_volume(&volumes, uid))
+            && state_of(one).is_terminal())
 }
 
 /// Returns the member's volume among `volumes`. Retired and deleted ones do not count.
 fn current_volume(volumes: &[ec2::Volume], uid: &ClusterUid) -> Option<MemberVolume> {
     let own_volumes = volumes.iter().filter_map(|volume| {
-        let tags: Tags = tags::by_name(volume.tags());
+        let tags = volume.tags();
         let ours =
-            tags::ownership(&tags, uid).is_some() && !tags::is_retired(&tags) && !is_going(volume);
+            tags::ownership(tags, uid).is_some() && !tags::is_retired(tags) && !is_going(volume);
         let id = VolumeId::from(volume.volume_id()?);
         let bytes = u64::try_from(volume.size().unwrap_or_default()).unwrap_or_default() * GIB;
         let zone = volume.availability_zone().unwrap_or_default().to_owned();
         ours.then(|| MemberVolume {
             id,
             bytes,
-            formed: tags.contains_key(tags::FORMED),
+            formed: tags::value(tags, tags::FORMED).is_some(),
             zone,
         })
     });
@@ -199,6 +112,51 @@ fn current_volume(volumes: &[ec2::Volume], uid: &ClusterUid) -> Option<MemberVol
 }
 
 impl Connection {
+    pub(crate) async fn create_volume(
+        &self,
+        zone: &str,
+        properties: &Properties,
+        snapshot: Option<&SnapshotId>,
+        token: &Token,
+        tags: Vec<ec2::Tag>,
+        call: &mut GuardedCall<'_>,
+    ) -> Result<(), Outcome> {
+        let encrypted = properties.get("encrypted") != Some(&Value::Bool(false));
+        let create = self
+            .writer
+            .create_volume()
+            .client_token(token.as_str())
+            .availability_zone(zone)
+            .size(gib_in(properties)?)
+            .volume_type(text(properties, "type").unwrap_or("gp3").into())
+            .set_iops(int(properties, "iops"))
+            .set_throughput(int(properties, "throughput"))
+            .set_snapshot_id(snapshot.map(ToString::to_string))
+            // A volume from an encrypted snapshot is always encrypted, and EC2 refuses the
+            // opposite.
+            .set_encrypted((encrypted || snapshot.is_none()).then_some(encrypted))
+            .set_kms_key_id(text(properties, "kms_key").map(str::to_owned))
+            .tag_specifications(tags::specification(ResourceType::Volume, tags));
+        sent(call, create.send()).await.map(drop)
+    }
+
+    /// Returns the volume of a member, if it has one.
+    pub(crate) async fn member_volume(
+        &self,
+        uid: &ClusterUid,
+        address: &Address,
+    ) -> Result<Option<MemberVolume>, Outcome> {
+        let volumes = self.volumes_by(of_member(uid, address)).await;
+        Ok(current_volume(&volumes.map_err(not_sent)?, uid))
+    }
+
+    /// Returns a volume. None if the answer of EC2 does not show it.
+    async fn volume(&self, id: &VolumeId) -> Result<Option<ec2::Volume>, Failure> {
+        let request = self.reader.describe_volumes().volume_ids(id.as_str());
+        let mut volumes = request.send().await?.volumes.into_iter().flatten();
+        Ok(volumes.find(|volume| volume.volume_id() == Some(id.as_str())))
+    }
+
     /// Attaches the volume with this address.
     pub(crate) async fn attach(
         &self,
@@ -238,20 +196,12 @@ impl Connection {
         properties: &Properties,
         call: &mut GuardedCall<'_>,
     ) -> Result<(), Outcome> {
-        let (gib, kind) = (
-            gib_in(properties)?,
-            VolumeType::from(text(properties, "type").unwrap_or("gp3")),
-        );
+        let size = gib_in(properties)?;
+        let kind = VolumeType::from(text(properties, "type").unwrap_or("gp3"));
         // Without a value, EC2 keeps the former one.
-        let (iops, throughput) = if kind == VolumeType::Gp3 {
-            (Some(3000), Some(125))
-        } else {
-            (None, None)
-        };
-        let (iops, throughput) = (
-            int(properties, "iops").or(iops),
-            int(properties, "throughput").or(throughput),
-        );
+        let is_gp3 = kind == VolumeType::Gp3;
+        let iops = int(properties, "iops").or(is_gp3.then_some(3000));
+        let throughput = int(properties, "throughput").or(is_gp3.then_some(125));
         let by_id = filter("volume-id", [volume.as_str()]);
         let answer = self
             .reader
@@ -263,41 +213,25 @@ impl Connection {
         let has_succeeded = |last: &&ec2::VolumeModification| {
             last.modification_state() != Some(&VolumeModificationState::Failed)
         };
-        let (size, had_kind, had_iops, had_throughput) =
-            match answer.volumes_modifications().last().filter(has_succeeded) {
-                Some(last) => {
-                    let kind = last.target_volume_type().cloned();
-                    (
-                        last.target_size(),
-                        kind,
-                        last.target_iops(),
-                        last.target_throughput(),
-                    )
-                }
-                None => {
-                    let answer = self
-                        .reader
-                        .describe_volumes()
-                        .volume_ids(volume.as_str())
-                        .send()
-                        .await
-                        .map_err(not_sent)?;
-                    let described = answer.volumes().first();
-                    let kind = described
-                        .and_then(|described| described.volume_type())
-                        .cloned();
-                    (
-                        described.and_then(ec2::Volume::size),
-                        kind,
-                        described.and_then(ec2::Volume::iops),
-                        described.and_then(ec2::Volume::throughput),
-                    )
-                }
-            };
-        let is_same = size == Some(gib)
-            && had_kind.as_ref() == Some(&kind)
-            && (iops.is_none() || had_iops == iops)
-            && (throughput.is_none() || had_throughput == throughput);
+        let is_wanted = |had_size, had_kind: Option<&VolumeType>, had_iops, had_throughput| {
+            had_size == Some(size)
+                && had_kind == Some(&kind)
+                && (iops.is_none() || had_iops == iops)
+                && (throughput.is_none() || had_throughput == throughput)
+        };
+        let is_same = match answer.volumes_modifications().last().filter(has_succeeded) {
+            Some(last) => is_wanted(
+                last.target_size,
+                last.target_volume_type(),
+                last.target_iops,
+                last.target_throughput,
+            ),
+            None => {
+                let described = self.volume(volume).await.map_err(not_sent)?;
+                described
+                    .is_some_and(|it| is_wanted(it.size, it.volume_type(), it.iops, it.throughput))
+            }
+        };
         if is_same {
             return Ok(());
         }
@@ -305,7 +239,7 @@ impl Connection {
             .writer
             .modify_volume()
             .volume_id(volume.as_str())
-            .size(gib)
+            .size(size)
             .volume_type(kind);
         done(
             call,
@@ -329,13 +263,10 @@ impl Connection {
             .send()
             .await;
         let ended = match response.map_err(Failure::from) {
-            Ok(answer) => {
-                let machines = answer
-                    .reservations()
-                    .iter()
-                    .flat_map(|reservation| reservation.instances());
-                has_ended(machines, machine)
-            }
+            Ok(answer) => has_ended(
+                &instances_in(answer.reservations.unwrap_or_default()),
+                machine,
+            ),
             // EC2 no longer shows the machine, or not yet. While the volume is attached to it, the
             // machine may write.
             Err(failure) if failure.is_not_found() => {
@@ -348,8 +279,7 @@ impl Connection {
             Err(failure) => return Err(not_sent(failure)),
         };
         if !ended {
-            return Err(refused(
-                ErrorClass::NotYet,
+            return Err(not_yet(
                 "HolderLives",
                 format!("volume {volume} is attached to {machine}, which is not terminated yet"),
             ));
@@ -391,24 +321,12 @@ impl Connection {
 
     /// Returns the machines to which a volume is attached. None if EC2 does not show the volume.
     async fn holders(&self, volume: &VolumeId) -> Result<Option<Vec<MachineId>>, Failure> {
-        let answer = self
-            .reader
-            .describe_volumes()
-            .volume_ids(volume.as_str())
-            .send()
-            .await?;
-        let described = answer
-            .volumes()
-            .iter()
-            .find(|described| described.volume_id() == Some(volume.as_str()));
-        Ok(described.map(|described| {
-            let attachments = described.attachments().iter();
-            let attachments = attachments.filter(|attachments| {
-                attachments.state() != Some(&VolumeAttachmentState::Detached)
-            });
-            attachments
-                .filter_map(|attachments| attachments.instance_id())
-                .map(MachineId::from)
+        Ok(self.volume(volume).await?.map(|described| {
+            described
+                .attachments()
+                .iter()
+                .filter(|it| it.state() != Some(&VolumeAttachmentState::Detached))
+                .filter_map(|it| it.instance_id().map(MachineId::from))
                 .collect()
         }))
     }
@@ -419,25 +337,12 @@ impl Connection {
         uid: &ClusterUid,
         volume: &VolumeId,
     ) -> Result<(), ProviderError> {
-        let response = self
-            .reader
-            .describe_volumes()
-            .volume_ids(volume.as_str())
-            .send()
-            .await;
-        let none = || {
-            failed(
+        let described = if_found(self.volume(volume).await)?.flatten();
+        if described.is_none_or(|it| tags::ownership(it.tags(), uid).is_none()) {
+            return Err(failed(
                 "NoSuchVolume",
                 format!("the cluster has no volume {volume}"),
-            )
-        };
-        let answer = if_found(response)?.ok_or_else(none)?;
-        let ours = answer
-            .volumes()
-            .iter()
-            .any(|described| tags::ownership(&tags::by_name(described.tags()), uid).is_some());
-        if !ours {
-            return Err(none());
+            ));
         }
         let delete = self
             .writer
@@ -482,9 +387,7 @@ mod tests {
         let uid = ClusterUid::from("u");
         let volume = |id: &str, state: &str| {
             let (address, properties, token) = ("a".into(), Properties::new(), "t".into());
-            let (ownership, request) =
-                ownership(&uid, &address, Generation(0), &properties, &token);
-            let tags = tags::of_ownership("demo", &ownership, &request);
+            let tags = ownership("demo", &uid, &address, Generation(0), &properties, &token);
             ec2::Volume::builder()
                 .volume_id(id)
                 .state(state.into())

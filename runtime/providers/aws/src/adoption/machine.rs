@@ -2,16 +2,17 @@
 //! identified by labels that `kitc boot` sets on its Docker Engine, so a machine without
 //! `kitc boot` would count as down.
 
-use aws_sdk_ec2::types::{Instance as Ec2Instance, InstanceLifecycleType, InstanceStateName};
+use aws_sdk_ec2::types::{Instance as Ec2Instance, InstanceLifecycleType, InstanceStateName, Tag};
 use kit_graph::{Instance, Properties, Value};
 use kit_model::{
     Address, ClusterUid, ContentHash, Generation, OwnershipTags, ProviderError, Role, Token,
 };
 
 use super::{AdoptionInput, none, only, otherwise};
-use crate::errors::{Failure, failed, if_found};
-use crate::listing::{filter, state};
-use crate::references::{of_network, text};
+use crate::errors::{failed, if_found};
+use crate::listing::{of_member, state_of};
+use crate::machines::is_spot;
+use crate::references::{list, of_network, referenced, text};
 use crate::subnets::{Declared, declared};
 use crate::tags;
 
@@ -28,26 +29,14 @@ pub(super) struct AdoptionTarget<'s> {
 impl<'s> AdoptionInput<'s> {
     /// Returns the member or slot `address`. None if the file has none.
     pub(super) fn find_target(&self, address: &'s Address) -> Option<AdoptionTarget<'s>> {
-        let group = self.spec.group_of(address)?;
-        let (role, content) = (group.role, self.spec.content_of(address)?);
-        if let Some(member) = self.spec.members.get(address) {
-            let (machine, volume) = (member.machine.as_ref(), member.volume.as_deref());
-            return Some(AdoptionTarget {
-                address,
-                role,
-                machine,
-                content,
-                ip: member.ip,
-                volume,
-            });
-        }
+        let member = self.spec.members.get(address);
         Some(AdoptionTarget {
             address,
-            role,
-            machine: &group.machine,
-            content,
-            ip: None,
-            volume: None,
+            role: self.spec.group_of(address)?.role,
+            machine: self.spec.machine_of(address)?,
+            content: self.spec.content_of(address)?,
+            ip: member.and_then(|member| member.ip),
+            volume: member.and_then(|member| member.volume.as_deref()),
         })
     }
 
@@ -143,7 +132,7 @@ impl<'s> AdoptionInput<'s> {
     ) -> Result<(), ProviderError> {
         self.is_free(id, place.address, instance.tags())?;
         let Some(uid) = self.uid else { return Ok(()) };
-        let own_tags = tags::ownership(&tags::by_name(instance.tags()), uid);
+        let own_tags = tags::ownership(instance.tags(), uid);
         if own_tags.is_some_and(|ownership| ownership.generation != Generation(0)) {
             let why = format!(
                 "{id} already belongs to the cluster as {}: do not adopt it",
@@ -151,26 +140,14 @@ impl<'s> AdoptionInput<'s> {
             );
             return Err(failed("AdoptedAlready", why));
         }
-        let ours = [
-            (tags::UID, uid.as_str()),
-            (tags::ADDRESS, place.address.as_str()),
-        ];
-        let ours = ours.map(|(name, value)| filter(&format!("tag:{name}"), [value]));
-        let answer = self
+        let instances = self
             .connection
-            .reader
-            .describe_instances()
-            .set_filters(Some(ours.to_vec()))
-            .send()
-            .await
-            .map_err(Failure::from)?;
-        let mut answer = answer
-            .reservations()
+            .first_instances_by(of_member(uid, place.address))
+            .await?;
+        match instances
             .iter()
-            .flat_map(|reservation| reservation.instances());
-        let lives =
-            |one: &&Ec2Instance| !state(one.state().and_then(|state| state.name())).is_terminal();
-        match answer.find(|one| lives(one) && one.instance_id() != Some(id)) {
+            .find(|one| !state_of(one).is_terminal() && one.instance_id() != Some(id))
+        {
             None => Ok(()),
             Some(other) => {
                 let other = other.instance_id().unwrap_or_default();
@@ -197,11 +174,7 @@ impl<'s> AdoptionInput<'s> {
             return Err(failed("NotAdopted", why));
         }
         let ip = place.ip.map(|ip| ip.to_string());
-        let is_spot = instance.instance_lifecycle() == Some(&InstanceLifecycleType::Spot);
-        let wants_spot = described
-            .get("spot")
-            .and_then(Value::as_bool)
-            .unwrap_or_default();
+        let has_spot = instance.instance_lifecycle() == Some(&InstanceLifecycleType::Spot);
         let bought = |spot: bool| {
             if spot {
                 "a spot instance"
@@ -217,15 +190,16 @@ impl<'s> AdoptionInput<'s> {
             }
         };
         let kind = instance.instance_type().map(|kind| kind.as_str());
-        let is_other = matches!(described.get("or_types"), Some(Value::List(others))
-            if others.iter().any(|other| other.as_str() == kind));
+        let is_other = list(described.get("or_types"))
+            .iter()
+            .any(|other| other.as_str() == kind);
         let differs = [
             ("IP address", instance.private_ip_address(), ip.as_deref()),
             ("type", kind, text(described, "type").filter(|_| !is_other)),
             ("image", instance.image_id(), text(described, "image")),
             ("key pair", instance.key_name(), text(described, "key")),
             ("subnet", instance.subnet_id(), subnet.as_deref()),
-            ("", Some(bought(is_spot)), Some(bought(wants_spot))),
+            ("", Some(bought(has_spot)), Some(bought(is_spot(described)))),
         ];
         for (what, has, wants) in differs {
             if let Some(wants) = wants.filter(|wants| has != Some(*wants)) {
@@ -259,14 +233,14 @@ impl<'s> AdoptionInput<'s> {
         match value {
             Some(Value::String(id)) => Ok(Some(id.clone())),
             Some(Value::Ref(of)) => {
-                let resource = Address::from(of.strip_suffix(".id").unwrap_or(of));
-                let id = self.id_of(&resource).map(str::to_owned);
-                let missing = || {
-                    format!(
+                let resource = Address::from(referenced(of));
+                let id = self.id_of(&resource).ok_or_else(|| {
+    let why = format!(
                         "{resource} does not exist yet: adopt it, too, or create it with `kitc apply`"
-                    )
-                };
-                id.map(Some).ok_or_else(|| failed("NotYet", missing()))
+                    );
+    failed("NotYet", why)
+})?;
+                Ok(Some(id.to_owned()))
             }
             _ => Ok(None),
         }
@@ -277,7 +251,7 @@ impl<'s> AdoptionInput<'s> {
         &self,
         uid: &ClusterUid,
         place: &AdoptionTarget<'_>,
-    ) -> Vec<aws_sdk_ec2::types::Tag> {
+    ) -> Vec<Tag> {
         let (address, generation) = (place.address.clone(), Generation(0));
         let token = Token::of_generation(uid, &address, generation);
         let ownership = OwnershipTags {
@@ -298,12 +272,13 @@ impl<'s> AdoptionInput<'s> {
 fn other_disks(instance: &Ec2Instance) -> Vec<(String, bool)> {
     let disks = instance.block_device_mappings().iter();
     let disks = disks.filter(|disk| disk.device_name() != instance.root_device_name());
-    let volume = |disk: &aws_sdk_ec2::types::InstanceBlockDeviceMapping| {
-        let volume = disk.ebs()?;
-        Some((
-            volume.volume_id()?.to_owned(),
-            volume.delete_on_termination().unwrap_or_default(),
-        ))
-    };
-    disks.filter_map(volume).collect()
+    disks
+        .filter_map(|disk| {
+            let volume = disk.ebs()?;
+            Some((
+                volume.volume_id()?.to_owned(),
+                volume.delete_on_termination().unwrap_or_default(),
+            ))
+        })
+        .collect()
 }

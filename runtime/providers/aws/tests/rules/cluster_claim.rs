@@ -5,6 +5,7 @@ use std::sync::Arc;
 use kit_aws::AwsProvider;
 use kit_graph::{SecretText, Secrets};
 use kit_model::{Action, ErrorClass, Outcome, Permissions as _, Provider as _, SecretStore as _};
+use kit_provider::Bootstrap as _;
 
 use crate::world::{self, by_hand, provider_of};
 use crate::{changes, class, fault, turn};
@@ -99,7 +100,7 @@ async fn first_manager_gets_secrets() {
     assert_eq!(machine.secrets(&world.uid).await, Ok(None));
     // An interrupted operator repeats the transfer, here with another secret.
     for text in ["hunter2", "hunter3"] {
-        world.provider.set_first_secrets(secrets(text));
+        world.provider.set_secrets(secrets(text));
         world
             .provider
             .ensure_manager_role(&world::spec(&world))
@@ -111,9 +112,7 @@ async fn first_manager_gets_secrets() {
         machine.forget_secrets(&world.uid).await.expect("deleted");
         assert_eq!(machine.secrets(&world.uid).await, Ok(None));
     }
-    world
-        .provider
-        .set_first_secrets(secrets(&"x".repeat(70_000)));
+    world.provider.set_secrets(secrets(&"x".repeat(70_000)));
     let error = world
         .provider
         .ensure_manager_role(&world::spec(&world))
