@@ -3,9 +3,10 @@
 //!
 //! Each request is sent once. After a timeout, its result is unknown.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeSet, HashMap};
 use std::io;
 use std::net::IpAddr;
+use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -31,7 +32,7 @@ use crate::hook::Hooks;
 use crate::request_log::logged;
 use crate::revision::{RevisionError, spec_of};
 use crate::state_directory::StateDirectory;
-use crate::status_file::{MemoryFile, StatusFile};
+use crate::status_file::StatusFiles;
 
 /// Interval for checking the machine and the time while there is nothing to do. Shorter than all
 /// times of a policy.
@@ -105,31 +106,19 @@ impl Controller {
         // A machine that never ran is not reported as down.
         let mut reported_down = true;
         loop {
-            let boot_id = match controller.machine().await {
-                HostState::Running(boot_id) => boot_id,
-                HostState::Frozen => {
-                    if pause(POLL_INTERVAL, &mut stop).await.is_break() {
-                        return Ok(ControllerExit::Stopped);
-                    }
-                    continue;
+            let state = controller.machine().await;
+            if let HostState::Down(why) = &state
+                && !reported_down
+            {
+                reported_down = true;
+                let message = format!("machine is down: {why}");
+                controller.emit(&log, report(Level::Info, "machine-down", message));
+            }
+            let HostState::Running(boot_id) = state else {
+                if pause(POLL_INTERVAL, &mut stop).await.is_break() {
+                    return Ok(ControllerExit::Stopped);
                 }
-                HostState::Down(why) => {
-                    if !reported_down {
-                        reported_down = true;
-                        controller.emit(
-                            &log,
-                            report(
-                                Level::Info,
-                                "machine-down",
-                                format!("machine is down: {why}"),
-                            ),
-                        );
-                    }
-                    if pause(POLL_INTERVAL, &mut stop).await.is_break() {
-                        return Ok(ControllerExit::Stopped);
-                    }
-                    continue;
-                }
+                continue;
             };
             reported_down = false;
             controller.emit(&log, report(Level::Info, "started", "machine is running"));
@@ -174,18 +163,11 @@ impl Controller {
             .await
             .unwrap_or_default();
         // The cache may be that of an earlier cluster with the same name.
-        let ours = |uid: &ClusterUid| {
-            document
-                .as_ref()
-                .is_none_or(|document| document.uid == *uid)
-        };
-        let is_restorable = |cluster_state: &ClusterState| {
-            document
-                .as_ref()
-                .is_none_or(|document| kit_planner::may_restore(document, cluster_state))
-        };
-        let cached = self.state.cached_state().filter(|cluster_state| {
-            ours(&cluster_state.value.uid) && is_restorable(&cluster_state.value)
+        let cached = self.state.cached_state().filter(|cached| {
+            document.as_ref().is_none_or(|document| {
+                document.uid == cached.value.uid
+                    && kit_planner::may_restore(document, &cached.value)
+            })
         });
         let uid = document
             .as_ref()
@@ -225,12 +207,7 @@ impl Controller {
         mut stop: watch::Receiver<bool>,
     ) -> BootEnd {
         let (mut reconciler, executor) = self.restore(&boot_id).await;
-        let mut status_file = StatusFile::new(
-            Arc::clone(&self.state),
-            self.member.clone(),
-            boot_id.clone(),
-        );
-        let mut memory = MemoryFile::new(
+        let mut files = StatusFiles::new(
             Arc::clone(&self.state),
             self.member.clone(),
             boot_id.clone(),
@@ -262,7 +239,7 @@ impl Controller {
             match self.machine().await {
                 HostState::Running(current) if current == boot_id => {}
                 HostState::Running(_) | HostState::Down(_) => {
-                    executor.publish(kit_planner::LeaseGuard::closed());
+                    executor.publish(LeaseGuard::closed());
                     return BootEnd::MachineGone;
                 }
                 HostState::Frozen => {
@@ -276,7 +253,7 @@ impl Controller {
             }
             let Some(event) = event else {
                 // Writes the status that was skipped because the last one was recent.
-                status_file.show(&reconciler, self.context.clock.now());
+                files.write_status(&reconciler, self.context.clock.now());
                 continue;
             };
             let reconcile = info_span!("reconcile", trigger = trigger(&event));
@@ -294,8 +271,8 @@ impl Controller {
                 }
             }
             let now = self.context.clock.now();
-            status_file.show(&reconciler, now);
-            memory.show(&reconciler, now);
+            files.write_status(&reconciler, now);
+            files.write_memory(&reconciler, now);
         }
     }
 
@@ -321,68 +298,55 @@ impl Controller {
 struct RunningEffects {
     tasks: JoinSet<Event>,
     /// The event for the reconciler if a task panics: the result is unknown.
-    on_panic: BTreeMap<String, Event>,
+    on_panic: HashMap<Id, Event>,
 }
 
 impl RunningEffects {
     fn begin(&mut self, executor: &Arc<Executor>, hooks: Hooks, effect: Effect) {
         let executor = Arc::clone(executor);
         let died = || "kitc crashed because of a bug".to_owned();
-        let (task, on_panic) = match effect {
+        match effect {
             Effect::Observe { id, full, tasks } => {
-                let begun = executor.now();
-                (
-                    self.tasks
-                        .spawn(async move { executor.observe(id, full, tasks).await }),
-                    Event::Observed(
-                        id,
-                        Box::new(Executor::failed_observation(begun, full, &died())),
-                    ),
-                )
+                let failed =
+                    Executor::failed_observation(executor.context.clock.now(), full, &died());
+                self.spawn(
+                    async move { executor.observe(id, full, tasks).await },
+                    Event::Observed(id, Box::new(failed)),
+                );
             }
             Effect::LoadRevision { id, revision } => {
                 let failed = Event::Revision(id, revision.clone(), Err(died().into()));
-                (
-                    self.tasks
-                        .spawn(async move { executor.load(id, revision).await }),
-                    failed,
-                )
+                self.spawn(async move { executor.load(id, revision).await }, failed);
             }
             Effect::CreateState {
                 id,
                 cluster_state,
                 revision,
-            } => (
-                self.tasks.spawn(async move {
-                    executor.create_state(id, &cluster_state, &revision).await
-                }),
+            } => self.spawn(
+                async move { executor.create_state(id, &cluster_state, &revision).await },
                 Event::Committed(id, CommitResult::Unknown(died())),
             ),
             Effect::CommitState {
                 id,
                 base,
                 cluster_state,
-            } => (
-                self.tasks
-                    .spawn(async move { executor.commit(id, base, &cluster_state).await }),
+            } => self.spawn(
+                async move { executor.commit(id, base, &cluster_state).await },
                 Event::Committed(id, CommitResult::Unknown(died())),
             ),
             Effect::Mutate(call) => {
                 let failed = Event::Called(call.id, Outcome::Unknown(died()));
-                (
-                    self.tasks
-                        .spawn(async move { executor.send(call).await }.in_current_span()),
+                self.spawn(
+                    async move { executor.send(call).await }.in_current_span(),
                     failed,
-                )
+                );
             }
-            Effect::StopLocalEngine { id } => (
-                self.tasks
-                    .spawn(async move { executor.stop_engine(id).await }),
+            Effect::StopLocalEngine { id } => self.spawn(
+                async move { executor.stop_engine(id).await },
                 Event::EngineStopped(id, Err(died().into())),
             ),
-            Effect::StartLocalEngine { id } => (
-                self.tasks
-                    .spawn(async move { executor.start_engine(id).await }),
+            Effect::StartLocalEngine { id } => self.spawn(
+                async move { executor.start_engine(id).await },
                 Event::EngineStarted(id, Err(died().into())),
             ),
             Effect::RunHook { id, run } => {
@@ -394,25 +358,25 @@ impl RunningEffects {
                     };
                     Event::HookAnswered(id, value)
                 };
-                (
-                    self.tasks.spawn(answer),
-                    Event::HookAnswered(id, Err(died().into())),
-                )
+                self.spawn(answer, Event::HookAnswered(id, Err(died().into())));
             }
             // The caller executes these at once.
-            Effect::Report(_) | Effect::WakeAt { .. } => return,
-        };
-        self.on_panic.insert(key(task.id()), on_panic);
+            Effect::Report(_) | Effect::WakeAt { .. } => {}
+        }
+    }
+
+    fn spawn(&mut self, work: impl Future<Output = Event> + Send + 'static, on_panic: Event) {
+        self.on_panic.insert(self.tasks.spawn(work).id(), on_panic);
     }
 
     /// Waits for the next result. None if no effect is running.
     async fn next(&mut self) -> Option<Event> {
         match self.tasks.join_next_with_id().await? {
             Ok((id, event)) => {
-                self.on_panic.remove(&key(id));
+                self.on_panic.remove(&id);
                 Some(event)
             }
-            Err(error) => self.on_panic.remove(&key(error.id())),
+            Err(error) => self.on_panic.remove(&error.id()),
         }
     }
 }
@@ -429,10 +393,6 @@ const fn trigger(event: &Event) -> &'static str {
         Event::EngineStarted(..) => "engine-started",
         Event::HookAnswered(..) => "hook",
     }
-}
-
-fn key(id: Id) -> String {
-    id.to_string()
 }
 
 fn panic_message(error: JoinError) -> String {
@@ -453,11 +413,11 @@ pub(crate) async fn stopped(stop: &mut watch::Receiver<bool>) {
     }
 }
 
-async fn pause(how_long: Duration, stop: &mut watch::Receiver<bool>) -> std::ops::ControlFlow<()> {
+async fn pause(how_long: Duration, stop: &mut watch::Receiver<bool>) -> ControlFlow<()> {
     tokio::select! {
         biased;
-        () = stopped(stop) => std::ops::ControlFlow::Break(()),
-        () = sleep(how_long) => std::ops::ControlFlow::Continue(()),
+        () = stopped(stop) => ControlFlow::Break(()),
+        () = sleep(how_long) => ControlFlow::Continue(()),
     }
 }
 
@@ -522,10 +482,6 @@ impl Executor {
         *self.lease_guard.lock() = lease_guard;
     }
 
-    pub(crate) fn now(&self) -> Now {
-        self.context.clock.now()
-    }
-
     /// Returns an observation in which every source failed.
     pub(crate) fn failed_observation(begun: Now, full: bool, why: &str) -> Observation {
         Observation {
@@ -540,31 +496,31 @@ impl Executor {
         }
     }
 
-    fn time_limit(&self) -> Duration {
-        self.policy.call_timeout
+    /// Waits for `request` until the time limit. The error says that `who` did not answer.
+    async fn in_time<T>(&self, who: &str, request: impl Future<Output = T>) -> Result<T, String> {
+        let time_limit = self.policy.call_timeout;
+        timeout(time_limit, request)
+            .await
+            .map_err(|_| format!("{who} did not answer within {} s", time_limit.as_secs()))
     }
 
     /// Observes the cluster. The cluster state is read before the machines are listed: otherwise,
     /// the listing could lack a machine that the state already expects.
     pub(crate) async fn observe(&self, id: EffectId, full: bool, tasks: bool) -> Event {
         let begun = self.context.clock.now();
-        let time_limit = self.time_limit();
-        let leadership = timeout(time_limit, self.context.detector.observe())
+        let leadership = self
+            .in_time("Docker", self.context.detector.observe())
             .await
-            .unwrap_or_else(|_| Leadership::Unknown(timeout_message("Docker", time_limit)));
+            .unwrap_or_else(Leadership::Unknown);
         // Without a leader, the Swarm answers no request, and waiting for it would delay the next
         // observation.
         let leaderless = leadership.why_no_leader().map(str::to_owned);
         let read = match &leaderless {
             Some(why) => Err(StoreError::Unavailable(why.clone())),
-            None => timeout(time_limit, self.context.store.cluster_state())
+            None => self
+                .in_time("the Swarm", self.context.store.cluster_state())
                 .await
-                .unwrap_or_else(|_| {
-                    Err(StoreError::Unavailable(timeout_message(
-                        "the Swarm",
-                        time_limit,
-                    )))
-                }),
+                .unwrap_or_else(|why| Err(StoreError::Unavailable(why))),
         };
         let state_unreadable = match &read {
             Err(StoreError::TooNew { format }) => Some(StateError::TooNew { format: *format }),
@@ -573,7 +529,7 @@ impl Executor {
         if let Ok(Some(cluster_state)) = &read {
             self.remember(cluster_state);
         }
-        let boot_reports = timeout(time_limit, self.context.host.boot_reports())
+        let boot_reports = timeout(self.policy.call_timeout, self.context.host.boot_reports())
             .await
             .unwrap_or_default();
         let mut observation = Observation {
@@ -633,11 +589,7 @@ impl Executor {
         who: &str,
         request: impl Future<Output = Result<T, E>>,
     ) -> Result<T, EffectError> {
-        let time_limit = self.time_limit();
-        timeout(time_limit, request)
-            .await
-            .map_err(|_| timeout_message(who, time_limit))?
-            .map_err(EffectError::new)
+        self.in_time(who, request).await?.map_err(EffectError::new)
     }
 
     async fn list(&self, uid: &ClusterUid) -> Result<Arc<Inventory>, EffectError> {
@@ -681,9 +633,11 @@ impl Executor {
         // After an error, it is read again after a restart.
         let _ = self.state.revisions().put_revision(revision, &bytes).await;
         if let Some(cluster_state) = self.state.cached_state() {
-            let named: Vec<RevisionId> = cluster_state.value.revisions().cloned().collect();
             // After an error, the next revision tries again.
-            let _ = self.state.revisions().prune_unnamed(&named);
+            let _ = self
+                .state
+                .revisions()
+                .prune_unnamed(cluster_state.value.revisions());
         }
         Ok(self.track_member_ips(spec))
     }
@@ -747,26 +701,19 @@ impl Executor {
     }
 
     async fn committed(&self, write: impl Future<Output = CommitResult>) -> CommitResult {
-        let time_limit = self.time_limit();
-        timeout(time_limit, write)
+        self.in_time("the Swarm", write)
             .await
-            .unwrap_or_else(|_| CommitResult::Unknown(timeout_message("the Swarm", time_limit)))
+            .unwrap_or_else(CommitResult::Unknown)
     }
 
     /// Sends a request once. The provider asks the lease guard right before that.
     pub(crate) async fn send(&self, call: Call) -> Event {
-        let uid = self.uid.lock().clone();
-        let Some(uid) = uid else {
-            return Event::Called(
-                call.id,
-                Outcome::NotSent("the cluster's ID is not known yet".to_owned()),
-            );
+        let not_sent = |why: &str| Event::Called(call.id, Outcome::NotSent(why.to_owned()));
+        let Some(uid) = self.uid.lock().clone() else {
+            return not_sent("the cluster's ID is not known yet");
         };
         let Ok(_turn) = self.calls.acquire().await else {
-            return Event::Called(
-                call.id,
-                Outcome::NotSent("the controller is stopping".to_owned()),
-            );
+            return not_sent("the controller is stopping");
         };
         let admission = || {
             let lease_guard = *self.lease_guard.lock();
@@ -777,15 +724,11 @@ impl Executor {
             admitted.map_err(|refusal| refusal.to_string())
         };
         fail_point(Point::CallToSend, call.action.verb());
-        let time_limit = self.time_limit();
         // Before the lease guard is asked, which must be last.
         let call = match self.with_join_ticket(&call).await {
             Ok(None) => call.clone(),
             Ok(Some(whole)) => whole,
-            Err(error) => {
-                let why = format!("cannot create its join ticket: {error}");
-                return Event::Called(call.id, Outcome::NotSent(why));
-            }
+            Err(error) => return not_sent(&format!("cannot create its join ticket: {error}")),
         };
         let send = async {
             let sent = async {
@@ -795,9 +738,9 @@ impl Executor {
                     self.context.provider.send(&uid, &call, &admission).await
                 }
             };
-            timeout(time_limit, sent)
+            self.in_time("the provider", sent)
                 .await
-                .unwrap_or_else(|_| Outcome::Unknown(timeout_message("the provider", time_limit)))
+                .unwrap_or_else(Outcome::Unknown)
         };
         let outcome = logged(&call, send).await;
         fail_point(Point::CallAnswered, call.action.verb());
@@ -841,10 +784,6 @@ impl Executor {
         fail_point(Point::EngineStarted, "");
         Event::EngineStarted(id, started)
     }
-}
-
-fn timeout_message(who: &str, time_limit: Duration) -> String {
-    format!("{who} did not answer within {} s", time_limit.as_secs())
 }
 
 #[cfg(test)]

@@ -5,6 +5,7 @@
 //! rest, so that damage is detected.
 
 use std::collections::BTreeSet;
+use std::fmt::Display;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -50,12 +51,6 @@ impl FileStore {
         Ok(Self { directory })
     }
 
-    /// Returns the directory of the store.
-    #[must_use]
-    pub fn directory(&self) -> &Path {
-        &self.directory
-    }
-
     fn state_path(&self) -> PathBuf {
         self.directory.join("head")
     }
@@ -75,13 +70,13 @@ impl FileStore {
         let version = version.parse().map(StateVersion).map_err(|_| {
             corrupt(
                 &path,
-                &format!("expected a version number, found \"{version}\""),
+                format!("expected a version number, found \"{version}\""),
             )
         })?;
         let value = ClusterState::from_bytes(content).map_err(|error| match error {
             StateError::TooNew { format } => StoreError::TooNew { format },
             other @ (StateError::Malformed(_) | StateError::TooLarge { .. }) => {
-                corrupt(&path, &other.to_string())
+                corrupt(&path, other)
             }
         })?;
         Ok(Some(Versioned { version, value }))
@@ -131,18 +126,20 @@ impl FileStore {
         let Some(cluster_state) = self.read_state()? else {
             return Ok(());
         };
-        let named: BTreeSet<RevisionId> = cluster_state.value.revisions().cloned().collect();
-        self.prune_but(&named, now, put)
+        self.prune_but(&cluster_state.value.revisions().collect(), now, put)
     }
 
     /// Deletes old revisions from a cache, except those in `named`.
-    pub fn prune_unnamed(&self, named: &[RevisionId]) -> Result<(), StoreError> {
-        self.prune_but(&named.iter().cloned().collect(), SystemTime::now(), None)
+    pub fn prune_unnamed<'a>(
+        &self,
+        named: impl IntoIterator<Item = &'a RevisionId>,
+    ) -> Result<(), StoreError> {
+        self.prune_but(&named.into_iter().collect(), SystemTime::now(), None)
     }
 
     fn prune_but(
         &self,
-        named: &BTreeSet<RevisionId>,
+        named: &BTreeSet<&RevisionId>,
         now: SystemTime,
         put: Option<&RevisionId>,
     ) -> Result<(), StoreError> {
@@ -169,10 +166,10 @@ impl FileStore {
 
     fn revision_files(&self) -> Result<Vec<(RevisionId, PathBuf)>, StoreError> {
         let directory = self.directory.join("revisions");
-        let entries = fs::read_dir(&directory).map_err(|error| unavailable(&directory, &error))?;
+        let entries = fs::read_dir(&directory).map_err(unavailable(&directory))?;
         let mut found = Vec::new();
         for entry in entries {
-            let entry = entry.map_err(|error| unavailable(&directory, &error))?;
+            let entry = entry.map_err(unavailable(&directory))?;
             if let Some(revision) = entry.file_name().to_str().and_then(file_name::text_of) {
                 found.push((RevisionId::new(revision), entry.path()));
             }
@@ -202,7 +199,7 @@ impl StateStore for FileStore {
             .ok_or_else(|| StoreError::NoRevision(revision.as_str().to_owned()))?;
         let (name, content) = open_envelope(&path, &bytes, "kit-revision")?;
         if name != revision.as_str() {
-            return Err(corrupt(&path, &format!("it has revision {name}")));
+            return Err(corrupt(&path, format!("it has revision {name}")));
         }
         Ok(content.into())
     }
@@ -217,7 +214,7 @@ impl StateStore for FileStore {
         let lock = self.directory.join("lock");
         let _lock = FileLock::take(&lock, LOCK_TIMEOUT)
             .await
-            .map_err(|error| unavailable(&lock, &error))?;
+            .map_err(unavailable(&lock))?;
         let path = self.revision_path(revision);
         // A revision never changes, so an existing file stays. A damaged one is written again.
         if matches!(
@@ -225,14 +222,14 @@ impl StateStore for FileStore {
             Err(StoreError::NoRevision(_) | StoreError::Corrupt(_))
         ) {
             let content = envelope("kit-revision", revision.as_str(), bytes);
-            atomic_file::replace(&path, &content).map_err(|error| unavailable(&path, &error))?;
+            atomic_file::replace(&path, &content).map_err(unavailable(&path))?;
         } else {
             // The new time prevents its deletion until the cluster state refers to it.
             let renewed = fs::File::options()
                 .append(true)
                 .open(&path)
                 .and_then(|file| file.set_modified(SystemTime::now()));
-            renewed.map_err(|error| unavailable(&path, &error))?;
+            renewed.map_err(unavailable(&path))?;
         }
         // Errors are ignored. The new revision is never deleted here.
         let _ = self.prune(SystemTime::now(), Some(revision));
@@ -280,7 +277,7 @@ pub fn open_envelope<'a>(
             let (hash, content) = line(rest)?;
             Some((name, hash, content))
         })
-        .ok_or_else(|| corrupt(path, &format!("not a {kind} file")))?;
+        .ok_or_else(|| corrupt(path, format!("not a {kind} file")))?;
     if sha256_hex(&[kind.as_bytes(), b" ", name.as_bytes(), b"\n", content].concat()) != hash {
         return Err(corrupt(
             path,
@@ -293,18 +290,18 @@ pub fn open_envelope<'a>(
 fn read(path: &Path, limit: usize) -> Result<Option<Vec<u8>>, StoreError> {
     atomic_file::read_limited(path, limit + 2 * MAX_PREFACE_BYTES).map_err(|error| {
         match error.kind() {
-            io::ErrorKind::FileTooLarge => corrupt(path, &error.to_string()),
-            _ => unavailable(path, &error),
+            io::ErrorKind::FileTooLarge => corrupt(path, error),
+            _ => unavailable(path)(error),
         }
     })
 }
 
-fn corrupt(path: &Path, why: &str) -> StoreError {
+fn corrupt(path: &Path, why: impl Display) -> StoreError {
     StoreError::Corrupt(format!("{}: {why}", path.display()))
 }
 
-fn unavailable(path: &Path, error: &io::Error) -> StoreError {
-    StoreError::Unavailable(format!("{}: {error}", path.display()))
+fn unavailable(path: &Path) -> impl Fn(io::Error) -> StoreError {
+    move |error| StoreError::Unavailable(format!("{}: {error}", path.display()))
 }
 
 #[cfg(test)]
@@ -508,7 +505,7 @@ mod tests {
         }
         let later = SystemTime::now() + 2 * PRUNE_AFTER;
         store
-            .prune_but(&names[..2].iter().cloned().collect(), later, None)
+            .prune_but(&names[..2].iter().collect(), later, None)
             .unwrap();
         let kept = store.revisions().await.unwrap();
         assert!(

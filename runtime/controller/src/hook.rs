@@ -66,20 +66,16 @@ fn root_cause<'a>(error: &'a (dyn Error + 'static)) -> &'a dyn Error {
 
 /// Runs a hook for at most `limit`. Returns its value, or the error for `kitc status`.
 pub(crate) async fn run(run: &HookRun, limit: Duration) -> Result<String, HookError> {
-    let too_long = |hook: &str| {
-        Err(HookError::Timeout {
-            hook: hook.to_owned(),
-            limit,
-        })
+    let (hook, answer) = match &run.autoscale.hook {
+        Hook::Command(script) => ("the command", timeout(limit, command(script, run)).await),
+        Hook::Prometheus { url, query } => {
+            (url.as_str(), timeout(limit, prometheus(url, query)).await)
+        }
     };
-    match &run.autoscale.hook {
-        Hook::Command(script) => timeout(limit, command(script, run))
-            .await
-            .unwrap_or_else(|_| too_long("the command")),
-        Hook::Prometheus { url, query } => timeout(limit, prometheus(url, query))
-            .await
-            .unwrap_or_else(|_| too_long(url)),
-    }
+    answer.map_err(|_| HookError::Timeout {
+        hook: hook.to_owned(),
+        limit,
+    })?
 }
 
 async fn command(script: &Script, run: &HookRun) -> Result<String, HookError> {

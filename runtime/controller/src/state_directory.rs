@@ -60,9 +60,7 @@ impl StateDirectory {
     /// Returns the cached cluster state. None if there is none, or it cannot be read.
     #[must_use]
     pub fn cached_state(&self) -> Option<Versioned<ClusterState>> {
-        let bytes =
-            atomic_file::read_limited(&self.path.join("head.json"), 2 * MAX_STATE_BYTES).ok()??;
-        serde_json::from_slice(&bytes).ok()
+        atomic_file::read_json(&self.path.join("head.json"), 2 * MAX_STATE_BYTES).ok()?
     }
 
     /// Caches a cluster state.
@@ -89,8 +87,6 @@ impl StateDirectory {
     /// # Errors
     /// If it exists and cannot be read.
     pub fn observe<T: DeserializeOwned>(path: &Path, name: &str) -> io::Result<Option<T>> {
-        atomic_file::read_limited(&path.join(name), MAX_FILE_BYTES)?
-            .map(|bytes| serde_json::from_slice(&bytes).map_err(io::Error::from))
-            .transpose()
+        atomic_file::read_json(&path.join(name), MAX_FILE_BYTES)
     }
 }

@@ -78,16 +78,18 @@ pub fn memory_in(directory: &Path) -> std::io::Result<Option<PublishedState>> {
     StateDirectory::observe(directory, MEMORY)
 }
 
-pub(crate) struct StatusFile {
+/// Writer of both files.
+pub(crate) struct StatusFiles {
     state: Arc<StateDirectory>,
     member: Address,
     boot_id: BootId,
     last: Option<(BootInstant, Status)>,
     /// Time of the last write, by the boot clock.
     written_at: BootInstant,
+    last_memory: Option<(BootInstant, ReconcileState)>,
 }
 
-impl StatusFile {
+impl StatusFiles {
     pub(crate) const fn new(state: Arc<StateDirectory>, member: Address, boot_id: BootId) -> Self {
         Self {
             state,
@@ -95,10 +97,11 @@ impl StatusFile {
             boot_id,
             last: None,
             written_at: BootInstant::ZERO,
+            last_memory: None,
         }
     }
 
-    pub(crate) fn show(&mut self, reconciler: &Reconciler, now: Now) {
+    pub(crate) fn write_status(&mut self, reconciler: &Reconciler, now: Now) {
         if self
             .last
             .as_ref()
@@ -128,31 +131,13 @@ impl StatusFile {
             self.written_at = now.boot;
         }
     }
-}
 
-pub(crate) struct MemoryFile {
-    state: Arc<StateDirectory>,
-    member: Address,
-    boot_id: BootId,
-    last: Option<(BootInstant, ReconcileState)>,
-}
-
-impl MemoryFile {
-    pub(crate) const fn new(state: Arc<StateDirectory>, member: Address, boot_id: BootId) -> Self {
-        Self {
-            state,
-            member,
-            boot_id,
-            last: None,
-        }
-    }
-
-    pub(crate) fn show(&mut self, reconciler: &Reconciler, now: Now) {
+    pub(crate) fn write_memory(&mut self, reconciler: &Reconciler, now: Now) {
         let Some(memory) = reconciler.reconcile_state() else {
             return;
         };
         if self
-            .last
+            .last_memory
             .as_ref()
             .is_some_and(|(at, last)| now.since(*at) < MEMORY_EVERY || last == memory)
         {
@@ -165,7 +150,7 @@ impl MemoryFile {
             memory: memory.clone(),
         };
         if self.state.show(MEMORY, &published).is_ok() {
-            self.last = Some((now.boot, published.memory));
+            self.last_memory = Some((now.boot, published.memory));
         }
     }
 }

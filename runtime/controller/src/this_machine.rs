@@ -16,7 +16,7 @@ use crate::join_service::BootReports;
 pub struct ThisMachine {
     document: PathBuf,
     /// Boot errors that other machines reported to this one.
-    findings: BootReports,
+    pub(crate) findings: BootReports,
 }
 
 impl ThisMachine {
@@ -35,11 +35,6 @@ impl ThisMachine {
     /// If Kit did not create this machine, or the document cannot be read.
     pub fn read_boot_document(&self) -> Result<BootDocument, OperatorError> {
         machine::read_boot_document(&self.document)
-    }
-
-    /// Returns the errors of machines that did not start Docker.
-    pub(crate) const fn findings(&self) -> &BootReports {
-        &self.findings
     }
 
     /// Returns the first revision from the boot files, if it is `revision`.

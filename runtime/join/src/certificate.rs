@@ -2,9 +2,10 @@
 
 use std::collections::VecDeque;
 use std::fs;
-use std::io::{self, Read as _};
+use std::io::Read as _;
 use std::path::{Path, PathBuf};
 
+use kit_system::PathError;
 use parking_lot::Mutex;
 use rustls::pki_types::pem::{self, PemObject as _};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
@@ -25,8 +26,8 @@ const MAX_CAS: usize = 4;
 /// Reason why the node's certificate cannot be used.
 #[derive(Debug, Error)]
 pub(crate) enum CertificateError {
-    #[error("{}: {source}", path.display())]
-    Read { path: PathBuf, source: io::Error },
+    #[error(transparent)]
+    Read(#[from] PathError),
     #[error("{}: too large", .0.display())]
     TooLarge(PathBuf),
     #[error("{}: not a certificate", .0.display())]
@@ -97,10 +98,7 @@ fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, Certificate
 }
 
 fn read(path: &Path) -> Result<Zeroizing<String>, CertificateError> {
-    let failed = |source| CertificateError::Read {
-        path: path.to_owned(),
-        source,
-    };
+    let failed = PathError::at(path);
     let mut text = Zeroizing::new(String::new());
     let read = fs::File::open(path)
         .map_err(failed)?

@@ -48,23 +48,18 @@ pub async fn ask(
     pin: &SwarmPin,
     request: &Request,
 ) -> Result<Answer, JoinRequestError> {
-    let unreachable = |error: io::Error| JoinRequestError::Unreachable(error.to_string());
-    let stream = match timeout(CONNECT_WITHIN, connect(manager, from)).await {
-        Ok(connected) => connected.map_err(unreachable)?,
-        Err(_) => {
-            return Err(JoinRequestError::Unreachable(format!(
-                "timeout after {} s",
-                CONNECT_WITHIN.as_secs()
-            )));
-        }
-    };
-    match timeout(ANSWERED_WITHIN, exchange(stream, pin, request)).await {
-        Ok(answer) => answer,
-        Err(_) => Err(JoinRequestError::Broken(format!(
-            "timeout after {} s",
-            ANSWERED_WITHIN.as_secs()
-        ))),
-    }
+    let timed_out = |limit: Duration| format!("timeout after {} s", limit.as_secs());
+    let stream = timeout(CONNECT_WITHIN, connect(manager, from))
+        .await
+        .map_err(|_| JoinRequestError::Unreachable(timed_out(CONNECT_WITHIN)))?
+        .map_err(|error| JoinRequestError::Unreachable(error.to_string()))?;
+    timeout(ANSWERED_WITHIN, exchange(stream, pin, request))
+        .await
+        .map_err(|_| broken(timed_out(ANSWERED_WITHIN)))?
+}
+
+fn broken(why: impl ToString) -> JoinRequestError {
+    JoinRequestError::Broken(why.to_string())
 }
 
 async fn connect(manager: SocketAddr, from: Option<IpAddr>) -> io::Result<TcpStream> {
@@ -84,7 +79,6 @@ async fn exchange(
     pin: &SwarmPin,
     request: &Request,
 ) -> Result<Answer, JoinRequestError> {
-    let broken = |why: String| JoinRequestError::Broken(why);
     let provider = Arc::new(ring::default_provider());
     let verifier = PinnedManager {
         pin: pin.clone(),
@@ -92,12 +86,12 @@ async fn exchange(
     };
     let config = ClientConfig::builder_with_provider(provider)
         .with_protocol_versions(&[&TLS13])
-        .map_err(|error| broken(error.to_string()))?
+        .map_err(broken)?
         .dangerous()
         // This verifier is stricter than the default.
         .with_custom_certificate_verifier(Arc::new(verifier))
         .with_no_client_auth();
-    let name = ServerName::try_from(MANAGER).map_err(|error| broken(error.to_string()))?;
+    let name = ServerName::try_from(MANAGER).map_err(broken)?;
     let mut stream = TlsConnector::from(Arc::new(config))
         .connect(name, stream)
         .await
@@ -109,13 +103,9 @@ async fn exchange(
                 Some(rustls::Error::InvalidCertificate(why)) => {
                     JoinRequestError::NoManager(why.to_string())
                 }
-                _ => JoinRequestError::Broken(error.to_string()),
+                _ => broken(error),
             }
         })?;
-    write_request(&mut stream, request)
-        .await
-        .map_err(|error| broken(error.to_string()))?;
-    read_answer(&mut stream)
-        .await
-        .map_err(|error| broken(error.to_string()))
+    write_request(&mut stream, request).await.map_err(broken)?;
+    read_answer(&mut stream).await.map_err(broken)
 }

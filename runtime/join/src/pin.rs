@@ -30,9 +30,9 @@ pub(crate) struct PinnedManager {
 #[error("{0}")]
 struct Untrusted(String);
 
-fn untrusted(why: impl Into<String>) -> Error {
+fn untrusted(why: impl ToString) -> Error {
     Error::InvalidCertificate(CertificateError::Other(OtherError(Arc::new(Untrusted(
-        why.into(),
+        why.to_string(),
     )))))
 }
 
@@ -66,12 +66,10 @@ impl ServerCertVerifier for PinnedManager {
             Arc::clone(&self.provider),
         )
         .build()
-        .map_err(|error| untrusted(error.to_string()))?;
-        let manager =
-            ServerName::try_from(MANAGER).map_err(|error| untrusted(error.to_string()))?;
+        .map_err(untrusted)?;
+        let manager = ServerName::try_from(MANAGER).map_err(untrusted)?;
         let verified = verifier.verify_server_cert(presented, others, &manager, ocsp, now)?;
-        let (_, certificate) =
-            X509Certificate::from_der(presented).map_err(|error| untrusted(error.to_string()))?;
+        let (_, certificate) = X509Certificate::from_der(presented).map_err(untrusted)?;
         let subject = certificate.subject();
         let mut units = subject.iter_organizational_unit().map(|unit| unit.as_str());
         if units.next() != Some(Ok(MANAGER)) || units.next().is_some() {

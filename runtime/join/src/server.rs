@@ -206,11 +206,7 @@ async fn answer(
     let (mut stream, request) = received.await.map_err(|_| Rejected::TooSlow)??;
     let answer = timeout(ANSWER_WITHIN, handler.answer(request, from))
         .await
-        .unwrap_or_else(|_| Answer::Refused {
-            code: "no-answer".to_owned(),
-            message: "the manager timed out".to_owned(),
-            passes: true,
-        });
+        .unwrap_or_else(|_| Answer::try_again("no-answer", "the manager timed out"));
     // If the machine is gone, it asks again.
     let _ = timeout(SENT_WITHIN, async {
         write_answer(&mut stream, answer).await?;

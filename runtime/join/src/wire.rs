@@ -9,6 +9,7 @@ use kit_model::{
     Address, BootReport, ClusterUid, Generation, Nonce, ServiceOrders, Ticket, Timestamp,
 };
 use kit_system::event_log::EventRecord;
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
@@ -127,6 +128,17 @@ pub enum Answer {
     },
 }
 
+impl Answer {
+    /// Returns a refusal after which a later request may succeed.
+    pub fn try_again(code: &str, message: impl ToString) -> Self {
+        Self::Refused {
+            code: code.to_owned(),
+            message: message.to_string(),
+            passes: true,
+        }
+    }
+}
+
 /// Parameters for joining the Swarm.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct JoinGrant {
@@ -187,11 +199,7 @@ pub(crate) enum ReadError {
 pub(crate) async fn read_request(
     stream: &mut (impl AsyncRead + Unpin),
 ) -> Result<Request, ReadError> {
-    let bytes = read(stream, MAX_REQUEST_BYTES).await?;
-    // The error must not repeat the data, which may be a ticket.
-    let request: Request = serde_json::from_slice(&bytes).map_err(|error| {
-        ReadError::Invalid(format!("JSON error at character {}", error.column()))
-    })?;
+    let request: Request = read(stream, MAX_REQUEST_BYTES).await?;
     if request.format != FORMAT {
         return Err(ReadError::Invalid(format!(
             "expected format {FORMAT}, found {}",
@@ -211,11 +219,7 @@ pub(crate) async fn write_request(
 pub(crate) async fn read_answer(
     stream: &mut (impl AsyncRead + Unpin),
 ) -> Result<Answer, ReadError> {
-    let bytes = read(stream, MAX_ANSWER_BYTES).await?;
-    let message = serde_json::from_slice(&bytes).map_err(|error| {
-        ReadError::Invalid(format!("JSON error at character {}", error.column()))
-    })?;
-    Ok(match message {
+    Ok(match read(stream, MAX_ANSWER_BYTES).await? {
         Message::Granted {
             token,
             managers,
@@ -306,10 +310,10 @@ pub(crate) async fn write_answer(
     write(stream, &bytes).await
 }
 
-async fn read(
+async fn read<T: DeserializeOwned>(
     stream: &mut (impl AsyncRead + Unpin),
     max: usize,
-) -> Result<Zeroizing<Vec<u8>>, ReadError> {
+) -> Result<T, ReadError> {
     let length = stream.read_u32().await.map_err(ReadError::Incomplete)?;
     // No memory is allocated for a message that is too large.
     let length = usize::try_from(length)
@@ -321,7 +325,9 @@ async fn read(
         .read_exact(&mut bytes)
         .await
         .map_err(ReadError::Incomplete)?;
-    Ok(bytes)
+    // The error must not repeat the data, which may be a ticket.
+    serde_json::from_slice(&bytes)
+        .map_err(|error| ReadError::Invalid(format!("JSON error at character {}", error.column())))
 }
 
 async fn write(stream: &mut (impl AsyncWrite + Unpin), bytes: &[u8]) -> io::Result<()> {

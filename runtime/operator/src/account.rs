@@ -9,6 +9,7 @@ use kit_system::{OperatorError, codes};
 use tokio::time::{Instant, sleep};
 
 use crate::follow::targets_of;
+use crate::inventory::InventoryExt as _;
 use crate::lost::Lost;
 use crate::{Operator, Progress};
 
@@ -176,17 +177,8 @@ fn missing_parts(spec: &Spec, inventory: &Inventory) -> Result<Vec<(Address, Str
         }
     }
     for group in spec.groups.values() {
-        let slots = (1..=group.count).map(|slot| Address::of_slot(&group.name, slot));
-        let addresses: Vec<Address> = if group.members.is_empty() {
-            slots.collect()
-        } else {
-            group.members.clone()
-        };
-        for address in addresses {
-            let live: Vec<&Machine> = inventory
-                .machines_of(&address)
-                .filter(|machine| !machine.state.is_terminal())
-                .collect();
+        for address in group.addresses() {
+            let live: Vec<&Machine> = inventory.live_machines_of(&address).collect();
             let why = match live.as_slice() {
                 [] => Some("no machine yet".to_owned()),
                 [machine] if spec.content_of(&address) != Some(&machine.ownership.content) => {

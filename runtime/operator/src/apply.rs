@@ -21,7 +21,7 @@ use kit_provider::user_data::UserDataError;
 use kit_provider::{Revision, damaged};
 use kit_swarm::failpoints::{Point, fail_point};
 use kit_system::random::random_uid;
-use kit_system::{OperatorError, codes};
+use kit_system::{OperatorError, ResultExt as _, codes};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::author::author;
@@ -53,12 +53,10 @@ impl Operator {
         if let Some(cluster_claim) = self.cluster_claim().await? {
             return Ok(cluster_claim);
         }
-        let uid = random_uid().map_err(|error| {
-            OperatorError::new(
-                codes::STATE_UNREADABLE,
-                format!("cannot read a random ID from the kernel: {error}"),
-            )
-        })?;
+        let uid = random_uid().context(
+            codes::STATE_UNREADABLE,
+            "cannot read a random ID from the kernel",
+        )?;
         self.call_provider(
             self.connection
                 .provider()
@@ -322,10 +320,8 @@ impl Operator {
                 || self.connection.provider().remedy(&error.code).is_some())
         {
             let refusal = self.with_remedy(step_refused(step, error), &error.code);
-            return Err(OperatorError {
-                message: self.translate(&refusal.message),
-                ..refusal
-            });
+            let message = self.translate(&refusal.message);
+            return Err(refusal.about(message));
         }
         *waits_for = format!("{}: {}", step.address, step.action.verb());
         if let Some(failure) = describe_failure(&outcome) {
@@ -509,11 +505,7 @@ impl Operator {
         wanted: Option<&str>,
     ) -> Result<RevisionId, OperatorError> {
         let reached = self.reach_for(spec).await?;
-        let cluster_state = reached
-            .cluster_state
-            .ok_or_else(|| self.not_formed())?
-            .value;
-        kit_planner::rollback_target(&cluster_state, wanted).map_err(refused)
+        kit_planner::rollback_target(self.state_at(&reached)?, wanted).map_err(refused)
     }
 
     /// Returns a stored revision. A rollback commits it again.
@@ -521,8 +513,16 @@ impl Operator {
     /// # Errors
     /// If no manager answers, or it cannot be read.
     pub async fn stored_revision(&self, revision: &RevisionId) -> Result<Revision, OperatorError> {
-        let reached = self.reach_for(None).await?;
-        let bytes = self.revision_at(&reached, revision).await?;
+        self.stored_revision_at(&self.reach_for(None).await?, revision)
+            .await
+    }
+
+    async fn stored_revision_at(
+        &self,
+        reached: &Reached,
+        revision: &RevisionId,
+    ) -> Result<Revision, OperatorError> {
+        let bytes = self.revision_at(reached, revision).await?;
         let spec = spec_of(&bytes, revision).map_err(|why| damaged(revision, &why.to_string()))?;
         Ok(Revision {
             spec: Arc::new(spec),
@@ -536,13 +536,7 @@ impl Operator {
     /// If no manager answers, nothing was committed yet, or it cannot be read.
     pub async fn committed_graph(&self) -> Result<(RevisionId, Graph), OperatorError> {
         let reached = self.reach_for(None).await?;
-        let revision = reached
-            .cluster_state
-            .as_ref()
-            .ok_or_else(|| self.not_formed())?
-            .value
-            .revision
-            .clone();
+        let revision = self.state_at(&reached)?.revision.clone();
         let bytes = self.revision_at(&reached, &revision).await?;
         let graph =
             Graph::from_bytes(&bytes).map_err(|error| damaged(&revision, &error.to_string()))?;
@@ -706,9 +700,7 @@ impl Operator {
         reached: &Reached,
         revision: &RevisionId,
     ) -> Result<Arc<Spec>, OperatorError> {
-        let bytes = self.revision_at(reached, revision).await?;
-        let spec =
-            Arc::new(spec_of(&bytes, revision).map_err(|why| damaged(revision, &why.to_string()))?);
+        let spec = self.stored_revision_at(reached, revision).await?.spec;
         Ok(reached
             .cluster_state
             .as_ref()
@@ -716,13 +708,19 @@ impl Operator {
             .unwrap_or(spec))
     }
 
+    /// Returns the cluster state of a manager that answered, if the Swarm is initialized.
+    pub(crate) fn state_at<'a>(
+        &self,
+        reached: &'a Reached,
+    ) -> Result<&'a ClusterState, OperatorError> {
+        let state = reached.cluster_state.as_ref();
+        Ok(&state.ok_or_else(|| self.not_formed())?.value)
+    }
+
     /// Returns the specification of the committed revision.
     async fn committed_spec(&self, reached: &Reached) -> Result<Arc<Spec>, OperatorError> {
-        let state = reached
-            .cluster_state
-            .as_ref()
-            .ok_or_else(|| self.not_formed())?;
-        self.spec_at(reached, &state.value.revision).await
+        self.spec_at(reached, &self.state_at(reached)?.revision)
+            .await
     }
 
     pub(crate) async fn revision_at(

@@ -48,7 +48,7 @@ impl ClusterView {
         let leader = self.leader_status();
         let report = |group: &GroupSpec| {
             let autoscale = group.autoscale.as_ref()?;
-            let scaling = self.cluster_state.as_ref()?.value.scaling.get(&group.name);
+            let scaling = self.state()?.scaling.get(&group.name);
             Some(AutoscaleReport {
                 group: group.name.clone(),
                 count: group.count,

@@ -2,15 +2,15 @@
 //! so the operator reads their console output, and sends `kitc` to those that cannot download it.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs::{self, OpenOptions};
-use std::io::Write as _;
+use std::fs;
+
 use std::time::Duration;
 
 use kit_model::{Address, Inventory, Machine, MachineId, MachineState, RevisionId, Spec};
 use kit_provider::AccessError;
 use kit_system::console::{BootState, ConsoleLog};
 use kit_system::ssh::{SshLogin, working_login};
-use kit_system::{OperatorError, codes, machine_program, private_directory};
+use kit_system::{OperatorError, atomic_file, codes, machine_program, private_directory};
 use tokio::time::Instant;
 
 use crate::launches::SeenTerminations;
@@ -188,15 +188,9 @@ impl Operator {
     /// `kitc apply` must be repeated once.
     pub(crate) fn note_first_revision(&self, revision: &RevisionId) {
         let directory = self.connection.directory();
-        let open = |()| {
-            OpenOptions::new()
-                .create(true)
-                .append(true)
-                .open(directory.join(FIRST_REVISIONS))
-        };
+        let (path, line) = (directory.join(FIRST_REVISIONS), format!("{revision}\n"));
         let _ = private_directory::create(directory)
-            .and_then(open)
-            .and_then(|mut file| writeln!(file, "{revision}"));
+            .and_then(|()| atomic_file::append(&path, line.as_bytes()));
     }
 
     /// True if this computer has given `revision` to the first manager in a cloud, perhaps before

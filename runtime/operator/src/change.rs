@@ -8,12 +8,12 @@ use kit_model::{
     ClusterClaim, ClusterState, CommitResult, RevisionId, Spec, StateVersion, StoreError, Versioned,
 };
 use kit_swarm::failpoints::{Point, fail_point};
-use kit_system::{OperatorError, codes};
+use kit_system::{OperatorError, ResultExt as _, codes};
 use tokio::time::{sleep, timeout};
 
-use crate::Operator;
 use crate::reach::candidates;
 use crate::versions::NeededFormat;
+use crate::{Operator, Reached};
 
 /// Maximum number of attempts, if a controller changes the cluster state at the same time. Its
 /// writes take milliseconds, every few seconds.
@@ -91,7 +91,7 @@ impl Operator {
             }
             // Not sent, so certainly not committed.
             if let Err(error) = next.to_bytes() {
-                return Err(OperatorError::new(codes::CHANGE_REFUSED, error.to_string()).with_help(
+                return Err(OperatorError::new(codes::CHANGE_REFUSED, error).with_help(
                     "wait until running operations have ended, or retry failed ones with `kitc resume`; then try again",
                 ));
             }
@@ -140,7 +140,7 @@ impl Operator {
     ///
     /// # Errors
     /// If none answers.
-    pub async fn reach_for(&self, spec: Option<&Spec>) -> Result<super::Reached, OperatorError> {
+    pub async fn reach_for(&self, spec: Option<&Spec>) -> Result<Reached, OperatorError> {
         let members = match spec {
             Some(spec) => candidates(Some(spec), None),
             None if self.connection.manager().is_some() => Vec::new(),
@@ -160,7 +160,7 @@ impl Operator {
 
     pub(crate) async fn put(
         &self,
-        reached: &super::Reached,
+        reached: &Reached,
         revision: &RevisionId,
         bytes: &[u8],
     ) -> Result<(), OperatorError> {
@@ -172,25 +172,19 @@ impl Operator {
         {
             return Ok(());
         }
-        match timeout(time_limit, reached.store().put_revision(revision, bytes)).await {
-            Ok(Ok(())) => Ok(()),
-            Ok(Err(error @ StoreError::TooLarge { .. })) => {
-                Err(OperatorError::new(codes::CHANGE_REFUSED, error.to_string()))
-            }
-            Ok(Err(error)) => Err(OperatorError::new(
-                codes::NO_MANAGER_ANSWERS,
-                error.to_string(),
-            )),
-            Err(_) => Err(OperatorError::new(
-                codes::NO_MANAGER_ANSWERS,
-                format!("the Swarm did not answer within {} s", time_limit.as_secs()),
-            )),
+        let stored = timeout(time_limit, reached.store().put_revision(revision, bytes))
+            .await
+            .map_err(|_| format!("the Swarm did not answer within {} s", time_limit.as_secs()))
+            .with_code(codes::NO_MANAGER_ANSWERS)?;
+        match stored {
+            Err(StoreError::TooLarge { .. }) => stored.with_code(codes::CHANGE_REFUSED),
+            _ => stored.with_code(codes::NO_MANAGER_ANSWERS),
         }
     }
 
     async fn write(
         &self,
-        reached: &super::Reached,
+        reached: &Reached,
         base: StateVersion,
         cluster_state: &ClusterState,
     ) -> CommitResult {

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use itertools::Itertools as _;
 use kit_graph::{Properties, Value};
 use kit_model::{Address, ClusterState, GroupSpec, Inventory, Machine, MachineState, Spec};
 use serde::Serialize;
@@ -61,7 +62,7 @@ pub(crate) fn changes(
             _ => live.entry(address).or_default().push(machine),
         }
     }
-    let terminating: BTreeSet<&Address> = gone
+    let terminating = gone
         .values()
         .filter(|one| one.state == MachineState::ShuttingDown)
         .map(|one| &one.ownership.address)
@@ -293,7 +294,7 @@ impl ChangeList<'_> {
     }
 
     fn add_removed_member(&mut self, address: &Address, machines: &[&Machine]) {
-        let ids: Vec<&str> = machines.iter().map(|machine| machine.id.as_str()).collect();
+        let ids = machines.iter().map(|machine| &machine.id).join(", ");
         let keeps = self
             .volume_id(address)
             .map(|id| format!("; volume {id} is kept"))
@@ -302,7 +303,7 @@ impl ChangeList<'_> {
             true => {
                 "drain its node, remove it from the Swarm and stop Docker; the host and its data are kept".to_owned()
             }
-            false => format!("delete machine {}{keeps}", ids.join(", ")),
+            false => format!("delete machine {ids}{keeps}"),
         };
         self.add(address, ChangeKind::Delete, why);
     }
@@ -311,8 +312,9 @@ impl ChangeList<'_> {
 /// Returns the names of the fields that change while the machine keeps running, if there are any.
 fn changes_in_place(committed: &Spec, spec: &Spec, address: &Address) -> Option<String> {
     let fields =
-        kit_model::changes_in_place(committed.machine_of(address)?, spec.machine_of(address)?);
-    Some(fields.collect::<Vec<_>>().join(", ")).filter(|fields| !fields.is_empty())
+        kit_model::changes_in_place(committed.machine_of(address)?, spec.machine_of(address)?)
+            .join(", ");
+    Some(fields).filter(|fields| !fields.is_empty())
 }
 
 /// The fields of a member's machine that differ between two revisions.
@@ -341,14 +343,18 @@ fn machine_changes(committed: Option<&Spec>, spec: &Spec, address: &Address) -> 
 }
 
 fn changed_fields(before: &Properties, after: &Properties) -> Vec<String> {
-    let names: BTreeSet<&String> = before.keys().chain(after.keys()).collect();
-    let changed = names.into_iter().filter_map(|name| {
-        let (before, after) = (before.get(name), after.get(name));
-        (before != after).then(|| match (before.and_then(short), after.and_then(short)) {
-            (Some(before), Some(after)) => format!("{name} {before} -> {after}"),
-            _ => format!("{name} changed"),
-        })
-    });
+    let changed = before
+        .keys()
+        .chain(after.keys())
+        .sorted()
+        .dedup()
+        .filter_map(|name| {
+            let (before, after) = (before.get(name), after.get(name));
+            (before != after).then(|| match (before.and_then(short), after.and_then(short)) {
+                (Some(before), Some(after)) => format!("{name} {before} -> {after}"),
+                _ => format!("{name} changed"),
+            })
+        });
     changed.collect()
 }
 

@@ -1,11 +1,10 @@
 //! The key of a cluster, which computes the fingerprints of its secrets. Only its operators and
 //! controllers have it. It is never part of a graph, a revision or a tag.
 
-use std::io;
 use std::path::{Path, PathBuf};
 
 use kit_graph::{ClusterKey, KEY_BYTES};
-use kit_system::{OperatorError, atomic_file, codes, file_name, private_directory};
+use kit_system::{OperatorError, ResultExt as _, atomic_file, codes, file_name, private_directory};
 
 /// Returns the key of a cluster. None if it has none yet.
 ///
@@ -20,12 +19,8 @@ pub fn key_of(cluster: &str, clouds: &Path) -> Result<Option<ClusterKey>, Operat
 /// # Errors
 /// If the kernel returns no random bytes.
 pub fn new_key() -> Result<ClusterKey, OperatorError> {
-    let bytes = kit_system::random::bytes().map_err(|error| {
-        OperatorError::new(
-            codes::STATE_UNREADABLE,
-            format!("cannot get a random key: {error}"),
-        )
-    })?;
+    let bytes =
+        kit_system::random::bytes().context(codes::STATE_UNREADABLE, "cannot get a random key")?;
     Ok(ClusterKey::new(bytes))
 }
 
@@ -36,11 +31,10 @@ pub fn new_key() -> Result<ClusterKey, OperatorError> {
 /// one are invalid.
 pub fn store_key(cluster: &str, clouds: &Path, key: &ClusterKey) -> Result<(), OperatorError> {
     let path = path_of(cluster, clouds);
-    let unwritten = |error: io::Error| OperatorError::at_path(&path, error);
     if let Some(directory) = path.parent() {
-        private_directory::create(directory).map_err(unwritten)?;
+        private_directory::create(directory).at_path(&path)?;
     }
-    if atomic_file::create_private(&path, key.expose()).map_err(unwritten)? {
+    if atomic_file::create_private(&path, key.expose()).at_path(&path)? {
         return Ok(());
     }
     match read(&path)? {
@@ -58,12 +52,10 @@ fn path_of(cluster: &str, clouds: &Path) -> PathBuf {
 }
 
 fn read(path: &Path) -> Result<Option<ClusterKey>, OperatorError> {
-    let unreadable = |why: String| OperatorError::at_path(path, why);
-    let bytes = atomic_file::read_limited(path, KEY_BYTES)
-        .map_err(|error| unreadable(error.to_string()))?;
+    let bytes = atomic_file::read_limited(path, KEY_BYTES).at_path(path)?;
     let Some(bytes) = bytes else { return Ok(None) };
     let bytes = <[u8; KEY_BYTES]>::try_from(bytes)
-        .map_err(|_| unreadable(format!("expected {KEY_BYTES} bytes")))?;
+        .map_err(|_| OperatorError::at_path(path, format!("expected {KEY_BYTES} bytes")))?;
     Ok(Some(ClusterKey::new(bytes)))
 }
 

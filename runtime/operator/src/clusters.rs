@@ -1,12 +1,14 @@
 //! The clusters that an operator's computer knows. Each has a directory, with its provider's
 //! settings: commands then need no file.
 
+use std::fs;
 use std::path::{Path, PathBuf};
-use std::{fs, io};
 
+use itertools::Itertools as _;
 use kit_graph::{Cluster, Graph};
 use kit_provider::{OperatorProvider, ProviderDefinition, Registry, Revision};
-use kit_system::{OperatorError, atomic_file, codes, file_name, private_directory};
+use kit_system::atomic_file::if_exists;
+use kit_system::{OperatorError, ResultExt as _, atomic_file, codes, file_name, private_directory};
 use serde_json::{Value, json};
 
 use crate::connection::{CLOUD_FILE, Connection, SimulatedCloud, is_simulated};
@@ -64,7 +66,7 @@ impl Clusters<'_> {
         let path = settings_file(connection.directory(), definition);
         private_directory::create(connection.directory())
             .and_then(|()| atomic_file::replace(&path, format!("{settings:#}").as_bytes()))
-            .map_err(|error| OperatorError::at_path(&path, error))?;
+            .at_path(&path)?;
         Ok(connection)
     }
 
@@ -180,12 +182,10 @@ impl Clusters<'_> {
 
     /// Returns the clusters in order of name.
     fn list(&self) -> Result<Vec<(String, Kind)>, OperatorError> {
-        let entries = match fs::read_dir(self.directory) {
-            Ok(entries) => entries,
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
-            Err(error) => return Err(OperatorError::at_path(self.directory, error)),
-        };
+        let entries = if_exists(fs::read_dir(self.directory)).at_path(self.directory)?;
         let mut known: Vec<(String, Kind)> = entries
+            .into_iter()
+            .flatten()
             .flatten()
             .filter_map(|entry| {
                 Some((
@@ -231,10 +231,8 @@ fn settings_file(directory: &Path, definition: &ProviderDefinition) -> PathBuf {
 }
 
 fn read_settings(path: &Path) -> Result<Value, OperatorError> {
-    let bytes = atomic_file::read_limited(path, MAX_SETTINGS_BYTES)
-        .map_err(|error| OperatorError::at_path(path, error))?;
-    serde_json::from_slice(&bytes.ok_or_else(|| OperatorError::at_path(path, "file not found"))?)
-        .map_err(|error| OperatorError::at_path(path, error))
+    let settings = atomic_file::read_json(path, MAX_SETTINGS_BYTES).at_path(path)?;
+    settings.ok_or("file not found").at_path(path)
 }
 
 /// Returns the cluster with this name, or the only one.
@@ -244,13 +242,7 @@ fn named(
     mut known: Vec<(String, Kind)>,
 ) -> Result<(String, Kind), OperatorError> {
     let no_cluster = |message: String| OperatorError::new(codes::NO_CLUSTER, message);
-    let names = |known: &[(String, Kind)]| {
-        known
-            .iter()
-            .map(|(name, _)| name.as_str())
-            .collect::<Vec<_>>()
-            .join(", ")
-    };
+    let names = |known: &[(String, Kind)]| known.iter().map(|(name, _)| name).join(", ");
     if let Some(cluster) = cluster {
         if let Some(at) = known.iter().position(|(name, _)| name == cluster) {
             return Ok(known.swap_remove(at));

@@ -1,7 +1,10 @@
 //! Reasons why members are pending or need a person, as `kitc status`, `kitc plan` and the web page
 //! show them.
 
-use kit_model::{Address, BlockedCondition};
+use std::fmt::Display;
+
+use itertools::Itertools as _;
+use kit_model::{Address, BlockedCondition, Condition};
 use serde::Serialize;
 
 /// A reason why something is pending, or why it needs a person.
@@ -35,52 +38,52 @@ pub struct ConditionGroup {
 /// The number of members that are listed for one cause.
 const MAX_MEMBERS: usize = 5;
 
-impl From<&BlockedCondition> for ConditionReport {
-    fn from(blocked: &BlockedCondition) -> Self {
-        let BlockedCondition { address, reason } = blocked;
+impl ConditionReport {
+    pub(crate) fn new(address: Option<&Address>, reason: &Condition) -> Self {
         Self {
-            address: address.clone(),
+            address: address.cloned(),
             code: reason.code(),
             message: reason.to_string(),
             action_required: reason.needs_action(),
-            command: reason.command(address.as_ref()),
+            command: reason.command(address),
         }
+    }
+}
+
+impl From<&BlockedCondition> for ConditionReport {
+    fn from(blocked: &BlockedCondition) -> Self {
+        Self::new(blocked.address.as_ref(), &blocked.reason)
     }
 }
 
 /// True if two messages differ only in IDs, numbers and times.
 fn same_words(one: &str, other: &str) -> bool {
-    let words = |text: &'_ str| {
-        text.split_whitespace()
-            .filter(|word| !word.contains(|one: char| one.is_ascii_digit()))
-            .map(str::to_owned)
-            .collect::<Vec<_>>()
-    };
-    one == other || words(one) == words(other)
+    let is_word = |word: &&str| !word.contains(|one: char| one.is_ascii_digit());
+    let [one, other] = [one, other].map(|text| text.split_whitespace().filter(is_word));
+    one.eq(other)
 }
 
 /// Merges conditions with the same cause, those that need a person first.
 pub(crate) fn grouped<'c>(
     conditions: impl Iterator<Item = &'c ConditionReport>,
 ) -> Vec<ConditionGroup> {
-    let mut causes: Vec<(&ConditionReport, Vec<&ConditionReport>)> = Vec::new();
+    let mut causes: Vec<Vec<&ConditionReport>> = Vec::new();
     for condition in conditions {
         let is_same = |other: &ConditionReport| {
             other.code == condition.code && same_words(&other.message, &condition.message)
         };
-        match causes.iter_mut().find(|(first, _)| is_same(first)) {
-            Some((_, all)) => all.push(condition),
-            None => causes.push((condition, vec![condition])),
+        match causes.iter_mut().find(|all| is_same(all[0])) {
+            Some(all) => all.push(condition),
+            None => causes.push(vec![condition]),
         }
     }
-    causes.sort_by_key(|(first, _)| !first.action_required);
-    causes
-        .into_iter()
-        .map(|(first, all)| group(first, &all))
-        .collect()
+    causes.sort_by_key(|all| !all[0].action_required);
+    causes.iter().map(|all| group(all)).collect()
 }
 
-fn group(first: &ConditionReport, all: &[&ConditionReport]) -> ConditionGroup {
+/// Merges one or more conditions with the same cause.
+fn group(all: &[&ConditionReport]) -> ConditionGroup {
+    let first = all[0];
     let mut text = first.message.clone();
     let addresses: Vec<&str> = all
         .iter()
@@ -90,8 +93,11 @@ fn group(first: &ConditionReport, all: &[&ConditionReport]) -> ConditionGroup {
     if !addresses.is_empty() {
         text = format!("{}: {text}", list(&addresses, MAX_MEMBERS));
     }
-    let mut commands: Vec<String> = all.iter().filter_map(|one| one.command.clone()).collect();
-    commands.dedup();
+    let commands = all
+        .iter()
+        .filter_map(|one| one.command.clone())
+        .dedup()
+        .collect();
     ConditionGroup {
         text: format!("{text} [{}]", first.code),
         action_required: first.action_required,
@@ -101,14 +107,17 @@ fn group(first: &ConditionReport, all: &[&ConditionReport]) -> ConditionGroup {
 
 /// Joins names with commas: the first `max`, and the number of the others.
 pub(crate) fn list(names: &[&str], max: usize) -> String {
-    let listed = names
-        .iter()
-        .take(max)
-        .copied()
-        .collect::<Vec<_>>()
-        .join(", ");
+    let listed = names.iter().take(max).join(", ");
     match names.len().checked_sub(max) {
         None | Some(0) => listed,
         Some(others) => format!("{listed} and {others} more"),
     }
+}
+
+/// Returns `ADDRESS: MESSAGE`, or only the message if it is about the whole cluster.
+pub(crate) fn about_address(address: Option<&Address>, message: &impl Display) -> String {
+    address.map_or_else(
+        || message.to_string(),
+        |address| format!("{address}: {message}"),
+    )
 }

@@ -19,7 +19,7 @@ use kit_provider::{
 };
 use kit_system::clock::{Clock as _, SystemClock};
 use kit_system::ssh::{SshLogin, SshTunnel};
-use kit_system::{OperatorError, codes};
+use kit_system::{OperatorError, ResultExt as _, codes};
 use parking_lot::Mutex;
 
 use self::direct::MemberMachine;
@@ -125,6 +125,16 @@ impl Connection {
     #[must_use]
     pub fn member_directory(&self, member: &Address) -> PathBuf {
         self.directory.join("members").join(member.as_str())
+    }
+
+    /// Opens [`Self::member_directory`], and creates a missing one.
+    pub(crate) fn open_member_directory(
+        &self,
+        member: &Address,
+    ) -> Result<StateDirectory, OperatorError> {
+        let directory = self.member_directory(member);
+        let what = format!("cannot create {}", directory.display());
+        StateDirectory::open(directory).context(codes::STATE_UNREADABLE, what)
     }
 
     /// Returns the way to the Swarm.
@@ -245,16 +255,12 @@ impl Connection {
         member: &Address,
         revision: &Revision,
     ) -> Result<(), OperatorError> {
-        let unwritable = |why: String| OperatorError::new(codes::STATE_UNREADABLE, why);
-        let directory = self.member_directory(member);
-        let state = StateDirectory::open(&directory).map_err(|error| {
-            unwritable(format!("cannot create {}: {error}", directory.display()))
-        })?;
+        let state = self.open_member_directory(member)?;
         let stored = state
             .revisions()
             .put_revision(&revision.spec.revision, &revision.bytes)
             .await;
-        stored.map_err(|error| unwritable(error.to_string()))
+        stored.with_code(codes::STATE_UNREADABLE)
     }
 
     /// Returns the login to the manager in use, if it was found through the provider.

@@ -5,6 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use itertools::Itertools as _;
 use kit_model::{
     Address, ClusterUid, Inventory, LeaseState, Machine, MachineId, Outcome, SnapshotId, Spec,
     VolumeId, VolumeState,
@@ -14,6 +15,7 @@ use kit_system::{OperatorError, codes};
 use tokio::time::{Instant, sleep};
 
 use crate::apply::check_not_fatal;
+use crate::inventory::InventoryExt as _;
 use crate::{Operator, Progress};
 
 /// Timeout of a destruction. Machines may take some minutes to terminate.
@@ -75,45 +77,33 @@ impl Operator {
         spec: &Spec,
         volumes: &BTreeSet<VolumeId>,
     ) -> Result<DestroyPlan, OperatorError> {
-        let cluster_claim = self
-            .cluster_claim()
-            .await?
-            .ok_or_else(|| self.nothing_left())?;
-        let inventory = self.list_complete(&cluster_claim.uid, spec).await?;
-        check_volumes(volumes, &inventory)?;
-        let mut planned = DestroyPlan::default();
-        for machine in inventory
-            .machines
+        let (uid, inventory) = self.check_destruction(spec, volumes).await?;
+
+        let machines = inventory
+            .live_machines()
+            .map(|machine| (machine.ownership.address.clone(), machine.id.clone()));
+        let resources = inventory
+            .resources
             .iter()
-            .filter(|machine| !machine.state.is_terminal())
-        {
-            planned
-                .machines
-                .push((machine.ownership.address.clone(), machine.id.clone()));
-        }
-        planned.resources.extend(
-            inventory
-                .resources
+            .map(|resource| resource.address.clone());
+        let (removed, kept) = inventory
+            .all_volumes()
+            .map(|volume| (volume.ownership.address.clone(), volume.id.clone()))
+            .sorted()
+            .partition(|(_, id)| volumes.contains(id));
+        let mut planned = DestroyPlan {
+            machines: machines.sorted().collect(),
+            resources: resources.sorted().collect(),
+            removed,
+            kept,
+            retired: inventory
+                .retired
                 .iter()
-                .map(|resource| resource.address.clone()),
-        );
-        planned
-            .retired
-            .extend(inventory.retired.iter().map(|volume| volume.id.clone()));
-        for volume in inventory.all_volumes() {
-            let side = if volumes.contains(&volume.id) {
-                &mut planned.removed
-            } else {
-                &mut planned.kept
-            };
-            side.push((volume.ownership.address.clone(), volume.id.clone()));
-        }
-        for sorted in [&mut planned.removed, &mut planned.kept] {
-            sorted.sort();
-        }
-        planned.machines.sort();
-        planned.resources.sort();
-        self.plan_snapshots(&cluster_claim.uid, spec, &inventory, &mut planned)
+                .map(|volume| volume.id.clone())
+                .collect(),
+            ..DestroyPlan::default()
+        };
+        self.plan_snapshots(&uid, spec, &inventory, &mut planned)
             .await;
         Ok(planned)
     }
@@ -180,12 +170,22 @@ impl Operator {
         }
     }
 
-    fn nothing_left(&self) -> OperatorError {
-        OperatorError::new(
-            codes::NO_CLUSTER,
-            format!("cluster {} does not exist", self.connection.cluster()),
-        )
-        .with_help("it was destroyed with its volumes, or never created")
+    /// Checks that the cluster exists and has `volumes`. Returns its ID and a complete listing.
+    async fn check_destruction(
+        &self,
+        spec: &Spec,
+        volumes: &BTreeSet<VolumeId>,
+    ) -> Result<(ClusterUid, Inventory), OperatorError> {
+        let Some(claim) = self.cluster_claim().await? else {
+            return Err(OperatorError::new(
+                codes::NO_CLUSTER,
+                format!("cluster {} does not exist", self.connection.cluster()),
+            )
+            .with_help("it was destroyed with its volumes, or never created"));
+        };
+        let inventory = self.list_complete(&claim.uid, spec).await?;
+        check_volumes(volumes, &inventory)?;
+        Ok((claim.uid, inventory))
     }
 
     /// Destroys the cluster. May be interrupted and repeated.
@@ -199,28 +199,17 @@ impl Operator {
         volumes: &BTreeSet<VolumeId>,
         progress: &dyn Progress,
     ) -> Result<Destroyed, OperatorError> {
-        let cluster_claim = self
-            .cluster_claim()
-            .await?
-            .ok_or_else(|| self.nothing_left())?;
-        check_volumes(
-            volumes,
-            &self.list_complete(&cluster_claim.uid, spec).await?,
-        )?;
-        let managers = self
-            .stop_healing(&cluster_claim.uid, spec, progress)
-            .await?;
-        let machines = managers + self.tear_down(&cluster_claim.uid, spec, progress).await?;
-        let (removed, retained) = self
-            .remove_volumes(&cluster_claim.uid, spec, volumes, progress)
-            .await?;
+        let (uid, _) = self.check_destruction(spec, volumes).await?;
+        let managers = self.stop_healing(&uid, spec, progress).await?;
+        let machines = managers + self.tear_down(&uid, spec, progress).await?;
+        let (removed, retained) = self.remove_volumes(&uid, spec, volumes, progress).await?;
         if retained.is_empty() {
             // While a volume exists, the name stays claimed: a new cluster with this name could not
             // use the volume.
             self.call_provider(
                 self.connection
                     .provider()
-                    .release_cluster(self.connection.cluster(), &cluster_claim.uid),
+                    .release_cluster(self.connection.cluster(), &uid),
             )
             .await?;
         }
@@ -334,7 +323,7 @@ impl Operator {
             }
             let inventory = self.list(uid, Some(spec)).await?;
             managers.extend(managers_of(spec, &inventory).map(|machine| machine.id.clone()));
-            if !inventory.complete || !no_manager_runs(spec, &inventory) {
+            if !inventory.complete || managers_of(spec, &inventory).next().is_some() {
                 break;
             }
             if inventory.strong || listing + 1 == CONFIRMING_LISTINGS {
@@ -491,12 +480,7 @@ fn check_volumes(volumes: &BTreeSet<VolumeId>, inventory: &Inventory) -> Result<
 
 /// Fails if the only machines that are left are on hosts that do not answer. Kit cannot stop those.
 fn check_hosts_answer(inventory: &Inventory) -> Result<(), OperatorError> {
-    let left = || {
-        inventory
-            .machines
-            .iter()
-            .filter(|machine| !machine.state.is_terminal())
-    };
+    let left = || inventory.live_machines();
     if left().next().is_none() || !left().all(|machine| inventory.is_unreachable(&machine.id)) {
         return Ok(());
     }
@@ -528,23 +512,16 @@ fn not_all_is_seen(cluster: &str, unclear: &[String]) -> OperatorError {
     })
 }
 
-/// True if all machines of managers are terminated.
-fn no_manager_runs(spec: &Spec, inventory: &Inventory) -> bool {
-    managers_of(spec, inventory).next().is_none()
-}
-
 /// Returns the machines of managers that are not terminated. `spec` may be outdated, so a member
 /// with a formed volume counts, too.
 fn managers_of<'a>(spec: &'a Spec, inventory: &'a Inventory) -> impl Iterator<Item = &'a Machine> {
     let is_manager = |address: &Address| match spec.group_of(address) {
         Some(group) => spec.leader.as_ref() == Some(&group.name),
-        None => inventory
-            .volume_of(address)
-            .is_some_and(|volume| volume.formed),
+        None => inventory.has_joined(address),
     };
-    inventory.machines.iter().filter(move |machine| {
-        !machine.state.is_terminal() && is_manager(&machine.ownership.address)
-    })
+    inventory
+        .live_machines()
+        .filter(move |machine| is_manager(&machine.ownership.address))
 }
 
 #[cfg(test)]

@@ -1,9 +1,11 @@
 //! Detection of a destroyed cluster whose volumes were kept, as opposed to an outage.
 
+use itertools::Itertools as _;
 use kit_model::{ClusterState, Inventory, Spec, VolumeId};
 use kit_system::{OperatorError, codes};
 
 use crate::Operator;
+use crate::inventory::InventoryExt as _;
 
 /// Outcome of a destruction.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -23,10 +25,7 @@ pub(crate) fn kept_volumes(
     spec: Option<&Spec>,
     cluster_state: Option<&ClusterState>,
 ) -> Option<Vec<VolumeId>> {
-    let ended = inventory
-        .machines
-        .iter()
-        .all(|machine| machine.state.is_terminal());
+    let ended = inventory.live_machines().next().is_none();
     let committed = cluster_state.is_some_and(|cluster_state| cluster_state.destroying);
     let declared = spec.is_some_and(|spec| !spec.resources.is_empty());
     let taken = inventory.resources.is_empty() && (declared || committed);
@@ -78,8 +77,7 @@ impl Operator {
     /// Error for a destroyed cluster whose volumes were kept.
     pub(crate) fn destroyed(&self, volumes: &[VolumeId]) -> OperatorError {
         let name = self.connection.cluster();
-        let ids: Vec<&str> = volumes.iter().map(VolumeId::as_str).collect();
-        let ids = ids.join(", ");
+        let ids = volumes.iter().join(", ");
         OperatorError::new(
             codes::DESTROYED,
             format!("cluster {name} was destroyed; its volumes {ids} are kept"),

@@ -4,16 +4,14 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use kit_controller::describe_failure;
-use kit_model::{
-    Action, Address, Availability, Node, NodeState, ServiceChange, ServiceShortage, Workload,
-};
-use kit_planner::{ChangeRefused, ServiceHealth, service_health};
+use kit_model::{Action, Address, Availability, Node, NodeState, ServiceChange, ServiceShortage};
+use kit_planner::{ChangeRefused, ServiceHealth};
 use kit_system::{OperatorError, codes};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::Operator;
 use crate::apply::refused;
-use crate::swarm_services::has_unknown_tasks;
+use crate::swarm_services::{has_unknown_tasks, health_of_services};
 use crate::view::ClusterView;
 
 impl Operator {
@@ -38,12 +36,7 @@ impl Operator {
             let swarm = view.swarm.as_ref().ok();
             let services = swarm
                 .filter(|swarm| !has_unknown_tasks(swarm))
-                .and_then(|swarm| match &swarm.workload {
-                    Workload::Services(services) => {
-                        Some(service_health(swarm, services, |_| false))
-                    }
-                    Workload::NotRead | Workload::Unreadable(_) => None,
-                });
+                .and_then(health_of_services);
             if let (None, Some(services)) = (&broken_before, &services) {
                 let broken = services
                     .iter()
@@ -73,12 +66,7 @@ impl Operator {
             );
             let pending = if services.is_none() && node.availability != availability {
                 "the tasks of services are not known".to_owned()
-            } else if moving.is_some()
-                && view
-                    .cluster_state
-                    .as_ref()
-                    .is_some_and(|state| state.value.guard.moving)
-            {
+            } else if moving.is_some() && view.state().is_some_and(|state| state.guard.moving) {
                 // The controller would take the move back.
                 "it waits for an update that moves services".to_owned()
             } else if let Some(action) = request {
@@ -143,7 +131,7 @@ impl Operator {
             .map_err(|error| cannot(&error.to_string()))?;
         let (spec, state) = view
             .committed()
-            .zip(view.cluster_state.as_ref())
+            .zip(view.state())
             .ok_or_else(|| self.not_formed())?;
         let group = spec.content_of(address).and(spec.group_of(address));
         let group = group.ok_or_else(|| {
@@ -151,7 +139,7 @@ impl Operator {
                 address: address.clone(),
             })
         })?;
-        if state.value.intent(address).is_some() {
+        if state.intent(address).is_some() {
             return Err(cannot(
                 "Kit is creating, updating or repairing it; try again when it is ready",
             ));

@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use itertools::Itertools as _;
 use kit_graph::{Explained, Graph, OriginKind, Value};
 use kit_model::{
     Address, BootId, ClusterState, ClusterUid, Condition, ControllerIdentity, Inventory, Now, Plan,
@@ -11,7 +12,7 @@ use kit_model::{
 };
 use kit_planner::{ChangeRefused, ReconcileState, RetryTracker, ServiceForecast, Specs};
 use kit_provider::Revision;
-use kit_system::OperatorError;
+use kit_system::{OperatorError, ResultExt as _, codes};
 use serde::Serialize;
 use tokio::time::timeout;
 
@@ -191,17 +192,13 @@ impl Operator {
     async fn plan_commit(&self, new: &Revision) -> Result<DryRun, OperatorError> {
         let mut view = self.view(Some(&new.spec)).await?;
         let mut repair = None;
-        if let Some(base) = view
-            .cluster_state
-            .as_ref()
-            .map(|cluster_state| cluster_state.value.revision.clone())
+        if let Some(base) = view.state().map(|state| state.revision.clone())
             && view.committed().is_none()
         {
             let spec = match self.stored_revision(&base).await {
                 Ok(stored) => stored.spec,
                 Err(error)
-                    if base == new.spec.revision
-                        && error.code == kit_system::codes::STATE_UNREADABLE =>
+                    if base == new.spec.revision && error.code == codes::STATE_UNREADABLE =>
                 {
                     repair = Some(format!(
                         "{}; `kitc apply` with this file stores it again",
@@ -213,9 +210,7 @@ impl Operator {
             };
             view.specs.insert(spec);
         }
-        let inventory = view.inventory.as_ref().map_err(|why| {
-            OperatorError::new(kit_system::codes::PROVIDER_SILENT, why.to_string())
-        })?;
+        let inventory = view.inventory.as_ref().with_code(codes::PROVIDER_SILENT)?;
         if !kit_planner::is_formed(inventory) {
             let Some(cluster_claim) = &view.cluster_claim else {
                 return Ok(DryRun::of_unclaimed(new, self.has_hosts()));
@@ -245,9 +240,7 @@ impl Operator {
             }
             (None, Ok(_)) => return Err(self.not_formed()),
         };
-        let swarm = view.swarm.as_ref().map_err(|why| {
-            OperatorError::new(kit_system::codes::NO_MANAGER_ANSWERS, why.to_string())
-        })?;
+        let swarm = view.swarm.as_ref().with_code(codes::NO_MANAGER_ANSWERS)?;
         let mut plan = self
             .under_state(new, &view, inventory, swarm, cluster_state)
             .await;
@@ -381,7 +374,7 @@ impl Operator {
             self.has_hosts(),
         );
         if !unknown_versions.is_empty() {
-            let managers = Vec::from_iter(unknown_versions.iter().map(Address::as_str)).join(", ");
+            let managers = unknown_versions.iter().join(", ");
             planned.warnings.push(format!(
                 "this change needs a recent kitc on all managers, and the version on {managers} cannot be read from here; \
                  `kitc upgrade` installs this one"

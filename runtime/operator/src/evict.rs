@@ -34,11 +34,14 @@ pub fn check_eviction(
     } else {
         return Ok(());
     };
-    Err(OperatorError::new(
+    Err(cannot_evict(address, why).with_help(help))
+}
+
+fn cannot_evict(address: &Address, why: &str) -> OperatorError {
+    OperatorError::new(
         codes::CHANGE_REFUSED,
         format!("cannot evict {address}: {why}"),
     )
-    .with_help(help))
 }
 
 impl Operator {
@@ -54,12 +57,7 @@ impl Operator {
         address: &Address,
         progress: &dyn Progress,
     ) -> Result<(), OperatorError> {
-        let failed = |why: String| {
-            OperatorError::new(
-                codes::CHANGE_REFUSED,
-                format!("cannot evict {address}: {why}"),
-            )
-        };
+        let failed = |why: String| cannot_evict(address, &why);
         let swarm = self.view(Some(spec)).await?.swarm;
         let nodes = swarm.map_err(|error| failed(error.into()))?.nodes;
         let hosts = self

@@ -12,6 +12,7 @@ use kit_system::ssh::SshTunnel;
 use kit_system::{OperatorError, codes};
 use tokio::time::{Instant, timeout};
 
+use crate::inventory::InventoryExt as _;
 use crate::{Operator, Progress};
 
 const HOUR_S: u64 = 3600;
@@ -70,14 +71,7 @@ impl Operator {
         recovery: &Recovery,
         progress: &dyn Progress,
     ) -> Result<ElectionAbility, OperatorError> {
-        let members = spec.managers().iter();
-        let voters: Vec<&Address> = members
-            .filter(|member| {
-                inventory
-                    .volume_of(member)
-                    .is_some_and(|volume| volume.formed)
-            })
-            .collect();
+        let voters = inventory.joined_managers(spec);
         let (mut states, mut silent) = (BTreeMap::new(), None);
         for member in &voters {
             match self.state_of(spec, member, recovery).await {

@@ -11,6 +11,8 @@ use kit_planner::{Drift, DriftKind, drift};
 use kit_system::{OperatorError, codes};
 use tokio::time::{Instant, sleep};
 
+use crate::condition::about_address;
+use crate::inventory::InventoryExt as _;
 use crate::launches::SeenTerminations;
 use crate::lost::Lost;
 use crate::view::ClusterView;
@@ -79,14 +81,8 @@ impl Operator {
         let mut terminations = SeenTerminations::default();
         loop {
             let observe = self.view(Some(spec)).await;
-            let cluster_state = observe
-                .as_ref()
-                .ok()
-                .and_then(|view| view.cluster_state.as_ref());
-            let spec = &cluster_state.map_or_else(
-                || Arc::clone(spec),
-                |cluster_state| spec.scaled(&cluster_state.value),
-            );
+            let state = observe.as_ref().ok().and_then(ClusterView::state);
+            let spec = &state.map_or_else(|| Arc::clone(spec), |state| spec.scaled(state));
             let total = targets_of(spec);
             let waits = match observe {
                 Ok(view) => match seen(spec, &view) {
@@ -100,25 +96,23 @@ impl Operator {
                         if let Ok(inventory) = &view.inventory {
                             self.check_launches(inventory, &mut terminations, progress)?;
                         }
-                        if let Some(why) = view.cluster_state.as_ref().and_then(|cluster_state| {
-                            self.check_action_required(&cluster_state.value)
-                        }) {
+                        if let Some(why) = view
+                            .state()
+                            .and_then(|state| self.check_action_required(state))
+                        {
                             return Err(why);
                         }
                         let text = view.leader_listing_error();
                         let text = self.translate(&text.unwrap_or_else(|| summary(&found)));
                         progress.waiting(total.saturating_sub(missing(spec, &found)), total, &text);
-                        if let Some(cluster_state) = view
-                            .cluster_state
-                            .filter(|cluster_state| cluster_state.value.revision != spec.revision)
+                        if let Some(state) =
+                            view.state().filter(|state| state.revision != spec.revision)
                         {
-                            return Err(OperatorError::new(
-                                codes::BASE_MOVED,
-                                format!(
-                                    "another revision was committed: {}",
-                                    cluster_state.value.revision.short()
-                                ),
-                            ));
+                            let why = format!(
+                                "another revision was committed: {}",
+                                state.revision.short()
+                            );
+                            return Err(OperatorError::new(codes::BASE_MOVED, why));
                         }
                         text
                     }
@@ -153,9 +147,7 @@ impl Operator {
             sleep(POLL_INTERVAL).await;
         }
     }
-}
 
-impl Operator {
     /// Fails if the provider keeps refusing the leader a machine, and only a person can change
     /// that, as with a quota. One from before this command does not count: the operator may have
     /// raised the quota since.
@@ -174,16 +166,9 @@ impl Operator {
             .iter()
             .any(|machine| machine.state == MachineState::ShuttingDown);
         refusals.retain(|address, _| {
-            !frees_quota
-                && inventory
-                    .machines_of(address)
-                    .all(|it| it.state.is_terminal())
+            !frees_quota && inventory.live_machines_of(address).next().is_none()
         });
-        let leader = view.leader_status();
-        for blocked in leader
-            .iter()
-            .flat_map(|controller| &controller.status.blocked)
-        {
+        for blocked in view.leader_conditions() {
             let (Some(address), Condition::Backoff { why, left }) =
                 (&blocked.address, &blocked.reason)
             else {
@@ -258,29 +243,27 @@ impl Operator {
 
 /// Returns an error if a service keeps the update from continuing without a person.
 fn stopped_for_services(view: &ClusterView) -> Option<OperatorError> {
-    let state = &view.cluster_state.as_ref()?.value;
+    let state = view.state()?;
     let harmed = state.guard.stopped.clone().map(|harm| BlockedCondition {
         address: None,
         reason: Condition::ServiceHarmed(harm),
     });
     let leader = view.leader_status();
     let is_current = leader.is_some_and(|it| it.status.revision.as_ref() == Some(&state.revision));
-    let mut blocked = leader
+    let mut blocked = view
+        .leader_conditions()
         .iter()
-        .filter(|_| is_current && !state.guard.may_end)
-        .flat_map(|it| &it.status.blocked);
+        .filter(|_| is_current && !state.guard.may_end);
     let blocked = harmed.or_else(|| {
         blocked
             .find(|it| matches!(it.reason, Condition::ServiceWouldEnd { .. }))
             .cloned()
     })?;
-    let address = blocked
-        .address
-        .as_ref()
-        .map(|address| format!("{address}: "))
-        .unwrap_or_default();
     let command = blocked.reason.command(blocked.address.as_ref())?;
-    let error = OperatorError::new(codes::NOT_CONVERGED, format!("{address}{}", blocked.reason));
+    let error = OperatorError::new(
+        codes::NOT_CONVERGED,
+        about_address(blocked.address.as_ref(), &blocked.reason),
+    );
     Some(error.with_help(format!(
         "`{command}` continues; `kitc explain {}` has the details",
         blocked.reason.code()
@@ -292,7 +275,7 @@ fn seen(spec: &Spec, view: &ClusterView) -> Result<Vec<Drift>, EffectError> {
         .inventory
         .as_ref()
         .map_err(|error| EffectError::new(error.clone()))?;
-    let cluster_state = view.cluster_state.as_ref().ok_or_else(|| {
+    let cluster_state = view.state().ok_or_else(|| {
         let error = view.via.as_ref().err();
         error.map_or(
             "the first manager has not initialized the Swarm yet".to_owned(),
@@ -300,14 +283,10 @@ fn seen(spec: &Spec, view: &ClusterView) -> Result<Vec<Drift>, EffectError> {
         )
     })?;
     let swarm = view.swarm.as_ref().map_err(Clone::clone)?;
-    let mut found = drift(spec, inventory, Some(swarm), Some(&cluster_state.value));
+    let mut found = drift(spec, inventory, Some(swarm), Some(cluster_state));
     // Only the leader has the boot reports of machines, the errors of the provider, and the service
     // that an update waits for.
-    let leader = view.leader_status();
-    for blocked in leader
-        .iter()
-        .flat_map(|controller| &controller.status.blocked)
-    {
+    for blocked in view.leader_conditions() {
         let is_for_service = matches!(
             blocked.reason,
             Condition::ServiceBudget { .. } | Condition::WaitingForTasks { .. }
@@ -352,10 +331,7 @@ fn missing(spec: &Spec, found: &[Drift]) -> usize {
 /// The first few differences, and the number of the others.
 fn summary(found: &[Drift]) -> String {
     const SHOWN: usize = 3;
-    let text = |drift: &Drift| match &drift.address {
-        Some(address) => format!("{address}: {}", drift.why),
-        None => drift.why.clone(),
-    };
+    let text = |drift: &Drift| about_address(drift.address.as_ref(), &drift.why);
     let mut texts: Vec<String> = found.iter().take(SHOWN).map(text).collect();
     if found.len() > SHOWN {
         texts.push(format!("and {} more", found.len() - SHOWN));

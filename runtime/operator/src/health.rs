@@ -1,19 +1,22 @@
 //! Health of a cluster and its members, in the words of `kitc status`, the web page and the
 //! metrics.
 
-use std::collections::BTreeMap;
+use std::fmt::Display;
 
+use itertools::Itertools as _;
 use kit_model::{
-    Availability, NodeRole, NodeState, OperationKind, ServiceShortage, Timestamp, short_duration,
+    Availability, NodeRole, NodeState, OperationKind, Role, ServiceShortage, Timestamp,
+    short_duration,
 };
 use kit_planner::Next;
 use serde::Serialize;
+use strum::IntoStaticStr;
 
-use crate::condition::{ConditionGroup, grouped, list};
+use crate::condition::{ConditionGroup, ConditionReport, grouped, list};
 use crate::report::{MemberReport, NodeReport, Report};
 
 /// Health of a cluster.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, IntoStaticStr)]
 #[serde(rename_all = "kebab-case")]
 pub enum Health {
     /// All nodes are ready and up to date.
@@ -27,12 +30,14 @@ pub enum Health {
     /// A person paused the cluster: Kit changes and repairs nothing.
     Paused,
     /// Something does not resolve by itself.
+    #[strum(serialize = "Action required")]
     ActionRequired,
     /// The state of some nodes cannot be observed from this machine now.
     Unknown,
     /// The first manager has not initialized the Swarm yet.
     Creating,
     /// No cluster of this name exists.
+    #[strum(serialize = "Not created")]
     NotCreated,
     /// The cluster is being destroyed.
     Destroying,
@@ -52,25 +57,13 @@ impl Health {
 
     /// The name that people read.
     #[must_use]
-    pub const fn name(self) -> &'static str {
-        match self {
-            Self::Healthy => "Healthy",
-            Self::Updating => "Updating",
-            Self::Degraded => "Degraded",
-            Self::Down => "Down",
-            Self::Paused => "Paused",
-            Self::ActionRequired => "Action required",
-            Self::Unknown => "Unknown",
-            Self::Creating => "Creating",
-            Self::NotCreated => "Not created",
-            Self::Destroying => "Destroying",
-            Self::Destroyed => "Destroyed",
-        }
+    pub fn name(self) -> &'static str {
+        self.into()
     }
 }
 
 /// State of a member or slot.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, IntoStaticStr)]
 #[serde(rename_all = "kebab-case")]
 pub enum MemberState {
     /// It failed: its machine or node is down, or it is being repaired.
@@ -90,15 +83,8 @@ pub enum MemberState {
 impl MemberState {
     /// The name that people read.
     #[must_use]
-    pub const fn name(self) -> &'static str {
-        match self {
-            Self::NotReady => "NotReady",
-            Self::Unknown => "Unknown",
-            Self::Pending => "Pending",
-            Self::Replacing => "Replacing",
-            Self::Removing => "Removing",
-            Self::Ready => "Ready",
-        }
+    pub fn name(self) -> &'static str {
+        self.into()
     }
 }
 
@@ -187,7 +173,7 @@ impl Report {
                 .any(|condition| condition.action_required)
     }
 
-    fn all_conditions(&self) -> impl Iterator<Item = &super::ConditionReport> {
+    fn all_conditions(&self) -> impl Iterator<Item = &ConditionReport> {
         self.conditions
             .iter()
             .chain(self.members.iter().flat_map(|member| &member.conditions))
@@ -334,8 +320,7 @@ impl Report {
             _ => causes.extend(self.controller_cause()),
         }
         // The headline says that the Swarm has no leader.
-        let is_new =
-            |condition: &&super::ConditionReport| !SHOWN_ELSEWHERE.contains(&condition.code);
+        let is_new = |condition: &&ConditionReport| !SHOWN_ELSEWHERE.contains(&condition.code);
         if let Some(why) = &self.paused {
             let text = "changes and repairs are on hold until the pause ends";
             // A worse state takes the headline.
@@ -488,46 +473,64 @@ fn note(text: &str, command: &str) -> ConditionGroup {
 }
 /// A group with many nodes in one row: `web (40)`, `26 Ready, 14 Pending`.
 fn summary(group: &str, members: &[&MemberReport]) -> Row {
-    let mut counts: BTreeMap<String, usize> = BTreeMap::new();
-    for member in members {
+    let counts = members.iter().counts_by(|member| {
         let outdated = if member.state == MemberState::Ready && member.outdated {
             ", outdated"
         } else {
             ""
         };
-        *counts
-            .entry(format!("{}{outdated}", member.state.name()))
-            .or_default() += 1;
-    }
-    let mut counts: Vec<(String, usize)> = counts.into_iter().collect();
-    counts.sort_by_key(|(_, count)| std::cmp::Reverse(*count));
-    let counts: Vec<String> = counts
+        format!("{}{outdated}", member.state.name())
+    });
+    let status = counts
         .into_iter()
+        .sorted_by_key(|(status, count)| (std::cmp::Reverse(*count), status.clone()))
         .map(|(status, count)| format!("{count} {status}"))
-        .collect();
-    let none = || NONE.to_owned();
+        .join("; ");
     Row {
         name: format!("{group} ({})", members.len()),
         role: members
             .iter()
             .map(|member| member.role())
             .max()
-            .map_or_else(none, str::to_owned),
-        status: counts.join("; "),
-        ip: none(),
-        public_ip: none(),
-        type_name: none(),
-        machine: none(),
-        volume: none(),
-        age: none(),
+            .unwrap_or(NONE)
+            .to_owned(),
+        status,
         ready: members
             .iter()
             .all(|member| member.state == MemberState::Ready),
+        ..Row::empty()
     }
 }
 
 /// A cell without a value.
 const NONE: &str = "-";
+
+/// Returns the cell of a table with these values.
+fn cell(values: impl IntoIterator<Item: Display>) -> String {
+    let mut values = values.into_iter().peekable();
+    match values.peek() {
+        Some(_) => values.join(", "),
+        None => NONE.to_owned(),
+    }
+}
+
+impl Row {
+    fn empty() -> Self {
+        let none = || NONE.to_owned();
+        Self {
+            name: none(),
+            role: none(),
+            status: none(),
+            ip: none(),
+            public_ip: none(),
+            type_name: none(),
+            machine: none(),
+            volume: none(),
+            age: none(),
+            ready: false,
+        }
+    }
+}
 
 impl NodeReport {
     const fn role_name(&self) -> &'static str {
@@ -545,18 +548,13 @@ impl NodeReport {
             NodeState::Unknown => MemberState::Unknown,
             NodeState::Down | NodeState::Disconnected => MemberState::NotReady,
         };
-        let none = || NONE.to_owned();
         Row {
             name: self.id.clone(),
             role: self.role_name().to_owned(),
             status: format!("{}, not in the file", state.name()),
-            ip: self.ip.map_or_else(none, |ip| ip.to_string()),
-            public_ip: none(),
-            type_name: none(),
-            machine: none(),
-            volume: none(),
-            age: none(),
+            ip: cell(self.ip),
             ready: state == MemberState::Ready,
+            ..Row::empty()
         }
     }
 }
@@ -576,14 +574,14 @@ impl MemberReport {
             .max_by_key(|node| (node.leader, node.state == NodeState::Ready));
         match (node, self.role) {
             (Some(node), _) => node.role_name(),
-            (None, kit_model::Role::Manager) => "manager",
-            (None, kit_model::Role::Worker) => "worker",
-            (None, kit_model::Role::Plain | kit_model::Role::Stateful) => NONE,
+            (None, Role::Manager) => "manager",
+            (None, Role::Worker) => "worker",
+            (None, Role::Plain | Role::Stateful) => NONE,
         }
     }
 
     fn is_manager(&self) -> bool {
-        self.role == kit_model::Role::Manager
+        self.role == Role::Manager
     }
 
     /// Its state with what else an operator wants to know: `Ready, outdated`.
@@ -606,10 +604,8 @@ impl MemberReport {
         }
         for node in &self.nodes {
             match (self.role, node.role) {
-                (kit_model::Role::Worker, NodeRole::Manager) => status.push_str(", promoted"),
-                (kit_model::Role::Manager, NodeRole::Worker)
-                    if self.state == MemberState::NotReady =>
-                {
+                (Role::Worker, NodeRole::Manager) => status.push_str(", promoted"),
+                (Role::Manager, NodeRole::Worker) if self.state == MemberState::NotReady => {
                     status.push_str(", demoted");
                 }
                 _ => {}
@@ -624,13 +620,7 @@ impl MemberReport {
     }
 
     fn row(&self, now: Timestamp) -> Row {
-        let ids: Vec<&str> = self
-            .machines
-            .iter()
-            .map(|machine| machine.id.as_str())
-            .collect();
         let newest = self.machines.last();
-        let or_none = |value: Option<String>| value.unwrap_or_else(|| NONE.to_owned());
         let volumes =
             self.volume
                 .iter()
@@ -644,16 +634,12 @@ impl MemberReport {
             name: self.address.to_string(),
             role: self.role().to_owned(),
             status: self.status(),
-            ip: or_none(self.ip.clone()),
-            public_ip: or_none(newest.and_then(|machine| Some(machine.public_ip?.to_string()))),
-            type_name: or_none(newest.and_then(|machine| machine.type_name.clone())),
-            machine: if ids.is_empty() {
-                NONE.to_owned()
-            } else {
-                ids.join(", ")
-            },
-            volume: or_none(volumes.reduce(|all, next| format!("{all}, {next}"))),
-            age: or_none(created.map(|created| short_duration(now - created))),
+            ip: cell(&self.ip),
+            public_ip: cell(newest.and_then(|machine| machine.public_ip)),
+            type_name: cell(newest.and_then(|machine| machine.type_name.as_ref())),
+            machine: cell(self.machines.iter().map(|machine| &machine.id)),
+            volume: cell(volumes),
+            age: cell(created.map(|created| short_duration(now - created))),
             ready: self.state == MemberState::Ready,
         }
     }

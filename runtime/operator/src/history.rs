@@ -39,12 +39,8 @@ impl Operator {
     /// If no manager answers, or nothing was committed yet.
     pub async fn history(&self, spec: Option<&Spec>) -> Result<Vec<HistoryEntry>, OperatorError> {
         let reached = self.reach_for(spec).await?;
-        let cluster_state = reached
-            .cluster_state
-            .clone()
-            .ok_or_else(|| self.not_formed())?
-            .value;
-        let mut entries: Vec<HistoryEntry> = Vec::with_capacity(1 + cluster_state.history.len());
+        let cluster_state = self.state_at(&reached)?;
+        let mut entries: Vec<HistoryEntry> = Vec::new();
         let mut after: Option<Graph> = None;
         for revision in std::iter::once(&cluster_state.revision).chain(&cluster_state.history) {
             let bytes = self.revision_at(&reached, revision).await.ok();

@@ -13,6 +13,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use crate::changes::{ChangeKind, PlannedChange};
 use crate::expired::Recovery;
+use crate::inventory::InventoryExt as _;
 use crate::{Operator, Progress, Route};
 
 /// Timeout for a manager to report a leader, with the login. Without one, Docker answers after 20
@@ -21,14 +22,10 @@ const LEADER_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Returns the managers that have joined the Swarm, and whose hosts answer.
 fn answering_managers(spec: &Spec, inventory: &Inventory) -> Vec<Address> {
-    let has_state = |address: &Address| {
-        inventory
-            .volume_of(address)
-            .is_some_and(|volume| volume.formed)
-    };
-    let managers = spec.managers().iter();
-    managers
-        .filter(|address| has_state(address) && !inventory.has_unreachable_host(address))
+    inventory
+        .joined_managers(spec)
+        .into_iter()
+        .filter(|address| !inventory.has_unreachable_host(address))
         .cloned()
         .collect()
 }
@@ -121,10 +118,7 @@ impl Operator {
         progress: &dyn Progress,
     ) -> Result<Option<Vec<Address>>, OperatorError> {
         let managers = spec.managers();
-        let voters = managers
-            .iter()
-            .filter(|it| inventory.volume_of(it).is_some_and(|volume| volume.formed))
-            .count();
+        let voters = inventory.joined_managers(spec).len();
         let needed = majority(u32::try_from(voters).unwrap_or(u32::MAX)) as usize;
         let mut left = answering_managers(spec, inventory);
         let Some(hosts) = self

@@ -36,6 +36,7 @@ mod follow;
 mod health;
 mod history;
 mod hosts;
+mod inventory;
 mod launches;
 mod local_controllers;
 mod logins;

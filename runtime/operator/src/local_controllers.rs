@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
 
-use kit_controller::{Controller, ControllerExit, Hooks, IfRunning, StateDirectory};
+use kit_controller::{Controller, ControllerExit, Hooks, IfRunning};
 use kit_model::Address;
 use kit_system::event_log::EventSink;
-use kit_system::{OperatorError, codes};
+use kit_system::{OperatorError, ResultExt as _, codes};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
@@ -37,19 +37,14 @@ impl ControllerSet {
         if_running: IfRunning,
         hooks: Hooks,
     ) -> Result<Self, OperatorError> {
-        let (connection, events, stop) = (
-            Arc::clone(connection),
-            Arc::clone(events),
-            watch::Sender::new(false),
-        );
         let mut hosted = Self {
-            connection,
-            events,
+            connection: Arc::clone(connection),
+            events: Arc::clone(events),
             if_running,
             hooks,
             members: BTreeSet::new(),
             tasks: JoinSet::new(),
-            stop,
+            stop: watch::Sender::new(false),
         };
         hosted.host(members)?;
         Ok(hosted)
@@ -64,13 +59,7 @@ impl ControllerSet {
             if !self.members.insert(member.clone()) {
                 continue;
             }
-            let directory = self.connection.member_directory(member);
-            let state = StateDirectory::open(&directory).map_err(|error| {
-                OperatorError::new(
-                    codes::STATE_UNREADABLE,
-                    format!("cannot create {}: {error}", directory.display()),
-                )
-            })?;
+            let state = self.connection.open_member_directory(member)?;
             let controller = Controller {
                 member: member.clone(),
                 context: self.connection.context_of(member),
@@ -95,11 +84,11 @@ impl ControllerSet {
     /// If its lock file cannot be opened, or it crashed.
     pub async fn ended(&mut self) -> Option<Result<(Address, ControllerExit), OperatorError>> {
         Some(match self.tasks.join_next().await? {
-            Ok((member, Ok(end))) => Ok((member, end)),
-            Ok((member, Err(error))) => Err(OperatorError::new(
-                codes::STATE_UNREADABLE,
-                format!("cannot lock the controller of {member}: {error}"),
-            )),
+            Ok((member, end)) => {
+                let what = format!("cannot lock the controller of {member}");
+                end.map(|end| (member, end))
+                    .context(codes::STATE_UNREADABLE, what)
+            }
             Err(error) => Err(OperatorError::new(
                 codes::STATE_UNREADABLE,
                 format!("a controller crashed: {error}"),

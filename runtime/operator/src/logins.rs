@@ -5,20 +5,21 @@
 //! `known_hosts` may have the keys of several for one address.
 
 use std::collections::BTreeMap;
+use std::fs;
 use std::net::IpAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::{fs, io};
 
 use kit_model::{Address, Inventory, Machine, MachineState, Provider, ProviderError};
 use kit_system::console::ConsoleLog;
 use kit_system::process::ProcessError;
 use kit_system::ssh::{InvalidLogin, PinnedKey, SshError, SshLogin, SshSettings, working_login};
-use kit_system::{atomic_file, file_name, private_directory};
+use kit_system::{PathError, atomic_file, file_name, private_directory};
 use thiserror::Error;
 use tokio::task::JoinSet;
 
 use crate::connection::Connection;
+use crate::inventory::InventoryExt as _;
 
 /// Directory of a cluster with a `known_hosts` file for each machine. It outlasts the console
 /// output, of which EC2 keeps 64 KiB.
@@ -39,8 +40,8 @@ pub(crate) enum LoginError {
     /// `ssh -G` failed, with this message.
     #[error("cannot read the configuration of ssh: {0}")]
     Configuration(ProcessError),
-    #[error("cannot store its host key in {}: {source}", path.display())]
-    Store { path: PathBuf, source: io::Error },
+    #[error("cannot store its host key in {0}")]
+    Store(#[from] PathError),
     #[error(transparent)]
     Invalid(#[from] InvalidLogin),
     /// No login works; the error of ssh for the best one.
@@ -167,10 +168,7 @@ impl Logins {
     async fn pin_key(&self, machine: &Machine) -> Result<(PinnedKey, Option<String>), LoginError> {
         let alias = machine.id.to_string();
         let path = self.directory.join(file_name::of(&alias));
-        let not_stored = |source| LoginError::Store {
-            path: path.clone(),
-            source,
-        };
+        let not_stored = PathError::at(&path);
         let mut entry = fs::read_to_string(&path).ok();
         let stored_user = entry
             .as_deref()
@@ -208,11 +206,7 @@ impl Logins {
 /// Returns the running machines of managers that have joined the Swarm, the oldest first: a new one
 /// may still boot.
 pub(crate) fn running_managers(inventory: &Inventory) -> Vec<&Machine> {
-    let is_manager = |machine: &&Machine| {
-        inventory
-            .volume_of(&machine.ownership.address)
-            .is_some_and(|it| it.formed)
-    };
+    let is_manager = |machine: &&Machine| inventory.has_joined(&machine.ownership.address);
     let running = inventory
         .machines
         .iter()

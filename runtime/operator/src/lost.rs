@@ -6,6 +6,7 @@ use std::time::Duration;
 use kit_model::{Address, BootInstant, Inventory, Spec};
 use kit_system::OperatorError;
 
+use crate::inventory::InventoryExt as _;
 use crate::{Operator, Progress, Recovery};
 
 /// Since when each complete listing showed too few running managers, on the clock of leases.
@@ -59,17 +60,7 @@ impl Operator {
 /// Returns how many managers joined, by the marks of their volumes, and how many of these have a
 /// live machine.
 fn joined(spec: &Spec, inventory: &Inventory) -> (usize, usize) {
-    let members = spec.managers().iter();
-    let joined = members.filter(|address| {
-        inventory
-            .volume_of(address)
-            .is_some_and(|volume| volume.formed)
-    });
-    let runs = |address: &&Address| {
-        inventory
-            .machines_of(address)
-            .any(|machine| !machine.state.is_terminal())
-    };
-    let joined: Vec<&Address> = joined.collect();
-    (joined.len(), joined.iter().copied().filter(runs).count())
+    let joined = inventory.joined_managers(spec);
+    let runs = |address: &&&Address| inventory.live_machines_of(address).next().is_some();
+    (joined.len(), joined.iter().filter(runs).count())
 }

@@ -1,10 +1,10 @@
 //! The operator, and its calls of the provider.
 
-use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use itertools::Itertools as _;
 use kit_model::{ClusterClaim, ClusterUid, Inventory, ProviderError, Spec};
 use kit_system::{OperatorError, codes};
 use tokio::time::timeout;
@@ -77,12 +77,13 @@ impl Operator {
         uid: &ClusterUid,
         spec: Option<&Spec>,
     ) -> Result<Inventory, OperatorError> {
-        let ips: BTreeSet<IpAddr> = spec
+        let ips: Vec<IpAddr> = spec
             .iter()
             .flat_map(|spec| spec.members.values())
             .filter_map(|member| member.ip)
+            .sorted()
+            .dedup()
             .collect();
-        let ips: Vec<IpAddr> = ips.into_iter().collect();
         self.call_provider(self.connection.provider().list(uid, &ips))
             .await
     }
@@ -104,21 +105,16 @@ impl Operator {
     /// Converts an error of the provider, with its remedy.
     pub(crate) fn provider_error(&self, error: &ProviderError) -> OperatorError {
         self.with_remedy(
-            OperatorError::new(codes::PROVIDER_SILENT, error.to_string()),
+            OperatorError::new(codes::PROVIDER_SILENT, error),
             &error.code,
         )
     }
 
     /// Adds what a person must do about the provider's error `code`, if the provider knows that.
     pub(crate) fn with_remedy(&self, error: OperatorError, code: &str) -> OperatorError {
-        OperatorError {
-            help: self
-                .connection
-                .provider()
-                .remedy(code)
-                .map(str::to_owned)
-                .or(error.help.clone()),
-            ..error
+        match self.connection.provider().remedy(code) {
+            Some(remedy) => error.with_help(remedy),
+            None => error,
         }
     }
 

@@ -11,6 +11,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::apply::check_not_fatal;
 use crate::boots::BootWatch;
+use crate::inventory::InventoryExt as _;
 use crate::{Operator, Progress};
 
 /// Interval between checks.
@@ -39,7 +40,7 @@ impl Operator {
             )
             .with_help("leave out `--allow-outage`: managers are replaced one after another"));
         };
-        let cluster_claim = self.existing_claim().await?;
+        let uid = self.existing_claim().await?.uid;
         let deadline = Instant::now() + time_limit;
         let mut attempts = RetryTracker::default();
         let mut first_absent: BTreeMap<Address, BootInstant> = BTreeMap::new();
@@ -74,13 +75,13 @@ impl Operator {
                 last = Some(cluster_state.value);
             }
             if let Some(cluster_state) = &last
-                && let Ok(inventory) = self.list(&cluster_claim.uid, Some(spec)).await
+                && let Ok(inventory) = self.list(&uid, Some(spec)).await
             {
                 let absent = self.confirmed_absent(spec, &inventory, &mut first_absent);
                 let now = self.connection.clock_now();
                 let plan = kit_planner::outage(
                     spec,
-                    &cluster_claim.uid,
+                    &uid,
                     cluster_state,
                     &inventory,
                     &absent,
@@ -89,9 +90,7 @@ impl Operator {
                 )
                 .unwrap_or_default();
                 for step in &plan.steps {
-                    let outcome = self
-                        .send(&cluster_claim.uid, step, &mut attempts, progress)
-                        .await;
+                    let outcome = self.send(&uid, step, &mut attempts, progress).await;
                     check_not_fatal(step, outcome.as_ref())?;
                 }
                 waits_for = match plan.blocked.first() {
@@ -131,10 +130,7 @@ impl Operator {
             .operations
             .get(member)
             .map(|operation| &operation.pending_termination);
-        let mut live = inventory
-            .machines_of(member)
-            .filter(|machine| !machine.state.is_terminal())
-            .peekable();
+        let mut live = inventory.live_machines_of(member).peekable();
         !inventory.complete
             || live.peek().is_none()
             || live.any(|machine| {

@@ -1,9 +1,10 @@
 //! Outputs of a cluster, with the values of runtime fields.
 
 use kit_graph::{Graph, Properties, Value};
-use kit_model::{Address, Inventory, MachineState};
+use kit_model::{Address, Inventory};
 
 use crate::Operator;
+use crate::inventory::InventoryExt as _;
 
 impl Operator {
     /// Returns the outputs of `graph`. A runtime field stays a reference if the provider has no
@@ -65,11 +66,7 @@ fn runtime_field(field: &str, inventory: &Inventory) -> Option<String> {
     }
     let (member, part) = owner.rsplit_once('.')?;
     let member = Address::from(member);
-    let machine = || {
-        inventory
-            .machines_of(&member)
-            .find(|machine| machine.state == MachineState::Running)
-    };
+    let machine = || inventory.running_machine_of(&member);
     match (part, name) {
         ("volume", "id") => Some(inventory.volume_of(&member)?.id.to_string()),
         ("machine", "id") => Some(machine()?.id.to_string()),

@@ -4,12 +4,14 @@ use std::sync::Arc;
 
 use kit_controller::Context;
 use kit_model::{
-    Address, ClusterState, HostState, Leadership, Spec, StateStore, StoreError, Versioned,
+    Address, ClusterState, HostState, Inventory, Leadership, Spec, StateStore, StoreError,
+    Versioned,
 };
 use kit_provider::AccessError;
 use kit_system::{OperatorError, codes};
 use tokio::time::timeout;
 
+use crate::inventory::InventoryExt as _;
 use crate::{Operator, Route};
 
 /// A manager that answered.
@@ -34,19 +36,15 @@ impl Reached {
 
 /// Returns the members that may be managers: those of the managers' group, and all machines of
 /// members.
-pub(crate) fn candidates(
-    spec: Option<&Spec>,
-    inventory: Option<&kit_model::Inventory>,
-) -> Vec<Address> {
+pub(crate) fn candidates(spec: Option<&Spec>, inventory: Option<&Inventory>) -> Vec<Address> {
     let mut found: Vec<Address> = spec
         .and_then(Spec::manager_group)
         .map(|group| group.members.clone())
         .unwrap_or_default();
-    let machines = inventory.iter().flat_map(|inventory| &inventory.machines);
-    for machine in machines {
+    for machine in inventory.into_iter().flat_map(Inventory::live_machines) {
         let address = &machine.ownership.address;
         // Slots are workers, which do not have the cluster state.
-        if !machine.state.is_terminal() && address.slot().is_none() && !found.contains(address) {
+        if address.slot().is_none() && !found.contains(address) {
             found.push(address.clone());
         }
     }
@@ -104,9 +102,7 @@ impl Operator {
             return Err(error);
         };
         let mut others = self::candidates(None, Some(&inventory));
-        others.retain(|member| {
-            !candidates.contains(member) && inventory.volume_of(member).is_some_and(|it| it.formed)
-        });
+        others.retain(|member| !candidates.contains(member) && inventory.has_joined(member));
         self.reach(&others).await.map_err(|_| error)
     }
 

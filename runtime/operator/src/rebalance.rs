@@ -6,14 +6,14 @@ use std::time::Duration;
 use kit_controller::describe_failure;
 use kit_model::{
     Availability, ClusterState, DrainHazard, NodeId, ServiceChange, SwarmService, SwarmView,
-    Versioned, Workload,
+    Workload,
 };
-use kit_planner::{RebalanceObstacle, ServiceHealth, service_health, uneven_services};
+use kit_planner::{RebalanceObstacle, uneven_services};
 use kit_system::{OperatorError, codes};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::Operator;
-use crate::swarm_services::has_unknown_tasks;
+use crate::swarm_services::{has_unknown_tasks, health_of_services};
 
 /// Time in which Docker reports that it has begun an update.
 const UPDATE_BEGINS_WITHIN: Duration = Duration::from_secs(10);
@@ -49,7 +49,7 @@ impl Operator {
         let mut done = BTreeSet::new();
         loop {
             let swarm = self.settled_swarm().await?;
-            let services = health_in(&swarm);
+            let services = health_of_services(&swarm).unwrap_or_default();
             // An earlier run was interrupted, or a drain that is no longer needed.
             let is_emptied = |id: &NodeId| {
                 swarm
@@ -100,18 +100,13 @@ impl Operator {
     /// Returns the Swarm with its tasks, unless Kit is changing nodes.
     async fn settled_swarm(&self) -> Result<SwarmView, OperatorError> {
         let (begun, mut view) = (Instant::now(), self.view(None).await?);
-        let is_busy = |state: &Versioned<ClusterState>| {
-            !state.value.operations.is_empty() || !state.value.batches.is_empty()
-        };
-        while view.cluster_state.as_ref().is_some_and(is_busy) && begun.elapsed() < SETTLES_WITHIN {
+        let is_busy =
+            |state: &ClusterState| !state.operations.is_empty() || !state.batches.is_empty();
+        while view.state().is_some_and(is_busy) && begun.elapsed() < SETTLES_WITHIN {
             sleep(self.connection.poll_interval()).await;
             view = self.view(None).await?;
         }
-        let state = &view
-            .cluster_state
-            .as_ref()
-            .ok_or_else(|| self.not_formed())?
-            .value;
+        let state = view.state().ok_or_else(|| self.not_formed())?;
         let later = |why: String| {
             let error = OperatorError::new(
                 codes::CHANGE_REFUSED,
@@ -150,8 +145,8 @@ impl Operator {
                 .ok()
                 .and_then(|view| view.swarm.ok())
                 .unwrap_or_default();
-            let is_known = matches!(swarm.workload, Workload::Services(_));
-            let services = health_in(&swarm);
+            let services = health_of_services(&swarm);
+            let is_known = services.is_some();
             let failed = |why: String| {
                 let error = OperatorError::new(codes::NOT_CONVERGED, why);
                 error.with_help(format!(
@@ -159,7 +154,11 @@ impl Operator {
                      once they run, `kitc rebalance` restores its update settings"
                 ))
             };
-            let Some(health) = services.iter().find(|health| health.service.name == name) else {
+            let Some(health) = services
+                .iter()
+                .flatten()
+                .find(|health| health.service.name == name)
+            else {
                 match () {
                     // Its owner has removed it.
                     () if is_known => return Ok(()),
@@ -231,11 +230,4 @@ impl Operator {
 
 fn is_paused(service: &SwarmService) -> bool {
     service.hazard == Some(DrainHazard::PausedUpdate)
-}
-
-fn health_in(swarm: &SwarmView) -> Vec<ServiceHealth<'_>> {
-    match &swarm.workload {
-        Workload::Services(services) => service_health(swarm, services, |_| false),
-        Workload::NotRead | Workload::Unreadable(_) => Vec::new(),
-    }
 }

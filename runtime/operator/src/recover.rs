@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use itertools::Itertools as _;
 use kit_model::{
     Action, Address, BootInstant, ClusterUid, Inventory, Leadership, MachineState, Outcome, Plan,
     Spec, Volume, short_duration,
@@ -14,7 +15,9 @@ use tokio::time::{Instant, sleep};
 
 use crate::apply::check_not_fatal;
 use crate::boots::BootWatch;
+use crate::condition::about_address;
 use crate::expired::{ElectionAbility, Recovery};
+use crate::inventory::InventoryExt as _;
 use crate::logins::Logins;
 use crate::reach::candidates;
 use crate::{Operator, Progress, Route, is_simulated};
@@ -149,10 +152,7 @@ impl RecoveryRun<'_> {
         };
         self.send_steps(&plan).await?;
         Ok(Round::WaitsFor(match plan.blocked.first() {
-            Some(blocked) => match &blocked.address {
-                Some(address) => format!("{address}: {}", blocked.reason),
-                None => blocked.reason.to_string(),
-            },
+            Some(blocked) => about_address(blocked.address.as_ref(), &blocked.reason),
             None => boot_problem.unwrap_or_else(|| {
                 self.electing
                     .waits(electors.as_deref().unwrap_or("the managers"))
@@ -346,11 +346,11 @@ impl Operator {
         spec: &Spec,
         recovery: &Recovery,
     ) -> Result<(ClusterUid, Inventory), OperatorError> {
-        let cluster_claim = self.existing_claim().await?;
+        let uid = self.existing_claim().await?.uid;
         // The quorum needs a removed manager until its demotion is committed.
         let voting = self.revision_with_removed_voters().await;
         let spec = voting.as_deref().unwrap_or(spec);
-        let inventory = self.list(&cluster_claim.uid, Some(spec)).await?;
+        let inventory = self.list(&uid, Some(spec)).await?;
         // An incomplete listing proves nothing. The recovery waits for a complete one.
         if inventory.complete && !kit_planner::is_formed(&inventory) {
             return Err(self.not_formed());
@@ -388,7 +388,7 @@ impl Operator {
             self.check_recovery_is_needed(spec, &inventory, recovery)
                 .await?;
         }
-        Ok((cluster_claim.uid, inventory))
+        Ok((uid, inventory))
     }
 
     /// Returns the error of each running manager, if this process sees only the provider, and can
@@ -404,10 +404,7 @@ impl Operator {
         }
         let mut errors = Vec::new();
         for member in present_managers(spec, inventory) {
-            for machine in inventory
-                .machines_of(&member)
-                .filter(|machine| !machine.state.is_terminal())
-            {
+            for machine in inventory.live_machines_of(&member) {
                 errors.push(format!(
                     "{member}: {}",
                     Logins::of(&self.connection)
@@ -430,10 +427,10 @@ impl Operator {
         spec: &Spec,
         progress: &dyn Progress,
     ) -> Result<Recovered, OperatorError> {
-        let cluster_claim = self.existing_claim().await?;
+        let uid = self.existing_claim().await?.uid;
         // The file may have other managers than the Swarm.
         let mut restarted = self
-            .cached(&cluster_claim.uid)
+            .cached(&uid)
             .await
             .map_or_else(|| spec.clone(), |(_, spec)| (*spec).clone());
         // Its firewall may admit the operator's new address, which is needed before anything can be
@@ -448,7 +445,7 @@ impl Operator {
             }
         }
         self.recover_managers(
-            &cluster_claim.uid,
+            &uid,
             &restarted,
             Start::Destroyed,
             &Recovery::default(),
@@ -593,14 +590,10 @@ impl Operator {
         if !inventory.complete {
             return BTreeSet::new();
         }
-        let members: BTreeSet<&Address> = spec.managers().iter().collect();
-        let absent: BTreeSet<Address> = members
-            .into_iter()
-            .filter(|address| {
-                inventory
-                    .machines_of(address)
-                    .all(|machine| machine.state.is_terminal())
-            })
+        let absent: BTreeSet<Address> = spec
+            .managers()
+            .iter()
+            .filter(|address| inventory.live_machines_of(address).next().is_none())
             .cloned()
             .collect();
         first_absent.retain(|address, _| absent.contains(address));
@@ -639,7 +632,7 @@ fn lost_volumes(spec: &Spec, inventory: &Inventory) -> Option<LostVolumes> {
 
 impl LostVolumes {
     fn error(&self, spec: &Spec) -> OperatorError {
-        let lost = Vec::from_iter(self.lost.iter().map(Address::as_str)).join(", ");
+        let lost = self.lost.iter().join(", ");
         let why = format!(
             "the managers can never elect a leader, because the volumes of {lost} are gone"
         );
@@ -662,17 +655,9 @@ impl LostVolumes {
 fn electors(spec: &Spec, inventory: &Inventory) -> Option<String> {
     let present = present_managers(spec, inventory);
     // The tag of its volume shows that a member is a voter.
-    let members = spec.managers().iter();
-    let voters = members
-        .filter(|address| {
-            inventory
-                .volume_of(address)
-                .is_some_and(|volume| volume.formed)
-        })
-        .count();
+    let voters = inventory.joined_managers(spec).len();
     let voters = u32::try_from(voters).unwrap_or(u32::MAX);
-    (present.len() >= kit_planner::majority(voters) as usize)
-        .then(|| Vec::from_iter(present.iter().map(Address::as_str)).join(", "))
+    (present.len() >= kit_planner::majority(voters) as usize).then(|| present.iter().join(", "))
 }
 
 /// Returns the managers whose machine runs with its volume, or is in an unknown state.

@@ -70,9 +70,7 @@ impl Operator {
                     // A file that cannot be written is not shown.
                     Ok(Some(bytes)) => {
                         let path = directory.join(name);
-                        let _ = path
-                            .parent()
-                            .map_or(Ok(()), fs::create_dir_all)
+                        let _ = kit_system::atomic_file::create_parent(&path)
                             .and_then(|()| fs::write(&path, bytes));
                     }
                     Ok(None) => {}

@@ -32,15 +32,12 @@ impl Operator {
             return Ok(());
         }
         let view = self.view(None).await?;
-        let (Some(state), Some(spec), Ok(swarm), Ok(_)) = (
-            &view.cluster_state,
-            view.committed(),
-            &view.swarm,
-            &view.inventory,
-        ) else {
+        let (Some(state), Some(spec), Ok(swarm), Ok(_)) =
+            (view.state(), view.committed(), &view.swarm, &view.inventory)
+        else {
             return Ok(());
         };
-        members.retain(|member| has_left(member, spec, &state.value, swarm));
+        members.retain(|member| has_left(member, spec, state, swarm));
         if members.is_empty() {
             return Ok(());
         }

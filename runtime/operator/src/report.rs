@@ -4,11 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::time::Duration;
 
+use itertools::Itertools as _;
 use kit_controller::{PublishedStatus, STATUS_AT_LEAST_EVERY, status_in};
 use kit_model::{
-    Address, Availability, BlockedCondition, ClusterState, Condition, HostProblem, Inventory,
-    LeaseState, LoadBalancer, MachineState, Node, NodeId, NodeRole, NodeState, OperationKind,
-    Reachability, RevisionId, Role, Spec, Timestamp, VolumeState, serde_millis,
+    Address, Availability, ClusterState, Condition, HostProblem, Inventory, LeaseState,
+    LoadBalancer, MachineState, Node, NodeId, NodeRole, NodeState, OperationKind, Reachability,
+    RevisionId, Role, Spec, Timestamp, VolumeState, serde_millis,
 };
 use kit_planner::{ControllerRole, Drift, DriftKind, Next, Outlook, drift, outlook};
 use kit_system::OperatorError;
@@ -18,6 +19,7 @@ use crate::autoscale::AutoscaleReport;
 use crate::condition::ConditionReport;
 use crate::destroyed::kept_volumes;
 use crate::health::{Health, MemberState};
+use crate::inventory::InventoryExt as _;
 use crate::quorum::Quorum;
 use crate::swarm_services::ServicesReport;
 use crate::view::ClusterView;
@@ -244,12 +246,8 @@ impl Operator {
     }
 
     fn report_of(&self, view: &ClusterView, spec: Option<&Spec>) -> Report {
-        let last_seen = view.cached.as_ref().map(|(cluster_state, _)| cluster_state);
-        let cluster_state = view
-            .cluster_state
-            .as_ref()
-            .or(last_seen)
-            .map(|cluster_state| &cluster_state.value);
+        let last_seen = view.cached.as_ref().map(|(state, _)| &state.value);
+        let cluster_state = view.state().or(last_seen);
         let cached = view.cached.as_ref().map(|(_, spec)| &**spec);
         let spec = view.committed().map(AsRef::as_ref).or(cached).or(spec);
         let (inventory, swarm) = (view.inventory.as_ref().ok(), view.swarm.as_ref().ok());
@@ -375,14 +373,10 @@ fn collect_conditions(
         ip: node.ip,
     });
     for reason in harm.into_iter().chain(unmanaged) {
-        let blocked = BlockedCondition {
-            address: None,
-            reason,
-        };
         conditions
             .entry(None)
             .or_default()
-            .push(ConditionReport::from(&blocked));
+            .push(ConditionReport::new(None, &reason));
     }
     if let (Some(spec), Ok(inventory)) = (spec, &view.inventory) {
         add_ip_conflicts(&mut conditions, spec, inventory);
@@ -468,17 +462,13 @@ fn add_ip_conflicts(conditions: &mut Conditions, spec: &Spec, inventory: &Invent
             .members
             .iter()
             .filter(|(_, member)| member.ip == Some(other.ip));
-        for address in members.map(|(address, _)| Some(address.clone())) {
+        for (address, _) in members {
             let reason = Condition::IpHeldByUnmanaged {
                 what: other.what.clone(),
             };
-            let blocked = BlockedCondition {
-                address: address.clone(),
-                reason,
-            };
             conditions
-                .entry(address)
-                .or_insert_with(|| vec![ConditionReport::from(&blocked)]);
+                .entry(Some(address.clone()))
+                .or_insert_with(|| vec![ConditionReport::new(Some(address), &reason)]);
         }
     }
 }
@@ -509,10 +499,7 @@ fn add_host_problems(conditions: &mut Conditions, inventory: &Inventory, has_lea
             _ => continue,
         };
         // The controller decides if a person is needed.
-        let report = ConditionReport::from(&BlockedCondition {
-            address: address.clone(),
-            reason,
-        });
+        let report = ConditionReport::new(address.as_ref(), &reason);
         let reported = conditions.entry(address).or_default();
         let is_about_host = |condition: &ConditionReport| {
             HOST_DOES_NOT_ANSWER.contains(&condition.code) || condition.code == report.code
@@ -598,12 +585,10 @@ const LEADER_MOVES_WITHIN: Duration = Duration::from_secs(60);
 /// does not.
 fn is_rolling(spec: &Spec, inventory: &Inventory) -> bool {
     let managers = spec.managers();
-    let machine = |address| {
-        inventory
-            .machines_of(address)
-            .find(|machine| machine.state == MachineState::Running)
-    };
-    let machines: Option<Vec<_>> = managers.iter().map(machine).collect();
+    let machines: Option<Vec<_>> = managers
+        .iter()
+        .map(|address| inventory.running_machine_of(address))
+        .collect();
     machines.is_some_and(|machines| {
         machines.iter().any(|machine| {
             spec.content_of(&machine.ownership.address) != Some(&machine.ownership.content)
@@ -644,13 +629,17 @@ fn controller_down(view: &ClusterView) -> Option<String> {
         .any(|controller| is_up(view, controller))
     {
         let age = kit_model::short_duration(now - last);
-        let has_process = |controller: &PublishedStatus| {
-            view.seen_elsewhere.contains(&controller.controller) || runs(controller)
-        };
-        return Some(match view.controllers.values().any(has_process) {
-            true => format!("not responding since {age}"),
-            false => format!("not running since {age}"),
-        });
+
+        return Some(
+            match view
+                .controllers
+                .values()
+                .any(|controller| has_process(view, controller))
+            {
+                true => format!("not responding since {age}"),
+                false => format!("not running since {age}"),
+            },
+        );
     }
     let leader = view.leader.as_ref()?;
     let leads_up = view
@@ -673,8 +662,12 @@ fn conditions_on(view: &ClusterView, members: &[MemberReport]) -> Option<Address
 
 /// True if a controller reported its state recently. On this machine its process must run, too.
 fn is_up(view: &ClusterView, published: &PublishedStatus) -> bool {
-    (view.seen_elsewhere.contains(&published.controller) || runs(published))
-        && is_recent(published, view.at.wall)
+    has_process(view, published) && is_recent(published, view.at.wall)
+}
+
+/// False if the controller belongs to this machine, and its process has ended.
+fn has_process(view: &ClusterView, published: &PublishedStatus) -> bool {
+    view.seen_elsewhere.contains(&published.controller) || runs(published)
 }
 
 fn is_recent(published: &PublishedStatus, now: Timestamp) -> bool {
@@ -836,16 +829,6 @@ impl<'a> ReportInput<'a> {
         input
     }
 
-    fn addresses(&self) -> impl Iterator<Item = &'a Address> {
-        let all: BTreeSet<&'a Address> = self
-            .machines
-            .keys()
-            .chain(self.nodes.keys())
-            .copied()
-            .collect();
-        all.into_iter()
-    }
-
     /// Reports the members of `spec`, then those that exist but are not in it.
     fn members(&self, spec: Option<&Spec>) -> Vec<MemberReport> {
         let mut members: Vec<MemberReport> = Vec::new();
@@ -857,7 +840,13 @@ impl<'a> ReportInput<'a> {
         }
         let is_wanted =
             |address: &Address| spec.is_some_and(|spec| spec.content_of(address).is_some());
-        let surplus = self.addresses().filter(|address| !is_wanted(address));
+        let existing = self
+            .machines
+            .keys()
+            .merge(self.nodes.keys())
+            .dedup()
+            .copied();
+        let surplus = existing.filter(|address| !is_wanted(address));
         members.extend(surplus.map(|address| self.member(address.clone(), None, None)));
         members
     }
@@ -913,10 +902,7 @@ impl<'a> ReportInput<'a> {
                 .iter()
                 .any(|condition| condition.code == reason.code())
             {
-                conditions.push(ConditionReport::from(&BlockedCondition {
-                    address: Some(address.clone()),
-                    reason,
-                }));
+                conditions.push(ConditionReport::new(Some(&address), &reason));
             }
         }
         MemberReport {

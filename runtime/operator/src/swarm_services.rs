@@ -6,7 +6,7 @@ use kit_model::{
     Address, Approval, BUDGET_LABEL, ClusterState, NodeState, ORDER_LABEL, START_FIRST,
     ServiceShortage, Spec, SwarmView, Workload,
 };
-use kit_planner::{ServiceForecast, service_health};
+use kit_planner::{ServiceForecast, ServiceHealth, service_health};
 use kit_system::{OperatorError, codes};
 use serde::Serialize;
 
@@ -40,6 +40,14 @@ impl ServicesReport {
             count: all.len(),
             lacking: lacking.collect(),
         })
+    }
+}
+
+/// Returns the health of each service. None if the services were not read.
+pub(crate) fn health_of_services(swarm: &SwarmView) -> Option<Vec<ServiceHealth<'_>>> {
+    match &swarm.workload {
+        Workload::Services(services) => Some(service_health(swarm, services, |_| false)),
+        Workload::NotRead | Workload::Unreadable(_) => None,
     }
 }
 

@@ -10,7 +10,7 @@ use std::time::Duration;
 use kit_controller::{envelope, open_envelope};
 use kit_model::{MetadataAnswer, MetadataError, MetadataQuery, MetadataSource};
 use kit_system::file_lock::FileLock;
-use kit_system::{OperatorError, atomic_file, codes, file_name, private_directory};
+use kit_system::{OperatorError, ResultExt as _, atomic_file, codes, file_name, private_directory};
 
 /// Maximum size of all values, in bytes. A config of the Swarm has 500 KB at most.
 const MAX_VARS_BYTES: usize = 256 << 10;
@@ -58,18 +58,16 @@ impl VarsStore {
     /// If the file cannot be read, or is damaged.
     pub fn read(&self) -> Result<Vars, OperatorError> {
         let path = self.path();
-        let bytes = atomic_file::read_limited(&path, 2 * MAX_VARS_BYTES)
-            .map_err(|error| OperatorError::at_path(&path, error))?;
+        let bytes = atomic_file::read_limited(&path, 2 * MAX_VARS_BYTES).at_path(&path)?;
         let Some(bytes) = bytes else {
             return Ok(Vars::default());
         };
-        let (version, content) = open_envelope(&path, &bytes, KIND)
-            .map_err(|error| OperatorError::new(codes::STATE_UNREADABLE, error.to_string()))?;
+        let (version, content) =
+            open_envelope(&path, &bytes, KIND).with_code(codes::STATE_UNREADABLE)?;
         let version = version
             .parse()
             .map_err(|_| OperatorError::at_path(&path, "its version is not a number"))?;
-        let values = serde_json::from_slice(content)
-            .map_err(|error| OperatorError::at_path(&path, error))?;
+        let values = serde_json::from_slice(content).at_path(&path)?;
         Ok(Vars { version, values })
     }
 
@@ -90,11 +88,11 @@ impl VarsStore {
             }
         }
         let path = self.path();
-        let failed = |error: std::io::Error| OperatorError::at_path(&path, error);
-        private_directory::create(&self.directory).map_err(failed)?;
+
+        private_directory::create(&self.directory).at_path(&path)?;
         let _lock = FileLock::take(&self.directory.join("vars.lock"), LOCK_TIMEOUT)
             .await
-            .map_err(failed)?;
+            .at_path(&path)?;
         let mut vars = self.read()?;
         let before = vars.values.clone();
         for (name, value) in changes {
@@ -106,8 +104,7 @@ impl VarsStore {
         if vars.values == before {
             return Ok(vars);
         }
-        let content = serde_json::to_vec(&vars.values)
-            .map_err(|error| OperatorError::at_path(&path, error))?;
+        let content = serde_json::to_vec(&vars.values).at_path(&path)?;
         if content.len() > MAX_VARS_BYTES {
             return Err(OperatorError::new(
                 codes::BAD_VARS,
@@ -119,7 +116,7 @@ impl VarsStore {
         }
         vars.version += 1;
         atomic_file::replace(&path, &envelope(KIND, &vars.version.to_string(), &content))
-            .map_err(failed)?;
+            .at_path(&path)?;
         Ok(vars)
     }
 }

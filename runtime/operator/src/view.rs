@@ -1,6 +1,7 @@
 //! Observed state of a cluster, as an operator's process sees it.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,8 +9,9 @@ use kit_controller::{
     MEMORY, PublishedState, PublishedStatus, STATUS, StateDirectory, memory_in, spec_of, status_in,
 };
 use kit_model::{
-    Address, ClusterClaim, ClusterState, ClusterUid, Condition, EffectError, HostState, Inventory,
-    IpNet, Leadership, LeaseHolder, Now, Spec, StateStore as _, SwarmView, Versioned, overlap,
+    Address, BlockedCondition, ClusterClaim, ClusterState, ClusterUid, Condition, EffectError,
+    HostState, Inventory, IpNet, Leadership, LeaseHolder, Now, Spec, StateStore as _, SwarmView,
+    Versioned, overlap,
 };
 use kit_planner::{Specs, identify_nodes};
 use kit_system::OperatorError;
@@ -58,7 +60,18 @@ impl ClusterView {
     /// Returns the specification of the committed revision.
     #[must_use]
     pub fn committed(&self) -> Option<&Arc<Spec>> {
-        self.specs.get(&self.cluster_state.as_ref()?.value.revision)
+        self.specs.get(&self.state()?.revision)
+    }
+
+    /// Returns the cluster state without its version.
+    pub(crate) fn state(&self) -> Option<&ClusterState> {
+        self.cluster_state.as_ref().map(|state| &state.value)
+    }
+
+    /// Returns the conditions that the leader's controller reports.
+    pub(crate) fn leader_conditions(&self) -> &[BlockedCondition] {
+        self.leader_status()
+            .map_or(&[], |leader| &leader.status.blocked)
     }
 
     /// Returns the status of the leader's controller.
@@ -69,7 +82,7 @@ impl ClusterView {
     /// Returns the error with which the leader fails to list machines. An operator's own listing
     /// may work, with other credentials and another route.
     pub(crate) fn leader_listing_error(&self) -> Option<String> {
-        let mut blocked = self.leader_status()?.status.blocked.iter();
+        let mut blocked = self.leader_conditions().iter();
         let failed = blocked.find(|it| matches!(it.reason, Condition::ListingFailed { .. }))?;
         Some(format!("{}: {}", self.leader.as_ref()?, failed.reason))
     }
@@ -98,7 +111,7 @@ impl ClusterView {
             return None;
         };
         let service = services.iter().find(|service| service.leaving.is_some())?;
-        (!self.cluster_state.as_ref()?.value.guard.moving).then(|| {
+        (!self.state()?.guard.moving).then(|| {
             format!(
                 "service {} has temporary settings from `kitc drain` or `kitc rebalance`; if that has ended early, run it again",
                 service.name
@@ -108,10 +121,7 @@ impl ClusterView {
 
     /// Returns a warning if operators have drained all nodes that `spec` keeps.
     fn drain_warning(&self, spec: &Spec) -> Option<String> {
-        let (nodes, state) = (
-            &self.swarm.as_ref().ok()?.nodes,
-            &self.cluster_state.as_ref()?.value,
-        );
+        let (nodes, state) = (&self.swarm.as_ref().ok()?.nodes, self.state()?);
         let drained = nodes
             .iter()
             .filter(|node| node.availability == kit_model::Availability::Drain);
@@ -275,15 +285,13 @@ impl Operator {
     }
 
     fn local_statuses(&self) -> BTreeMap<Address, PublishedStatus> {
-        let mut controllers = BTreeMap::new();
         // All controllers that ever ran here: one of a simulated machine continues when that is
         // gone.
-        for directory in self.member_directories() {
-            if let Ok(Some(published)) = status_in(&directory) {
-                controllers.insert(published.controller.clone(), published);
-            }
-        }
-        controllers
+        self.member_directories()
+            .iter()
+            .filter_map(|directory| status_in(directory).ok()?)
+            .map(|published| (published.controller.clone(), published))
+            .collect()
     }
 
     /// Copies the status and the planner's state of controllers on other machines.
@@ -422,13 +430,8 @@ impl Operator {
     /// removed and may still vote.
     pub(crate) async fn revision_with_removed_voters(&self) -> Option<Arc<Spec>> {
         let uid = self.cluster_claim().await.ok()??.uid;
-        let (
-            Versioned {
-                value: cluster_state,
-                ..
-            },
-            committed,
-        ) = self.cached(&uid).await?;
+        let (cached, committed) = self.cached(&uid).await?;
+        let cluster_state = cached.value;
         let mut specs = Specs::from_iter([Arc::clone(&committed)]);
         let (caches, former_revisions) = (self.caches(), specs.missing(&cluster_state));
         if former_revisions.is_empty() {
@@ -450,15 +453,11 @@ impl Operator {
             return Vec::new();
         };
         let committed = self.cached(&cluster_claim.uid).await.map(|(_, spec)| spec);
-        committed
-            .iter()
-            .flat_map(|spec| spec.manager_group())
-            .flat_map(|group| group.members.clone())
-            .collect()
+        candidates(committed.as_deref(), None)
     }
 
     /// Returns the directories of controllers on this machine.
-    fn member_directories(&self) -> Vec<std::path::PathBuf> {
+    fn member_directories(&self) -> Vec<PathBuf> {
         let members = std::fs::read_dir(self.connection.directory().join("members"));
         members
             .into_iter()
@@ -469,7 +468,7 @@ impl Operator {
     }
 
     /// Returns the directory in which operators on this machine cache the cluster state.
-    fn own_cache(&self) -> std::path::PathBuf {
+    fn own_cache(&self) -> PathBuf {
         self.connection.directory().join("operator")
     }
 
@@ -486,8 +485,9 @@ impl Operator {
                 .put_revision(&cluster_state.value.revision, bytes)
                 .await;
         }
-        let named: Vec<_> = cluster_state.value.revisions().cloned().collect();
-        let _ = state.revisions().prune_unnamed(&named);
+        let _ = state
+            .revisions()
+            .prune_unnamed(cluster_state.value.revisions());
     }
 
     /// Returns the state of the machine of `member`, with its boot ID.

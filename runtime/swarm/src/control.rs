@@ -1,15 +1,13 @@
 //! Requests that change the Swarm: a node's role, availability and labels, the removal of a node,
 //! and temporary settings of services.
 
-use std::collections::HashMap;
-
 use bollard::models::{NodeSpec, NodeSpecAvailabilityEnum, NodeSpecRoleEnum};
 use bollard::query_parameters::{DeleteNodeOptions, UpdateNodeOptions};
 use kit_model::{
     Action, Admission, Availability, Call, CallError, ErrorClass, Node, NodeId, NodeRole, Outcome,
 };
 
-use crate::engine::{CALL_TIMEOUT, Engine, EngineError, Refusal, words_of};
+use crate::engine::{CALL_TIMEOUT, Engine, EngineError, words_of};
 use crate::manager::SwarmError;
 use crate::service_change;
 
@@ -46,7 +44,7 @@ pub(crate) async fn send(engine: &Engine, call: &Call, admission: Admission<'_>)
             version,
             labels,
         } => {
-            let wanted: HashMap<String, String> = labels
+            let wanted = labels
                 .iter()
                 .map(|(name, value)| (name.clone(), value.clone()))
                 .collect();
@@ -135,7 +133,10 @@ async fn change(
             docker.update_node(node.as_str(), spec, options).await
         })
         .await;
-    outcome(node, sent)
+    match sent {
+        Err(error) if error.is_missing(node.as_str()) => no_such_node(node),
+        sent => outcome_of(sent),
+    }
 }
 
 async fn remove(engine: &Engine, node: &NodeId, admission: Admission<'_>) -> Outcome {
@@ -152,13 +153,6 @@ async fn remove(engine: &Engine, node: &NodeId, admission: Admission<'_>) -> Out
     match sent {
         // The node is gone already.
         Err(error) if error.is_missing(node.as_str()) => Outcome::Done,
-        sent => outcome(node, sent),
-    }
-}
-
-fn outcome(node: &NodeId, sent: Result<(), EngineError>) -> Outcome {
-    match sent {
-        Err(error) if error.is_missing(node.as_str()) => no_such_node(node),
         sent => outcome_of(sent),
     }
 }
@@ -174,7 +168,7 @@ pub(crate) fn outcome_of(sent: Result<(), EngineError>) -> Outcome {
         Err(error) if error.is_out_of_sequence() => out_of_sequence(),
         // With these statuses, the request was refused before it was proposed to the other
         // managers. With any other one, it may have had an effect.
-        Err(EngineError::Refused(Refusal { status, message })) if (400..500).contains(&status) => {
+        Err(EngineError::Refused { status, message }) if (400..500).contains(&status) => {
             let class = if message.contains("last manager") {
                 ErrorClass::Fatal
             } else {

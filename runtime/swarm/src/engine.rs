@@ -1,20 +1,21 @@
 //! Client of a Docker Engine at a unix socket. Each request is sent once and has a timeout.
 
 use std::ffi::OsString;
-use std::future::Future;
+use std::fmt::Display;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
 use bollard::errors::Error;
+use bollard::models::SystemInfo;
 use bollard::{API_DEFAULT_VERSION, Docker};
 use http_body_util::{BodyExt as _, Full};
 use hyper::Request;
 use hyper::body::Bytes;
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
-use kit_model::DockerApiVersion;
-use parking_lot::{Mutex, MutexGuard};
+use kit_model::{DockerApiVersion, StoreError};
+use parking_lot::Mutex;
 use serde_json::Value;
 use thiserror::Error;
 use tokio::net::UnixStream;
@@ -41,21 +42,17 @@ pub struct Engine {
     api_version: Arc<Mutex<Option<DockerApiVersion>>>,
 }
 
-/// An error answer.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Refusal {
-    /// The HTTP status.
-    pub status: u16,
-    /// Docker's message.
-    pub message: String,
-}
-
 /// Error of a request.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum EngineError {
     /// Docker answered with an error.
-    #[error("{}", words_of(&.0.message))]
-    Refused(Refusal),
+    #[error("{}", words_of(message))]
+    Refused {
+        /// The HTTP status.
+        status: u16,
+        /// Docker's message.
+        message: String,
+    },
     /// No answer. The request may have had an effect, or may still have one.
     #[error("{0}")]
     Silent(String),
@@ -66,20 +63,26 @@ impl EngineError {
     /// statuses.
     #[must_use]
     pub fn has_no_leader(&self) -> bool {
-        matches!(self, Self::Refused(refusal) if is_no_leader_error(&refusal.message))
+        matches!(self, Self::Refused { message, .. } if is_no_leader_error(message))
     }
 
     pub(crate) fn is_out_of_sequence(&self) -> bool {
-        matches!(self, Self::Refused(refusal) if refusal.message.contains("update out of sequence"))
+        matches!(self, Self::Refused { message, .. } if message.contains("update out of sequence"))
     }
 
     /// True if Docker answered that `name` does not exist. A 404 for an unknown URL does not count.
     pub(crate) fn is_missing(&self, name: &str) -> bool {
-        matches!(self, Self::Refused(refusal) if refusal.status == 404 && refusal.message.contains(name))
+        matches!(self, Self::Refused { status: 404, message } if message.contains(name))
     }
 
     pub(crate) fn is_conflict(&self) -> bool {
-        matches!(self, Self::Refused(refusal) if refusal.status == 409)
+        matches!(self, Self::Refused { status: 409, .. })
+    }
+}
+
+impl From<EngineError> for StoreError {
+    fn from(error: EngineError) -> Self {
+        Self::Unavailable(error.to_string())
     }
 }
 
@@ -137,8 +140,7 @@ fn socket_from(variable: impl Fn(&str) -> Option<OsString>) -> Result<PathBuf, S
     let Some(directory) = variable("DOCKER_CONFIG").map(PathBuf::from).or_else(home) else {
         return Ok(DEFAULT_SOCKET.into());
     };
-    let json =
-        |path: &Path| serde_json::from_slice::<serde_json::Value>(&std::fs::read(path).ok()?).ok();
+    let json = |path: &Path| serde_json::from_slice::<Value>(&std::fs::read(path).ok()?).ok();
     let current = || {
         Some(
             json(&directory.join("config.json"))?
@@ -173,9 +175,8 @@ impl Engine {
     /// Returns a client for this socket. Sends nothing.
     #[must_use]
     pub fn at(socket: impl Into<PathBuf>) -> Self {
-        let socket = socket.into();
         Self {
-            socket,
+            socket: socket.into(),
             api_version: Arc::default(),
         }
     }
@@ -198,12 +199,18 @@ impl Engine {
         let answer = self
             .send_with_version(Some(version), time_limit, question)
             .await;
-        if let Err(EngineError::Refused(refusal)) = &answer
-            && DockerApiVersion::is_refusal(refusal.status, &refusal.message)
+        if let Err(EngineError::Refused { status, message }) = &answer
+            && DockerApiVersion::is_refusal(*status, message)
         {
-            *self.known_version() = None;
+            *self.api_version.lock() = None;
         }
         answer
+    }
+
+    /// Returns the answer of `docker info`.
+    pub(crate) async fn info(&self, time_limit: Duration) -> Result<SystemInfo, EngineError> {
+        self.send_request(time_limit, async |docker| docker.info().await)
+            .await
     }
 
     /// Sends one request without bollard's types, which drop the fields that they do not know. With
@@ -236,35 +243,30 @@ impl Engine {
                 serde_json::from_slice::<Value>(&bytes)?,
             ))
         };
-        let silent = |why: String| {
-            EngineError::Silent(format!(
-                "Docker at {} does not answer: {why}",
-                self.socket.display()
-            ))
-        };
         match timeout(CALL_TIMEOUT, exchange).await {
             Ok(Ok((status, answer))) if status.is_success() => Ok(answer),
             Ok(Ok((status, answer))) => {
                 let message = answer["message"].as_str().unwrap_or_default().to_owned();
-                Err(EngineError::Refused(Refusal {
+                Err(EngineError::Refused {
                     status: status.as_u16(),
                     message,
-                }))
+                })
             }
-            Ok(Err(error)) => Err(silent(error.to_string())),
-            Err(elapsed) => Err(silent(elapsed.to_string())),
+            Ok(Err(error)) => Err(self.silent(format!("does not answer: {error}"))),
+            Err(elapsed) => Err(self.silent(format!("does not answer: {elapsed}"))),
         }
     }
 
-    fn known_version(&self) -> MutexGuard<'_, Option<DockerApiVersion>> {
-        self.api_version.lock()
+    /// Returns the error of a request without an answer. `what` follows "Docker at SOCKET".
+    fn silent(&self, what: impl Display) -> EngineError {
+        EngineError::Silent(format!("Docker at {} {what}", self.socket.display()))
     }
 
     async fn negotiate_version(
         &self,
         time_limit: Duration,
     ) -> Result<DockerApiVersion, EngineError> {
-        let known = *self.known_version();
+        let known = *self.api_version.lock();
         if let Some(version) = known {
             return Ok(version);
         }
@@ -275,13 +277,8 @@ impl Engine {
             served.api_version.as_deref(),
             served.min_api_version.as_deref(),
         );
-        *self.known_version() = version;
-        version.ok_or_else(|| {
-            EngineError::Silent(format!(
-                "Docker at {} names no API version",
-                self.socket.display()
-            ))
-        })
+        *self.api_version.lock() = version;
+        version.ok_or_else(|| self.silent("names no API version"))
     }
 
     /// Sends one request with this version in its path. Each has its own HTTP client, so that a new
@@ -309,11 +306,7 @@ impl Engine {
         });
         match timeout(time_limit, question(docker)).await {
             Ok(answer) => answer.map_err(|error| self.no_answer(error)),
-            Err(_) => Err(EngineError::Silent(format!(
-                "Docker at {} did not answer within {} s",
-                self.socket.display(),
-                time_limit.as_secs()
-            ))),
+            Err(_) => Err(self.silent(format!("did not answer within {} s", time_limit.as_secs()))),
         }
     }
 
@@ -322,20 +315,17 @@ impl Engine {
             Error::DockerResponseServerError {
                 status_code,
                 message,
-            } => EngineError::Refused(Refusal {
+            } => EngineError::Refused {
                 status: status_code,
                 message,
-            }),
+            },
             other => {
                 // Only the innermost cause has details.
                 let mut cause: &dyn std::error::Error = &other;
                 while let Some(next) = cause.source() {
                     cause = next;
                 }
-                EngineError::Silent(format!(
-                    "Docker at {} does not answer: {cause}",
-                    self.socket.display()
-                ))
+                self.silent(format!("does not answer: {cause}"))
             }
         }
     }

@@ -15,76 +15,64 @@
 #[cfg(debug_assertions)]
 mod armed;
 
-macro_rules! points {
-    ($($(#[doc = $doc:expr])+ $point:ident = $name:literal,)+) => {
-        /// Place between two effects outside of the process.
-        #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-        pub enum Point {
-            $($(#[doc = $doc])+ $point,)+
-        }
-
-        impl Point {
-            /// All failpoints.
-            pub const ALL: &[Self] = &[$(Self::$point,)+];
-
-            /// Returns the name for tests.
-            #[must_use]
-            pub const fn name(self) -> &'static str {
-                match self {
-                    $(Self::$point => $name,)+
-                }
-            }
-        }
-    };
-}
-
-points! {
+/// Place between two effects outside of the process. Its name for tests is in kebab case.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, strum::IntoStaticStr, strum::VariantArray)]
+#[strum(serialize_all = "kebab-case")]
+pub enum Point {
     /// Before a controller writes the cluster state (`open` or `closed`: its lease).
-    StateToWrite = "state-to-write",
+    StateToWrite,
     /// The Swarm has the new cluster state; it was not read back yet.
-    StateWritten = "state-written",
+    StateWritten,
     /// The cluster state was read back; no provider request was sent yet.
-    StateConfirmed = "state-confirmed",
+    StateConfirmed,
     /// The first manager has created the Swarm, which has no revision yet.
-    FirstStateToWrite = "first-state-to-write",
+    FirstStateToWrite,
     /// The Swarm has the first revision, but no cluster state.
-    FirstRevisionPut = "first-revision-put",
+    FirstRevisionPut,
     /// The Swarm has the first cluster state; no volume has the tag `formed`.
-    FirstStateWritten = "first-state-written",
+    FirstStateWritten,
     /// Before a call (its verb) under an open lease.
-    CallToSend = "call-to-send",
+    CallToSend,
     /// The join ticket of a new machine was created; its machine was not requested yet.
-    TicketCreated = "ticket-created",
+    TicketCreated,
     /// The lease guard admitted a request of a call (its verb), which was not sent yet. A call has
     /// one or more requests.
-    CallAdmitted = "call-admitted",
+    CallAdmitted,
     /// A call (its verb) was answered; the controller has not processed the answer.
-    CallAnswered = "call-answered",
+    CallAnswered,
     /// The leader recorded that it transfers the leadership; its Docker Engine still runs.
-    EngineToStop = "engine-to-stop",
+    EngineToStop,
     /// The leader's Docker Engine was stopped.
-    EngineStopped = "engine-stopped",
+    EngineStopped,
     /// Before the start of this machine's Docker Engine, because the Swarm has no leader although
     /// enough managers run.
-    EngineToStart = "engine-to-start",
+    EngineToStart,
     /// This machine's Docker Engine was started.
-    EngineStarted = "engine-started",
+    EngineStarted,
     /// A join ticket was accepted; the cluster state does not have it as redeemed.
-    RedemptionToWrite = "redemption-to-write",
+    RedemptionToWrite,
     /// The cluster state has a ticket as redeemed; the machine was not answered yet.
-    RedemptionWritten = "redemption-written",
+    RedemptionWritten,
     /// The Swarm's join tokens were rotated (`managers` or `workers`); the cluster state still has
     /// them as used.
-    TokensChanged = "tokens-changed",
+    TokensChanged,
     /// A command has stored a revision in the Swarm; the cluster state does not name it yet.
-    CommitRevisionPut = "commit-revision-put",
+    CommitRevisionPut,
     /// A command has committed the cluster state; its local copy is not written yet.
-    CommitWritten = "commit-written",
+    CommitWritten,
     /// A request of a command (its verb), sent before the cluster is formed or by `kitc recover`,
     /// was admitted but not sent yet.
-    OperatorCallAdmitted = "operator-call-admitted",
+    OperatorCallAdmitted,
     /// A call of a command (its verb) was answered; the command has not processed the answer.
-    OperatorCallAnswered = "operator-call-answered",
+    OperatorCallAnswered,
+}
+
+impl Point {
+    /// Returns the name for tests.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        self.into()
+    }
 }
 
 /// Passes a failpoint. `detail` distinguishes the passes of one point, such as the verb of a call.

@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use itertools::Itertools as _;
 use kit_model::{Address, ClusterUid, Generation, StoreError};
 
 use crate::engine::{Engine, EngineError};
@@ -43,9 +44,7 @@ impl Engine {
     /// # Errors
     /// If Docker does not answer.
     pub async fn identity(&self, timeout: Duration) -> Result<Identity, EngineError> {
-        let info = self
-            .send_request(timeout, async |docker| docker.info().await)
-            .await?;
+        let info = self.info(timeout).await?;
         let labels = info.labels.unwrap_or_default();
         let label = |name: &str| {
             let found = labels
@@ -72,9 +71,7 @@ impl Engine {
     /// # Errors
     /// If Docker does not answer.
     pub async fn storage(&self, timeout: Duration) -> Result<EngineStorage, EngineError> {
-        let info = self
-            .send_request(timeout, async |docker| docker.info().await)
-            .await?;
+        let info = self.info(timeout).await?;
         let no_root = || EngineError::Silent("Docker did not return its data directory".to_owned());
         let mut driver_status = info.driver_status.iter().flatten().flatten();
         Ok(EngineStorage {
@@ -93,13 +90,12 @@ impl Engine {
     /// # Errors
     /// If Docker does not answer, is not a manager, or the Swarm has no leader.
     pub async fn clusters(&self) -> Result<Vec<ClusterUid>, StoreError> {
-        let mut found: Vec<ClusterUid> = all_named(self, "kit-")
-            .await?
+        let configs = all_named(self, "kit-").await?;
+        Ok(configs
             .iter()
             .filter_map(|config| uid_of_state(&config.name))
-            .collect();
-        found.sort_unstable();
-        Ok(found)
+            .sorted()
+            .collect())
     }
 }
 

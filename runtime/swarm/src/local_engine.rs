@@ -6,6 +6,7 @@ use std::time::Duration;
 use std::{fmt, io};
 
 use async_trait::async_trait;
+use itertools::Itertools as _;
 use thiserror::Error;
 use tokio::process::Command;
 use tokio::time::timeout;
@@ -70,7 +71,7 @@ pub trait EngineService: fmt::Debug + Send + Sync {
 }
 
 /// Docker as a service: the commands that stop and start it, each a program and its arguments.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 pub struct ServiceCommands {
     stop: Vec<String>,
     start: Vec<String>,
@@ -123,9 +124,7 @@ impl ServiceCommands {
         Self {
             stop,
             start,
-            before_start: Vec::new(),
-            has_failed: Vec::new(),
-            log: Vec::new(),
+            ..Self::default()
         }
     }
 }
@@ -142,9 +141,7 @@ impl EngineService for ServiceCommands {
     }
 
     async fn start(&self) -> Result<(), EngineServiceError> {
-        if !self.before_start.is_empty() {
-            let _ = run_command(&self.before_start).await;
-        }
+        let _ = run_command(&self.before_start).await;
         let Err(error) = run_command(&self.start).await else {
             return Ok(());
         };
@@ -155,9 +152,7 @@ impl EngineService for ServiceCommands {
     }
 
     async fn failure(&self) -> Option<String> {
-        if self.has_failed.is_empty() || run_command(&self.has_failed).await.is_err() {
-            return None;
-        }
+        run_command(&self.has_failed).await.ok()?;
         Some(
             self.last_words()
                 .await
@@ -168,9 +163,6 @@ impl EngineService for ServiceCommands {
 
 impl ServiceCommands {
     async fn last_words(&self) -> Option<String> {
-        if self.log.is_empty() {
-            return None;
-        }
         reason_in(&run_command(&self.log).await.ok()?)
     }
 }
@@ -189,10 +181,8 @@ fn reason_in(log: &str) -> Option<String> {
             .any(|it| line.contains(it))
     };
     let reason = lines.iter().rfind(is_reason).map(|line| (*line).to_owned());
-    reason.or_else(|| {
-        Some(lines[lines.len().saturating_sub(LAST_LINES)..].join(" | "))
-            .filter(|text| !text.is_empty())
-    })
+    reason
+        .or_else(|| Some(lines.iter().tail(LAST_LINES).join(" | ")).filter(|text| !text.is_empty()))
 }
 
 /// Runs a program with its arguments and returns its output.
@@ -222,8 +212,7 @@ pub async fn run_command(command: &[impl AsRef<str>]) -> Result<String, CommandE
                 .lines()
                 .map(str::trim)
                 .filter(|line| !line.is_empty() && !line.starts_with("See \""));
-            let last: Vec<&str> = lines.collect();
-            let last = last[last.len().saturating_sub(LAST_LINES)..].join(" ");
+            let last = lines.tail(LAST_LINES).join(" ");
             Err(CommandError::Failed(command_line, output.status, last))
         }
         Ok(Err(error)) => Err(CommandError::Spawn(command_line, error)),

@@ -2,7 +2,7 @@
 //!
 //! If a node lacks a field, the whole list of nodes is an error.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::HashMap;
 use std::fs::File;
 use std::io::{self, Read as _};
 use std::net::{IpAddr, SocketAddr};
@@ -15,6 +15,7 @@ use bollard::models::{
     LocalNodeState, NodeSpec, NodeSpecAvailabilityEnum, NodeSpecRoleEnum, SwarmInfo,
 };
 use bollard::query_parameters::ListNodesOptions;
+use itertools::Itertools as _;
 use kit_graph::{ClusterKey, KEY_BYTES, SecretText, Secrets};
 use kit_model::{
     Address, Admission, Availability, BootDocument, CaDigest, Call, Claim, ClusterState,
@@ -105,11 +106,7 @@ impl ManagerEngine {
     /// # Errors
     /// As [`Self::new`].
     pub fn without_service(engine: Engine, uid: ClusterUid) -> Result<Self, InvalidUid> {
-        Self::new(
-            engine,
-            uid,
-            Arc::new(crate::ServiceCommands::of_commands(Vec::new(), Vec::new())),
-        )
+        Self::new(engine, uid, Arc::new(crate::ServiceCommands::default()))
     }
 
     /// Returns the client of the Docker Engine.
@@ -368,27 +365,29 @@ impl Engine {
     /// Returns the node IDs of the voting managers, and the IP addresses that they advertise. Both
     /// are sorted.
     async fn managers(&self) -> Result<(Vec<NodeId>, Vec<IpAddr>), EngineError> {
+        let nodes = self.manager_nodes().await?;
+        let addresses = nodes
+            .iter()
+            .filter_map(|node| node.manager_status.as_ref()?.addr.as_ref()?.parse().ok());
+        let ips = addresses.map(|address: SocketAddr| address.ip()).sorted();
+        let voters = nodes
+            .into_iter()
+            .filter(|node| node.manager_status.is_some());
+        let managers = voters.filter_map(|node| node.id).map(NodeId::new).sorted();
+        Ok((managers.collect(), ips.dedup().collect()))
+    }
+
+    /// Lists the nodes with the role of a manager.
+    async fn manager_nodes(&self) -> Result<Vec<models::Node>, EngineError> {
         let filters = Some(HashMap::from([(
             "role".to_owned(),
             vec!["manager".to_owned()],
         )]));
         let options = Some(ListNodesOptions { filters });
-        let nodes = self
-            .send_request(QUERY_TIMEOUT, async |docker| {
-                docker.list_nodes(options).await
-            })
-            .await?;
-        let addresses = nodes
-            .iter()
-            .filter_map(|node| node.manager_status.as_ref()?.addr.as_ref()?.parse().ok());
-        let ips: BTreeSet<IpAddr> = addresses.map(|address: SocketAddr| address.ip()).collect();
-        let voters = nodes
-            .into_iter()
-            .filter(|node| node.manager_status.is_some());
-        let mut managers: Vec<NodeId> =
-            voters.filter_map(|node| node.id).map(NodeId::new).collect();
-        managers.sort_unstable();
-        Ok((managers, ips.into_iter().collect()))
+        self.send_request(QUERY_TIMEOUT, async |docker| {
+            docker.list_nodes(options).await
+        })
+        .await
     }
 }
 
@@ -422,7 +421,12 @@ async fn observe_leader(engine: &Engine, uid: &ClusterUid, known: &OwnNode) -> L
             Err(leadership) => return leadership,
         },
     };
-    let answer = list_managers(engine).await;
+    let managers = || {
+        let engine = engine.clone();
+        async move { engine.manager_nodes().await }
+    };
+    // At a constant interval, so that a new leader acts within a second. The list is cheap.
+    let answer = first_answer(managers, 1).await;
     let is_own = match &answer {
         Ok(nodes) => nodes
             .iter()
@@ -440,34 +444,10 @@ async fn observe_leader(engine: &Engine, uid: &ClusterUid, known: &OwnNode) -> L
 async fn read_own_node(engine: &Engine) -> Result<String, Leadership> {
     let info = || {
         let engine = engine.clone();
-        async move {
-            engine
-                .send_request(QUERY_TIMEOUT, async |docker| docker.info().await)
-                .await
-        }
+        async move { engine.info(QUERY_TIMEOUT).await }
     };
     let info = first_answer(info, 2).await.map_err(unanswered)?;
     own_node(info.swarm.unwrap_or_default())
-}
-
-async fn list_managers(engine: &Engine) -> Result<Vec<models::Node>, EngineError> {
-    let managers = || {
-        let engine = engine.clone();
-        let filters = Some(HashMap::from([(
-            "role".to_owned(),
-            vec!["manager".to_owned()],
-        )]));
-        let options = ListNodesOptions { filters };
-        async move {
-            engine
-                .send_request(QUERY_TIMEOUT, async |docker| {
-                    docker.list_nodes(Some(options)).await
-                })
-                .await
-        }
-    };
-    // At a constant interval, so that a new leader acts within a second. The list is cheap.
-    first_answer(managers, 1).await
 }
 
 /// Returns the first answer of several attempts. The time between them grows by `factor`, because
@@ -564,10 +544,10 @@ async fn list_nodes(
     } else {
         None
     };
-    let mut nodes = listed
+    let mut nodes: Vec<Node> = listed
         .into_iter()
         .map(|node| node_of(node, uid))
-        .collect::<Result<Vec<_>, _>>()?;
+        .try_collect()?;
     nodes.sort_unstable_by(|one, other| one.id.cmp(&other.id));
     let mut swarm = SwarmView {
         nodes,
@@ -666,7 +646,7 @@ fn node_of(node: models::Node, uid: &ClusterUid) -> Result<Node, SwarmError> {
         .version
         .and_then(|version| version.index)
         .ok_or_else(|| without("version"))?;
-    let labels = std::sync::Arc::new(spec.labels.unwrap_or_default().into_iter().collect());
+    let labels = Arc::new(spec.labels.unwrap_or_default().into_iter().collect());
     let id = NodeId::new(id);
     Ok(Node {
         id,

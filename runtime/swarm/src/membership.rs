@@ -56,9 +56,7 @@ impl Engine {
     /// # Errors
     /// If Docker does not answer within `timeout`.
     pub async fn part(&self, timeout: Duration) -> Result<SwarmMembership, EngineError> {
-        let info = self
-            .send_request(timeout, async |docker| docker.info().await)
-            .await?;
+        let info = self.info(timeout).await?;
         let swarm = info.swarm.unwrap_or_default();
         let error_text = words_of(&swarm.error.unwrap_or_default()).to_owned();
         Ok(
@@ -94,17 +92,11 @@ impl Engine {
         overlay_pool: Option<IpNet>,
     ) -> Result<(), EngineError> {
         let request = SwarmInitRequest {
-            listen_addr: Some(LISTEN.to_owned()),
-            advertise_addr: Some(ip.to_string()),
             default_addr_pool: overlay_pool.map(|pool| vec![pool.to_string()]),
             subnet_size: overlay_pool.map(|_| OVERLAY_PREFIX),
             ..SwarmInitRequest::default()
         };
-        self.send_request(JOIN_TIMEOUT, async |docker| {
-            docker.init_swarm(request).await
-        })
-        .await
-        .map(drop)
+        self.init(ip, request).await
     }
 
     /// Returns the address pools of the Swarm's overlay networks.
@@ -123,11 +115,16 @@ impl Engine {
     /// If Docker does not answer in time, or returns an error.
     pub async fn force_new_cluster(&self, ip: IpAddr) -> Result<(), EngineError> {
         let request = SwarmInitRequest {
-            listen_addr: Some(LISTEN.to_owned()),
-            advertise_addr: Some(ip.to_string()),
             force_new_cluster: Some(true),
             ..SwarmInitRequest::default()
         };
+        self.init(ip, request).await
+    }
+
+    /// Sends `docker swarm init` for a manager at `ip`.
+    async fn init(&self, ip: IpAddr, mut request: SwarmInitRequest) -> Result<(), EngineError> {
+        request.listen_addr = Some(LISTEN.to_owned());
+        request.advertise_addr = Some(ip.to_string());
         self.send_request(JOIN_TIMEOUT, async |docker| {
             docker.init_swarm(request).await
         })
@@ -158,14 +155,14 @@ impl Engine {
     /// settings at the same time.
     pub async fn rotate_join_tokens(&self, roles: &BTreeSet<NodeRole>) -> Result<(), EngineError> {
         let swarm = self.swarm().await?;
-        let no_settings =
-            || EngineError::Silent("Docker did not return the Swarm's settings".to_owned());
         let version = swarm
             .version
             .and_then(|version| version.index)
             .and_then(|index| i64::try_from(index).ok());
         let (Some(version), Some(spec)) = (version, swarm.spec) else {
-            return Err(no_settings());
+            return Err(EngineError::Silent(
+                "Docker did not return the Swarm's settings".to_owned(),
+            ));
         };
         let options = UpdateSwarmOptions {
             version,

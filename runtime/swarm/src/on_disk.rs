@@ -5,7 +5,6 @@ use std::{fs, io};
 
 use kit_model::NodeId;
 use x509_parser::pem::parse_x509_pem;
-use x509_parser::prelude::X509Certificate;
 
 /// The node's certificate, in Docker's data directory.
 const CERTIFICATE: &str = "swarm/certificates/swarm-node.crt";
@@ -50,21 +49,16 @@ pub fn node_on_disk(directory: &Path) -> io::Result<Option<NodeOnDisk>> {
     let bytes = fs::read(&path).map_err(|error| to_error(error.to_string()))?;
     let has_raft =
         fs::read_dir(directory.join(RAFT)).is_ok_and(|mut entries| entries.next().is_some());
-    let (node, is_manager, expires_s) =
-        named(&bytes).ok_or_else(|| to_error("not the certificate of a node".into()))?;
-    Ok(Some(NodeOnDisk {
-        node,
-        is_manager,
-        expires_s,
-        has_raft,
-    }))
+    let node = parse_node(&bytes, has_raft);
+    node.map(Some)
+        .ok_or_else(|| to_error("not the certificate of a node".into()))
 }
 
 /// Returns the node of the first certificate, whether it is a manager, and when the certificate
 /// expires.
-fn named(pem: &[u8]) -> Option<(NodeId, bool, u64)> {
+fn parse_node(pem: &[u8], has_raft: bool) -> Option<NodeOnDisk> {
     let (_, pem) = parse_x509_pem(pem).ok()?;
-    let certificate: X509Certificate<'_> = pem.parse_x509().ok()?;
+    let certificate = pem.parse_x509().ok()?;
     let subject = certificate.subject();
     let node = subject
         .iter_common_name()
@@ -76,7 +70,12 @@ fn named(pem: &[u8]) -> Option<(NodeId, bool, u64)> {
         .iter_organizational_unit()
         .any(|unit| unit.as_str() == Ok(MANAGER));
     let expires_s = u64::try_from(certificate.validity().not_after.timestamp()).ok()?;
-    Some((NodeId::from(node), is_manager, expires_s))
+    Some(NodeOnDisk {
+        node: NodeId::from(node),
+        is_manager,
+        expires_s,
+        has_raft,
+    })
 }
 
 #[cfg(test)]

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use bollard::models::{self, ServiceUpdateStatusStateEnum, TaskSpecRestartPolicyConditionEnum};
 use bollard::query_parameters::{ListServicesOptions, ListTasksOptions};
+use itertools::Itertools as _;
 use kit_model::{
     BUDGET_LABEL, Constraint, DrainHazard, ENGINE_LABELS, NODE_LABELS, NodeAttributes, NodeId,
     ORDER_LABEL, ServiceMode, SwarmService, Task, TaskState,
@@ -39,13 +40,9 @@ pub(crate) async fn list_services(
         })
         .await?;
     tasks.sort_by_cached_key(|task| task.created_at.as_deref().map(sortable_time));
-    let mut tasks_by_service: BTreeMap<String, Vec<models::Task>> = BTreeMap::new();
-    for task in tasks {
-        tasks_by_service
-            .entry(task.service_id.clone().unwrap_or_default())
-            .or_default()
-            .push(task);
-    }
+    let mut tasks_by_service = tasks
+        .into_iter()
+        .into_group_map_by(|task| task.service_id.clone().unwrap_or_default());
     let nodes: Vec<NodeAttributes> = nodes.iter().map(attributes_of).collect();
     let convert = |service: models::Service| {
         let tasks = service

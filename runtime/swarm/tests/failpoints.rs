@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus};
 
 use kit_swarm::failpoints::{Point, fail_point};
+use strum::VariantArray as _;
 
 /// Set in the child process.
 const CHILD: &str = "KIT_TEST_PASSES";
@@ -128,7 +129,7 @@ fn code() -> String {
 #[test]
 fn each_failpoint_is_passed_in_one_place() {
     let code = code();
-    for point in Point::ALL {
+    for point in Point::VARIANTS {
         assert_eq!(
             code.matches(&format!("Point::{point:?},")).count(),
             1,
@@ -139,8 +140,8 @@ fn each_failpoint_is_passed_in_one_place() {
 
 #[test]
 fn lab_reaches_each_failpoint() {
-    let names: BTreeSet<&str> = Point::ALL.iter().map(|point| point.name()).collect();
-    assert_eq!(names.len(), Point::ALL.len());
+    let names: BTreeSet<&str> = Point::VARIANTS.iter().map(|point| point.name()).collect();
+    assert_eq!(names.len(), Point::VARIANTS.len());
     let script =
         fs::read_to_string(root().join("tests/lab/drills/failpoints")).expect("the script");
     let (_, table) = script

@@ -5,6 +5,7 @@ use std::io::{self, Read, Write};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
+use serde::de::DeserializeOwned;
 use tempfile::NamedTempFile;
 
 use crate::PathError;
@@ -73,14 +74,12 @@ pub fn create_private(path: &Path, bytes: &[u8]) -> io::Result<bool> {
 /// # Errors
 /// The path with the reason.
 pub fn remove(path: &Path) -> Result<(), PathError> {
-    match if path.is_dir() {
+    let removed = if path.is_dir() {
         fs::remove_dir_all(path)
     } else {
         fs::remove_file(path)
-    } {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(PathError::at(path)(error)),
-        _ => Ok(()),
-    }
+    };
+    if_exists(removed).map(drop).map_err(PathError::at(path))
 }
 
 /// Writes a temporary file in the directory of `path`. The umask restricts its mode.
@@ -112,10 +111,8 @@ fn directory_of(path: &Path) -> &Path {
 /// # Errors
 /// If it cannot be read, or is larger.
 pub fn read_limited(path: &Path, limit: usize) -> io::Result<Option<Vec<u8>>> {
-    let file = match File::open(path) {
-        Ok(file) => file,
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-        Err(error) => return Err(error),
+    let Some(file) = if_exists(File::open(path))? else {
+        return Ok(None);
     };
     let mut bytes = Vec::new();
     // One byte more than allowed shows that there are more.
@@ -127,6 +124,34 @@ pub fn read_limited(path: &Path, limit: usize) -> io::Result<Option<Vec<u8>>> {
         ));
     }
     Ok(Some(bytes))
+}
+
+/// Like [`read_limited`], for a file with JSON.
+pub fn read_json<T: DeserializeOwned>(path: &Path, limit: usize) -> io::Result<Option<T>> {
+    let bytes = read_limited(path, limit)?;
+    Ok(bytes.as_deref().map(serde_json::from_slice).transpose()?)
+}
+
+/// Returns the result of an operation on a file. None if the file does not exist.
+pub fn if_exists<T>(result: io::Result<T>) -> io::Result<Option<T>> {
+    match result {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        result => result.map(Some),
+    }
+}
+
+/// Appends to a file with a single write, without a sync. Creates a missing file.
+pub fn append(path: &Path, bytes: &[u8]) -> io::Result<()> {
+    File::options()
+        .create(true)
+        .append(true)
+        .open(path)?
+        .write_all(bytes)
+}
+
+/// Creates the missing directories above `path`.
+pub fn create_parent(path: &Path) -> io::Result<()> {
+    path.parent().map_or(Ok(()), fs::create_dir_all)
 }
 
 #[cfg(test)]

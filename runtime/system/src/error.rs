@@ -1,5 +1,6 @@
 //! Errors that an operator reads.
 
+use std::fmt::Display;
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -40,17 +41,17 @@ pub struct OperatorError {
 
 impl OperatorError {
     /// Returns an error with one of the [`crate::codes`].
-    pub fn new(code: &'static str, message: impl Into<String>) -> Self {
+    pub fn new(code: &'static str, message: impl Display) -> Self {
         Self {
             code,
-            message: message.into(),
+            message: message.to_string(),
             causes: Vec::new(),
             help: None,
         }
     }
 
     /// Returns the error of a file with Kit's state that cannot be read or written.
-    pub fn at_path(path: &Path, why: impl std::fmt::Display) -> Self {
+    pub fn at_path(path: &Path, why: impl Display) -> Self {
         Self::new(
             codes::STATE_UNREADABLE,
             format!("{}: {why}", path.display()),
@@ -84,5 +85,31 @@ impl OperatorError {
             return self.message.clone();
         }
         format!("{} ({})", self.message, self.causes.join("; "))
+    }
+}
+
+/// Converts the error of a result to an [`OperatorError`].
+pub trait ResultExt<T> {
+    /// Gives the error one of the [`crate::codes`]. Its message stays.
+    fn with_code(self, code: &'static str) -> Result<T, OperatorError>;
+
+    /// Gives the error a code, and the message `WHAT: ERROR`.
+    fn context(self, code: &'static str, what: impl Display) -> Result<T, OperatorError>;
+
+    /// Converts the error with [`OperatorError::at_path`].
+    fn at_path(self, path: &Path) -> Result<T, OperatorError>;
+}
+
+impl<T, E: Display> ResultExt<T> for Result<T, E> {
+    fn with_code(self, code: &'static str) -> Result<T, OperatorError> {
+        self.map_err(|error| OperatorError::new(code, error))
+    }
+
+    fn context(self, code: &'static str, what: impl Display) -> Result<T, OperatorError> {
+        self.map_err(|error| OperatorError::new(code, format!("{what}: {error}")))
+    }
+
+    fn at_path(self, path: &Path) -> Result<T, OperatorError> {
+        self.map_err(|error| OperatorError::at_path(path, error))
     }
 }

@@ -1,15 +1,17 @@
 //! Structured events of controllers.
 
 use std::collections::BTreeMap;
-use std::fs::{self, OpenOptions};
-use std::io::{Read as _, Seek as _, SeekFrom, Write as _};
+use std::fs;
+use std::io::{Read as _, Seek as _, SeekFrom};
 use std::path::{Path, PathBuf};
 
+use itertools::Itertools as _;
 use kit_model::{Address, Level, Report, Timestamp};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
-use crate::OperatorError;
+use crate::atomic_file::{self, if_exists};
+use crate::{OperatorError, ResultExt as _};
 
 /// Size at which the log is rotated, in bytes. With one rotated file, the log has about 10,000
 /// events.
@@ -92,10 +94,7 @@ impl EventLog {
         let path = directory.join(EVENTS);
         // A crash may have left an incomplete last line. The next event needs a new line.
         if fs::read(&path).is_ok_and(|bytes| bytes.last().is_some_and(|last| *last != b'\n')) {
-            let _ = OpenOptions::new()
-                .append(true)
-                .open(&path)
-                .and_then(|mut file| file.write_all(b"\n"));
+            let _ = atomic_file::append(&path, b"\n");
         }
         Self {
             path,
@@ -121,10 +120,7 @@ impl EventLog {
                 .saturating_sub(wanted);
             bytes.splice(..0, read_from(&path, offset).unwrap_or_default());
         }
-        bytes
-            .split(|byte| *byte == b'\n')
-            .filter_map(|line| serde_json::from_slice(line).ok())
-            .collect()
+        events_in(&bytes).collect()
     }
 
     fn append(&self, event: &EventRecord) -> std::io::Result<()> {
@@ -135,11 +131,7 @@ impl EventLog {
         let mut line = serde_json::to_vec(event)?;
         line.push(b'\n');
         // With a single write, a crash can truncate a line, but never mix two.
-        OpenOptions::new()
-            .create(true)
-            .append(true)
-            .open(&self.path)?
-            .write_all(&line)
+        atomic_file::append(&self.path, &line)
     }
 }
 
@@ -192,8 +184,7 @@ impl EventReader {
     /// If a log cannot be read.
     pub fn new_events(&mut self) -> Result<Vec<EventRecord>, OperatorError> {
         let mut events = Vec::new();
-        let mut directories = directories_in(&self.members)
-            .map_err(|error| OperatorError::at_path(&self.members, error))?;
+        let mut directories = directories_in(&self.members).at_path(&self.members)?;
         if self.reads_copies {
             directories = directories
                 .iter()
@@ -203,62 +194,51 @@ impl EventReader {
         for directory in directories {
             let before = self.read.get(&directory).copied();
             let length = fs::metadata(directory.join(EVENTS)).map_or(0, |file| file.len());
-            let bytes = match before {
-                // The log was rotated, so the rest of the previous file comes first.
-                Some(read) if length < read => read_from(&directory.join(FORMER_EVENTS), read)
-                    .and_then(|old| Ok((old, read_from(&directory.join(EVENTS), 0)?))),
-                Some(read) => read_from(&directory.join(EVENTS), read).map(|new| (Vec::new(), new)),
-                None => read_from(&directory.join(FORMER_EVENTS), 0)
-                    .and_then(|old| Ok((old, read_from(&directory.join(EVENTS), 0)?))),
+            let begun = before.filter(|read| length >= *read);
+            let old = match begun {
+                Some(_) => Vec::new(),
+                // The log is new to this reader or was rotated, so the rest of the previous file
+                // comes first.
+                None => read_from(&directory.join(FORMER_EVENTS), before.unwrap_or(0))
+                    .at_path(&directory)?,
             };
-            let (old, new) = bytes.map_err(|error| OperatorError::at_path(&directory, error))?;
+            let begun = begun.unwrap_or(0);
+            let new = read_from(&directory.join(EVENTS), begun).at_path(&directory)?;
             // An incomplete line is read again with the next call.
             let whole = new
                 .iter()
                 .rposition(|byte| *byte == b'\n')
                 .map_or(0, |last| last + 1);
-            let begun = before.filter(|read| length >= *read).unwrap_or(0);
             self.read.insert(directory, begun + whole as u64);
-            for bytes in [old.as_slice(), &new[..whole]] {
-                events.extend(
-                    bytes
-                        .split(|byte| *byte == b'\n')
-                        .filter_map(|line| serde_json::from_slice(line).ok()),
-                );
-            }
+            events.extend(events_in(&old).chain(events_in(&new[..whole])));
         }
-        events.sort_by_key(|event: &EventRecord| event.at);
+        events.sort_by_key(|event| event.at);
         Ok(events)
     }
 }
 
+/// Returns the events in the lines of a log. Skips invalid lines.
+fn events_in(log: &[u8]) -> impl Iterator<Item = EventRecord> {
+    log.split(|byte| *byte == b'\n')
+        .filter_map(|line| serde_json::from_slice(line).ok())
+}
+
 fn directories_in(path: &Path) -> std::io::Result<Vec<PathBuf>> {
-    match fs::read_dir(path) {
-        Ok(entries) => {
-            let mut found: Vec<PathBuf> = entries
-                .map(|entry| Ok(entry?.path()))
-                .collect::<std::io::Result<_>>()?;
-            found.sort();
-            Ok(found)
-        }
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(Vec::new()),
-        Err(error) => Err(error),
-    }
+    let entries = if_exists(fs::read_dir(path))?.into_iter().flatten();
+    let mut found: Vec<PathBuf> = entries.map_ok(|entry| entry.path()).try_collect()?;
+    found.sort();
+    Ok(found)
 }
 
 /// Returns the content of the file from `offset`. Empty if the file does not exist.
 fn read_from(path: &Path, offset: u64) -> std::io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
-    match fs::File::open(path) {
-        Ok(mut file) => {
-            file.seek(SeekFrom::Start(offset))?;
-            // The log never grows to twice the rotation size.
-            file.take(2 * MAX_LOG_BYTES).read_to_end(&mut bytes)?;
-            Ok(bytes)
-        }
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(bytes),
-        Err(error) => Err(error),
+    if let Some(mut file) = if_exists(fs::File::open(path))? {
+        file.seek(SeekFrom::Start(offset))?;
+        // The log never grows to twice the rotation size.
+        file.take(2 * MAX_LOG_BYTES).read_to_end(&mut bytes)?;
     }
+    Ok(bytes)
 }
 
 #[cfg(test)]

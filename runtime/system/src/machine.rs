@@ -6,7 +6,7 @@ use std::path::Path;
 use kit_graph::Graph;
 use kit_model::{Address, BootDocument, RevisionId};
 
-use crate::{OperatorError, atomic_file, codes};
+use crate::{OperatorError, ResultExt as _, atomic_file, codes};
 
 /// Path of a machine's boot document.
 pub const BOOT_DOCUMENT: &str = "/var/lib/kit/boot.json";
@@ -57,18 +57,13 @@ const PARAMETERS: &str = "parameters";
 /// # Errors
 /// If Kit did not create this machine, or the document cannot be read.
 pub fn read_boot_document(document: &Path) -> Result<BootDocument, OperatorError> {
-    let path = document.display();
-    match boot_document_at(document) {
-        Ok(Some(document)) => Ok(document),
-        Ok(None) => {
+    boot_document_at(document)
+        .at_path(document)?
+        .ok_or_else(|| {
+            let path = document.display();
             let why = format!("this machine was not created by Kit: {path} does not exist");
-            Err(OperatorError::new(codes::NOT_A_MANAGER, why))
-        }
-        Err(error) => Err(OperatorError::new(
-            codes::STATE_UNREADABLE,
-            format!("{path}: {error}"),
-        )),
-    }
+            OperatorError::new(codes::NOT_A_MANAGER, why)
+        })
 }
 
 /// Returns the first revision from the boot files, if it is `revision`. `document` is the path of
@@ -96,10 +91,10 @@ fn first_revision(document: &Path) -> io::Result<Graph> {
 /// # Errors
 /// If it cannot be read, or is invalid.
 pub fn boot_document_at(path: &Path) -> io::Result<Option<BootDocument>> {
-    let Some(bytes) = atomic_file::read_limited(path, MAX_DOCUMENT_BYTES)? else {
+    let Some(mut document) = atomic_file::read_json::<BootDocument>(path, MAX_DOCUMENT_BYTES)?
+    else {
         return Ok(None);
     };
-    let mut document: BootDocument = serde_json::from_slice(&bytes)?;
     if document.seed && path.with_file_name(PARAMETERS).exists() {
         // CloudFormation cannot compute the hash.
         document.revision = RevisionId::new(first_revision(path)?.hash);

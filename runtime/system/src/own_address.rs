@@ -2,19 +2,18 @@
 
 use std::net::IpAddr;
 
+use itertools::Itertools as _;
 use kit_model::BootDocument;
 
-use crate::{OperatorError, codes};
+use crate::{OperatorError, ResultExt as _, codes};
 
 /// Returns the managers' IP address that an interface of this machine has. That an address can be
 /// bound proves nothing: with `ip_nonlocal_bind=1`, which keepalived needs, every address can.
 pub fn of_manager(document: &BootDocument) -> Result<IpAddr, OperatorError> {
-    let interfaces = if_addrs::get_if_addrs().map_err(|error| {
-        OperatorError::new(
-            codes::NOT_IN_SWARM,
-            format!("cannot list the IP addresses of this machine: {error}"),
-        )
-    })?;
+    let interfaces = if_addrs::get_if_addrs().context(
+        codes::NOT_IN_SWARM,
+        "cannot list the IP addresses of this machine",
+    )?;
     let is_here = |ip: &&IpAddr| interfaces.iter().any(|interface| interface.ip() == **ip);
     document
         .manager_ips
@@ -22,11 +21,8 @@ pub fn of_manager(document: &BootDocument) -> Result<IpAddr, OperatorError> {
         .find(is_here)
         .copied()
         .ok_or_else(|| {
-            let pinned: Vec<String> = document.manager_ips.iter().map(IpAddr::to_string).collect();
-            let why = format!(
-                "this machine has none of the managers' IP addresses ({})",
-                pinned.join(", ")
-            );
+            let pinned = document.manager_ips.iter().join(", ");
+            let why = format!("this machine has none of the managers' IP addresses ({pinned})");
             OperatorError::new(codes::NOT_IN_SWARM, why)
         })
 }

@@ -15,7 +15,7 @@ const KIT: &str = ".kit";
 /// # Errors
 /// When one of them cannot be written.
 pub fn create(path: &Path) -> io::Result<()> {
-    DirBuilder::new().recursive(true).mode(0o700).create(path)?;
+    create_all(path)?;
     let Some(kit) = path
         .ancestors()
         .find(|parent| parent.file_name().is_some_and(|name| name == KIT))
@@ -28,6 +28,15 @@ pub fn create(path: &Path) -> io::Result<()> {
     } else {
         fs::write(ignore, "*\n")
     }
+}
+
+/// Creates the missing directories above `path`, with mode 0700.
+pub fn create_parent(path: &Path) -> io::Result<()> {
+    path.parent().map_or(Ok(()), create_all)
+}
+
+fn create_all(path: &Path) -> io::Result<()> {
+    DirBuilder::new().recursive(true).mode(0o700).create(path)
 }
 
 /// Creates a temporary directory with mode 0700.

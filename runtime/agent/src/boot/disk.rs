@@ -16,9 +16,10 @@ use std::time::Duration;
 
 use content::Content;
 use find::{AttachedDisk, DevicePaths, SearchResult, UnresponsiveDisks, find};
+use itertools::Itertools as _;
 use kit_model::{BootDisk, BootDocument, DataDisk};
 use kit_planner::{DiskName, DiskStep, disk as decide};
-use kit_system::{OperatorError, atomic_file, codes};
+use kit_system::{OperatorError, ResultExt as _, atomic_file, codes};
 use rustix::fs::{Dev, major, minor, statvfs};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
@@ -111,18 +112,14 @@ impl<'a> Disk<'a> {
         disk: &'a BootDisk,
         place: &'a Path,
     ) -> Self {
-        let name = DiskName::of(&document.uid, &document.address);
-        let memory = path.with_file_name(MOUNTED);
-        let (shown, time_limit, search_interval) =
-            (DevicePaths::of_linux(), TIME_LIMIT, SEARCH_INTERVAL);
         Self {
             disk,
-            name,
+            name: DiskName::of(&document.uid, &document.address),
             place,
-            memory,
-            shown,
-            time_limit,
-            search_interval,
+            memory: path.with_file_name(MOUNTED),
+            shown: DevicePaths::of_linux(),
+            time_limit: TIME_LIMIT,
+            search_interval: SEARCH_INTERVAL,
         }
     }
 
@@ -141,12 +138,8 @@ impl<'a> Disk<'a> {
         let mut unresponsive = UnresponsiveDisks::default();
         let (at, copies) = self.wait_for_disk(&mut unresponsive).await?;
         let device_name = at.device.display().to_string();
-        let failed = |why: String| {
-            OperatorError::new(
-                codes::NO_VOLUME,
-                format!("disk {} ({device_name}): {why}", self.disk.serial),
-            )
-        };
+        let label = format!("disk {} ({device_name})", self.disk.serial);
+        let failed = |why: &str| OperatorError::new(codes::NO_VOLUME, format!("{label}: {why}"));
         let copies = copies.iter().map(|copy| {
             format!(
                 "{} also has the label {}: it is a copy, and is ignored",
@@ -178,10 +171,10 @@ impl<'a> Disk<'a> {
         }
         if is_read_only(&at) {
             let why = "it is read-only; the provider attached it that way, or it failed: check the kernel's log";
-            return Err(failed(why.to_owned()));
+            return Err(failed(why));
         }
         let content = content::observe(&at.device).await;
-        let content = content.map_err(|error| failed(error.to_string()))?;
+        let content = content.context(codes::NO_VOLUME, &label)?;
         let was_mounted = self.was_mounted()?;
         let how = match decide(
             self.disk,
@@ -202,20 +195,22 @@ impl<'a> Disk<'a> {
                 "it is truncated: its file system has {whole} bytes, the disk only {}",
                 content.bytes
             );
-            return Err(failed(why).with_help(
+            return Err(failed(&why).with_help(
                 "nothing was changed; check that the provider attached the complete volume",
             ));
         }
-        let tool_failed = |error: tools::ToolError| failed(error.to_string());
         if how == Outcome::Formatted {
             tools::make(&device_name, &self.name.label, &self.name.uuid)
                 .await
-                .map_err(tool_failed)?;
+                .context(codes::NO_VOLUME, &label)?;
         }
-        match tools::check(&device_name).await.map_err(tool_failed)? {
+        match tools::check(&device_name)
+            .await
+            .context(codes::NO_VOLUME, &label)?
+        {
             Check::Intact => {}
             Check::Damaged(why) => {
-                let error = failed(format!(
+                let error = failed(&format!(
                     "its file system is damaged, and was not changed: {why}"
                 ));
                 return Err(error.with_help(format!(
@@ -223,10 +218,10 @@ impl<'a> Disk<'a> {
                 )));
             }
         }
-        fs::create_dir_all(self.place).map_err(|error| failed(error.to_string()))?;
+        fs::create_dir_all(self.place).context(codes::NO_VOLUME, &label)?;
         tools::mount(&device_name, &self.place.display().to_string())
             .await
-            .map_err(tool_failed)?;
+            .context(codes::NO_VOLUME, &label)?;
         self.record_mount()?;
         let grown = how == Outcome::Mounted && grow(&device_name, &mut warnings).await;
         warnings.extend(self.low_space_warning());
@@ -285,8 +280,7 @@ impl<'a> Disk<'a> {
     /// Checks that the mounted disk is this one.
     fn check_mounted(&self, at: &AttachedDisk) -> Result<(), OperatorError> {
         let (place, device) = (self.place.display(), at.device.display());
-        let mounted = fs::metadata(self.place)
-            .map_err(|error| OperatorError::new(codes::NO_VOLUME, format!("{place}: {error}")))?;
+        let mounted = fs::metadata(self.place).context(codes::NO_VOLUME, &place)?;
         if mounted.dev() == at.number {
             return Ok(());
         }
@@ -326,21 +320,19 @@ impl<'a> Disk<'a> {
 
     /// True if this machine mounted this disk in an earlier boot.
     fn was_mounted(&self) -> Result<bool, OperatorError> {
-        let record_path = atomic_file::read_limited(&self.memory, MAX_MOUNTED_BYTES)
-            .map_err(|error| self.record_error(&error))?;
+        let bytes =
+            atomic_file::read_limited(&self.memory, MAX_MOUNTED_BYTES).at_path(&self.memory)?;
         // An unreadable record was never completed, so the disk was not mounted.
-        let record_path =
-            record_path.and_then(|bytes| serde_json::from_slice::<Mounted>(&bytes).ok());
-        Ok(record_path.is_some_and(|record_path| record_path == self.mounted()))
+        let record = bytes.and_then(|bytes| serde_json::from_slice(&bytes).ok());
+        Ok(record == Some(self.mounted()))
     }
 
     fn record_mount(&self) -> Result<(), OperatorError> {
         if self.was_mounted()? {
             return Ok(());
         }
-        let bytes = serde_json::to_vec(&self.mounted())
-            .map_err(|error| self.record_error(&error.into()))?;
-        atomic_file::replace(&self.memory, &bytes).map_err(|error| self.record_error(&error))
+        let bytes = serde_json::to_vec(&self.mounted()).at_path(&self.memory)?;
+        atomic_file::replace(&self.memory, &bytes).at_path(&self.memory)
     }
 
     fn mounted(&self) -> Mounted {
@@ -349,23 +341,15 @@ impl<'a> Disk<'a> {
             uuid: self.name.uuid.clone(),
         }
     }
-
-    fn record_error(&self, error: &std::io::Error) -> OperatorError {
-        OperatorError::at_path(&self.memory, error)
-    }
 }
 
 /// Grows a mounted file system to the size of its device. An error is only a warning: the member
 /// works with the former size.
 async fn grow(device: &str, warnings: &mut Vec<String>) -> bool {
-    let grown = tools::grow(device).await;
-    warnings.extend(
-        grown
-            .as_ref()
-            .err()
-            .map(|why| format!("the file system on {device} cannot grow: {why}")),
-    );
-    grown.unwrap_or_default()
+    tools::grow(device).await.unwrap_or_else(|why| {
+        warnings.push(format!("the file system on {device} cannot grow: {why}"));
+        false
+    })
 }
 
 /// Returns a device number as the kernel prints it, such as `259:0`.
@@ -381,9 +365,5 @@ fn is_read_only(at: &AttachedDisk) -> bool {
 }
 
 fn list(disks: &[AttachedDisk]) -> String {
-    disks
-        .iter()
-        .map(AttachedDisk::display_name)
-        .collect::<Vec<_>>()
-        .join(", ")
+    disks.iter().map(AttachedDisk::display_name).join(", ")
 }

@@ -1,5 +1,6 @@
 //! Docker's configuration file. Kit adds labels with the machine's member. All other settings stay.
 
+use std::fmt::Display;
 use std::path::{Path, PathBuf};
 
 use kit_model::BootDocument;
@@ -43,12 +44,11 @@ impl EngineConfig {
         let Some(text) = self.labelled(document)? else {
             return Ok(false);
         };
-        atomic_file::replace_config(&self.path, &text)
-            .map_err(|error| self.failed(&error.to_string()))?;
+        atomic_file::replace_config(&self.path, &text).map_err(|error| self.failed(error))?;
         Ok(true)
     }
 
-    fn failed(&self, why: &str) -> OperatorError {
+    fn failed(&self, why: impl Display) -> OperatorError {
         OperatorError::new(
             codes::ENGINE_NOT_STARTED,
             format!("{}: {why}", self.path.display()),
@@ -58,19 +58,18 @@ impl EngineConfig {
     /// Returns the file with the labels of this machine, or without any of Kit. None if it is like
     /// that already.
     fn labelled(&self, document: Option<&BootDocument>) -> Result<Option<Vec<u8>>, OperatorError> {
-        let failed = |why: String| self.failed(&why);
         let bytes = atomic_file::read_limited(&self.path, MAX_CONFIG_BYTES)
-            .map_err(|error| failed(error.to_string()))?;
+            .map_err(|error| self.failed(error))?;
         let mut config: Map<String, Value> = match &bytes {
             Some(bytes) if !bytes.trim_ascii().is_empty() => {
-                serde_json::from_slice(bytes).map_err(|error| failed(error.to_string()))?
+                serde_json::from_slice(bytes).map_err(|error| self.failed(error))?
             }
             _ => Map::new(),
         };
         let mut labels = match config.remove(LABELS) {
             None => Vec::new(),
             Some(Value::Array(labels)) => labels,
-            Some(_) => return Err(failed("`labels` must be a list".to_owned())),
+            Some(_) => return Err(self.failed("`labels` must be a list")),
         };
         let before = labels.clone();
         let names = [UID_LABEL, ADDRESS_LABEL, GENERATION_LABEL];
@@ -101,7 +100,7 @@ impl EngineConfig {
         config.insert(LABELS.to_owned(), Value::Array(labels));
         serde_json::to_vec_pretty(&config)
             .map(Some)
-            .map_err(|error| failed(error.to_string()))
+            .map_err(|error| self.failed(error))
     }
 }
 

@@ -4,8 +4,9 @@
 use std::io;
 use std::time::Duration;
 
+use kit_model::BootDocument;
 use kit_swarm::{Engine, Identity};
-use kit_system::{OperatorError, codes};
+use kit_system::{OperatorError, ResultExt as _, codes};
 use tokio::net::UnixStream;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -34,21 +35,18 @@ impl Machine<'_> {
             // An error does not matter if Docker does not run: its unit may be missing.
             if self.engine_listens().await {
                 stopped?;
-                self.steps.did(
-                    "boot-engine",
-                    "stopped Docker, because it did not answer".to_owned(),
-                );
+                self.steps
+                    .did("boot-engine", "stopped Docker, because it did not answer");
             }
             return Ok(false);
         };
-        let ours = self.is_ours(&identity)
+        let ours = is_machine_of(&identity, &self.document)
             && (!self.document.has_volume || self.state_volume.observe()?.mounted);
         if !ours {
             self.stop_engine().await?;
             self.steps.did(
                 "boot-engine",
-                "stopped Docker, because it ran without the labels or the volume of this member"
-                    .to_owned(),
+                "stopped Docker, because it ran without the labels or the volume of this member",
             );
         }
         Ok(ours)
@@ -80,13 +78,6 @@ impl Machine<'_> {
         !matches!(connection, Ok(Err(error)) if is_closed(&error))
     }
 
-    fn is_ours(&self, identity: &Identity) -> bool {
-        let document = &self.document;
-        identity.uid.as_ref() == Some(&document.uid)
-            && identity.address.as_ref() == Some(&document.address)
-            && identity.generation == Some(document.generation)
-    }
-
     /// Stops Docker. Returns `why`, or the error if a running Docker cannot be stopped.
     pub(super) async fn without_engine(&self, runs: bool, why: OperatorError) -> OperatorError {
         match self.stop_engine().await {
@@ -96,12 +87,10 @@ impl Machine<'_> {
     }
 
     pub(super) async fn stop_engine(&self) -> Result<(), OperatorError> {
-        self.services.stop().await.map_err(|why| {
-            OperatorError::new(
-                codes::ENGINE_NOT_STARTED,
-                format!("cannot stop Docker: {why}"),
-            )
-        })
+        self.services
+            .stop()
+            .await
+            .context(codes::ENGINE_NOT_STARTED, "cannot stop Docker")
     }
 
     /// Starts Docker with the labels of this member, and checks them. Otherwise, a Docker with
@@ -112,12 +101,12 @@ impl Machine<'_> {
         if config.add_labels(&self.document)? {
             self.steps.did(
                 "boot-labels",
-                "added the labels of this member to Docker's configuration".to_owned(),
+                "added the labels of this member to Docker's configuration",
             );
         } else {
             self.steps.is(
                 "boot-labels",
-                "Docker's configuration has the labels of this member".to_owned(),
+                "Docker's configuration has the labels of this member",
             );
         }
         let log = self.services.engine_log();
@@ -150,7 +139,7 @@ impl Machine<'_> {
                 return Err(failed(format!("it fails at every start: {why}")));
             }
         };
-        if !self.is_ours(&identity) {
+        if !is_machine_of(&identity, &self.document) {
             self.stop_engine().await?;
             let (document, config) = (&self.document, self.paths.engine_config.display());
             let why = format!(
@@ -162,7 +151,7 @@ impl Machine<'_> {
                  runs on this machine"
             )));
         }
-        self.steps.did("boot-engine", "started Docker".to_owned());
+        self.steps.did("boot-engine", "started Docker");
         Ok(())
     }
 
@@ -186,6 +175,13 @@ impl Machine<'_> {
             "set \"firewall-backend\": \"iptables\" in {config} of the machine's image or `setup`, and restart Docker"
         )))
     }
+}
+
+/// True if Docker has the labels of the machine with this boot document.
+pub(super) fn is_machine_of(identity: &Identity, document: &BootDocument) -> bool {
+    identity.uid.as_ref() == Some(&document.uid)
+        && identity.address.as_ref() == Some(&document.address)
+        && identity.generation == Some(document.generation)
 }
 
 #[cfg(test)]

@@ -8,11 +8,11 @@ use std::{fs, io};
 use kit_model::BootStage;
 use kit_planner::SwarmEntry;
 use kit_swarm::SwarmMembership;
-use kit_system::{OperatorError, atomic_file, codes};
+use kit_system::{OperatorError, ResultExt as _, atomic_file, codes};
 use tokio::net::UnixStream;
 
 use super::engine_config::EngineConfig;
-use super::{ENGINE_TIMEOUT, HOST_KEYS_SETTLED, Machine, silent};
+use super::{ENGINE_TIMEOUT, HOST_KEYS_SETTLED, Machine, inode, silent};
 
 /// Exists if containerd's data belongs on the volume, in the directory of the boot document.
 const CONTAINERD_ON_VOLUME: &str = "containerd-on-volume";
@@ -35,30 +35,21 @@ impl Machine<'_> {
     /// machine that booted with an earlier version, the data stays where it is, because a mount
     /// would hide its images and containers.
     pub(super) fn plan_containerd_directory(&self) -> Result<(), OperatorError> {
-        let has_booted = self
-            .paths
-            .document
-            .with_file_name(HOST_KEYS_SETTLED)
-            .exists()
+        let has_booted = self.paths.file(HOST_KEYS_SETTLED).exists()
             || EngineConfig::at(&self.paths.engine_config)
                 .has_labels(&self.document)
                 .unwrap_or(false);
         if has_booted || !self.document.has_volume || self.document.data.is_some() {
             return Ok(());
         }
-        let path = self.paths.document.with_file_name(CONTAINERD_ON_VOLUME);
-        atomic_file::replace(&path, b"").map_err(|error| OperatorError::at_path(&path, error))
+        let path = self.paths.file(CONTAINERD_ON_VOLUME);
+        atomic_file::replace(&path, b"").at_path(&path)
     }
 
     /// Mounts a directory of the volume for containerd's data, if that was decided. An error is
     /// only a warning: [`Self::check_storage`] finds out if Docker stores anything there.
     pub(super) async fn move_containerd(&mut self) {
-        if !self
-            .paths
-            .document
-            .with_file_name(CONTAINERD_ON_VOLUME)
-            .exists()
-        {
+        if !self.paths.file(CONTAINERD_ON_VOLUME).exists() {
             return;
         }
         match self
@@ -66,10 +57,9 @@ impl Machine<'_> {
             .move_containerd(&self.paths.state.join("kit/containerd"))
             .await
         {
-            Ok(true) => self.steps.did(
-                KIND,
-                "moved the directory of containerd to the volume".to_owned(),
-            ),
+            Ok(true) => self
+                .steps
+                .did(KIND, "moved the directory of containerd to the volume"),
             Ok(false) => {}
             Err(why) => self.steps.warn(
                 KIND,
@@ -153,12 +143,7 @@ impl Machine<'_> {
             Ok((root, false)) => Some(format!(
                 "Docker's images and containers are in {}, not on the volume: {}",
                 root.display(),
-                if self
-                    .paths
-                    .document
-                    .with_file_name(CONTAINERD_ON_VOLUME)
-                    .exists()
-                {
+                if self.paths.file(CONTAINERD_ON_VOLUME).exists() {
                     "use the default `root` in /etc/containerd/config.toml"
                 } else {
                     "an earlier version of Kit set up this machine, and its next replacement changes that"
@@ -184,11 +169,6 @@ impl Machine<'_> {
 }
 
 fn is_same_directory(one: &Path, other: &Path) -> bool {
-    let inode = |path: &Path| {
-        fs::metadata(path)
-            .ok()
-            .map(|metadata| (metadata.dev(), metadata.ino()))
-    };
     inode(one).is_some_and(|one| Some(one) == inode(other))
 }
 

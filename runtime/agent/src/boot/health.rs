@@ -10,7 +10,7 @@ use thiserror::Error;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::Machine;
-use super::join::{HealthAnswer, JoinAttempts};
+use super::join::HealthAnswer;
 
 /// File in the directory of the boot document with the generation whose update no longer needs the
 /// script.
@@ -44,16 +44,13 @@ impl Machine<'_> {
     /// Runs the script that the leader sends until it passes, and reports the result until the
     /// leader no longer asks for one.
     pub(super) async fn report_health(&mut self) {
-        let (generation, done) = (
-            self.document.generation,
-            self.paths.document.with_file_name(DONE),
-        );
+        let (generation, done) = (self.document.generation, self.paths.file(DONE));
         if !self.document.health
             || std::fs::read_to_string(&done).is_ok_and(|text| text == generation.to_string())
         {
             return;
         }
-        let Ok(Some(managers)) = JoinAttempts::of(&self.document, &self.paths.document) else {
+        let Ok(Some(managers)) = self.join_attempts() else {
             return;
         };
         let mut failure = Some("the script `health` has not run yet".to_owned());
@@ -87,7 +84,7 @@ impl Machine<'_> {
     }
 
     async fn run_health(&self, script: &Script) -> Result<(), HealthError> {
-        let home = std::env::home_dir().unwrap_or_else(|| "/root".into());
+        let home = super::home_directory();
         let variables = [
             ("KIT_ADDRESS", self.document.address.to_string()),
             ("HOME", home.display().to_string()),

@@ -18,6 +18,7 @@ use thiserror::Error;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::engine_config::EngineConfig;
+use super::engine_startup::is_machine_of;
 use super::last_boot::last_boot;
 use super::state_volume::{RECORD, StateVolume};
 use super::{BOOT, BootPaths, CONTROLLER, POLL_INTERVAL, boot_service, secrets, setup};
@@ -81,7 +82,7 @@ pub struct Installation<'a> {
 impl Installation<'_> {
     /// Returns the path of a file in the directory of the boot document.
     pub fn file(&self, name: &str) -> PathBuf {
-        self.paths.document.with_file_name(name)
+        self.paths.file(name)
     }
 
     /// Returns the Swarm node whose state is on the disk.
@@ -185,18 +186,8 @@ impl Installation<'_> {
         reload_engine().await?;
         let begun = Instant::now();
         while begun.elapsed() < RELOAD_TIMEOUT {
-            let labels = engine
-                .identity(RELOAD_TIMEOUT)
-                .await
-                .ok()
-                .map(|it| (it.uid, it.address, it.generation));
-            if labels
-                == Some((
-                    Some(document.uid.clone()),
-                    Some(document.address.clone()),
-                    Some(document.generation),
-                ))
-            {
+            let identity = engine.identity(RELOAD_TIMEOUT).await;
+            if identity.is_ok_and(|identity| is_machine_of(&identity, document)) {
                 return Ok(());
             }
             sleep(POLL_INTERVAL).await;
@@ -208,7 +199,7 @@ impl Installation<'_> {
     }
 
     async fn engine_runs(&self) -> bool {
-        run_command(&["systemctl", "is-active", "--quiet", "docker.service"])
+        systemctl(&["is-active", "--quiet", "docker.service"])
             .await
             .is_ok()
     }
@@ -218,8 +209,7 @@ impl Installation<'_> {
         services::of_this_machine(&self.paths.units)
             .install_boot_service(&boot_service(self.paths), Storage::Host)
             .await?;
-        run_command(&["systemctl", "restart", "--no-block", BOOT]).await?;
-        Ok(())
+        systemctl(&["restart", "--no-block", BOOT]).await
     }
 
     /// True if the boot runs whenever the host starts.
@@ -272,21 +262,19 @@ impl Installation<'_> {
     /// Stops Kit and Docker. Neither starts with the host, until [`Self::enable_engine`].
     pub async fn stop(&self) -> Result<(), InstallationError> {
         self.stop_kit().await?;
-        run_command(&["systemctl", "disable", "docker.service", "docker.socket"]).await?;
+        systemctl(&["disable", "docker.service", "docker.socket"]).await?;
         services::of_this_machine(&self.paths.units).stop().await?;
         Ok(self.remove_files()?)
     }
 
     /// Lets Docker start with the host, so that services do not depend on Kit.
     pub async fn enable_engine(&self) -> Result<(), InstallationError> {
-        run_command(&["systemctl", "enable", "docker.service"]).await?;
-        Ok(())
+        systemctl(&["enable", "docker.service"]).await
     }
 
     /// Starts Docker, now and with the host.
     pub async fn start_engine(&self) -> Result<(), InstallationError> {
-        run_command(&["systemctl", "enable", "--now", "docker.service"]).await?;
-        Ok(())
+        systemctl(&["enable", "--now", "docker.service"]).await
     }
 
     /// Removes Kit's services, labels and files, except the program and [`HOST_RECORD`]. Docker
@@ -319,6 +307,10 @@ impl Installation<'_> {
 
 /// Makes Docker read its configuration file again. Containers keep running.
 async fn reload_engine() -> Result<(), InstallationError> {
-    run_command(&["systemctl", "reload", "docker.service"]).await?;
+    systemctl(&["reload", "docker.service"]).await
+}
+
+async fn systemctl(arguments: &[&str]) -> Result<(), InstallationError> {
+    run_command(&[&["systemctl"], arguments].concat()).await?;
     Ok(())
 }

@@ -5,10 +5,11 @@ use std::collections::BTreeMap;
 use std::fs::{self, Permissions};
 use std::io;
 use std::os::unix::fs::PermissionsExt as _;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use kit_system::PathError;
 use kit_system::atomic_file;
+use kit_system::atomic_file::if_exists;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
@@ -38,9 +39,7 @@ pub(super) struct HostKeys<'a> {
 #[derive(Debug, Error)]
 pub(super) enum HostKeysError {
     #[error(transparent)]
-    Copy(#[from] io::Error),
-    #[error(transparent)]
-    Marker(#[from] PathError),
+    File(#[from] PathError),
     #[error(transparent)]
     Reload(#[from] ServiceError),
 }
@@ -51,7 +50,7 @@ impl HostKeys<'_> {
     ///
     /// # Errors
     /// If a file cannot be read or written.
-    pub(super) fn take_over(&self) -> io::Result<bool> {
+    pub(super) fn take_over(&self) -> Result<bool, PathError> {
         let saved_keys = self.saved()?;
         if saved_keys.0.is_empty() || !self.ssh.is_dir() {
             return Ok(false);
@@ -65,7 +64,7 @@ impl HostKeys<'_> {
             } else {
                 atomic_file::replace_private(&path, key.as_bytes())
             };
-            written.map_err(|error| at(&path, &error))?;
+            written.map_err(PathError::at(&path))?;
         }
         Ok(true)
     }
@@ -75,25 +74,25 @@ impl HostKeys<'_> {
     ///
     /// # Errors
     /// If a file cannot be read or written.
-    pub(super) fn save(&self) -> io::Result<bool> {
-        let keys = self.of_machine().map_err(|error| at(self.ssh, &error))?;
+    pub(super) fn save(&self) -> Result<bool, PathError> {
+        let keys = self.of_machine().map_err(PathError::at(self.ssh))?;
         if keys.0.is_empty() || self.saved()? == keys {
             return Ok(false);
         }
         let path = self.volume.join(KEYS_FILE);
-        let created = path.parent().map_or(Ok(()), fs::create_dir_all);
+        let created = atomic_file::create_parent(&path);
         let written =
             created.and_then(|()| atomic_file::replace_private(&path, &serde_json::to_vec(&keys)?));
-        written.map_err(|error| at(&path, &error))?;
+        written.map_err(PathError::at(&path))?;
         Ok(true)
     }
 
     /// Returns the keys on the volume. A damaged file counts as empty, and is replaced.
-    fn saved(&self) -> io::Result<Keys> {
+    fn saved(&self) -> Result<Keys, PathError> {
         let path = self.volume.join(KEYS_FILE);
         let bytes = match atomic_file::read_limited(&path, MAX_SAVED_BYTES) {
             Err(error) if error.kind() == io::ErrorKind::FileTooLarge => None,
-            read => read.map_err(|error| at(&path, &error))?,
+            read => read.map_err(PathError::at(&path))?,
         };
         let mut keys: Keys = bytes
             .and_then(|bytes| serde_json::from_slice(&bytes).ok())
@@ -105,14 +104,9 @@ impl HostKeys<'_> {
 
     /// Returns the machine's keys. Empty without sshd.
     fn of_machine(&self) -> io::Result<Keys> {
-        let entries = match fs::read_dir(self.ssh) {
-            Ok(entries) => entries,
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Keys::default()),
-            Err(error) => return Err(error),
-        };
         let mut keys = Keys::default();
-        for entry in entries {
-            let path: PathBuf = entry?.path();
+        for entry in if_exists(fs::read_dir(self.ssh))?.into_iter().flatten() {
+            let path = entry?.path();
             let Some(name) = path
                 .file_name()
                 .and_then(|name| name.to_str())
@@ -129,10 +123,6 @@ impl HostKeys<'_> {
         }
         Ok(keys)
     }
-}
-
-fn at(path: &Path, error: &io::Error) -> io::Error {
-    io::Error::new(error.kind(), format!("{}: {error}", path.display()))
 }
 
 /// True for sshd's default names: `ssh_host_ed25519_key` and `ssh_host_ed25519_key.pub`.

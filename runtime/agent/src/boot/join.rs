@@ -1,8 +1,7 @@
 //! Join requests of a new machine: it sends its join ticket to one manager after another until one
 //! accepts it.
 
-use std::fs::File;
-use std::io::{self, Read as _};
+use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 use std::time::Duration;
@@ -12,7 +11,7 @@ use kit_join::{Answer, JoinGrant, JoinRequestError, PORT, Request, ask};
 use kit_model::{
     BootDocument, BootReport, Generation, Nonce, ServiceOrders, ServiceReport, SwarmPin,
 };
-use kit_system::{OperatorError, atomic_file};
+use kit_system::{OperatorError, ResultExt as _, atomic_file};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
@@ -76,8 +75,7 @@ impl JoinAttempts {
             return Ok(None);
         };
         let place = path.with_file_name(NONCE);
-        let nonce = nonce_at(&place, document.generation)
-            .map_err(|error| OperatorError::at_path(&place, error))?;
+        let nonce = nonce_at(&place, document.generation).at_path(&place)?;
         let (uid, address) = (document.uid.clone(), document.address.clone());
         let from = if document.manager {
             Some(own_address::of_manager(document)?)
@@ -120,17 +118,14 @@ impl JoinAttempts {
                 Ok(Answer::Refused {
                     code,
                     message,
-                    passes: false,
+                    passes,
                 }) => {
-                    return JoinOutcome::Never(format!("{}: {message} ({code})", manager.ip()));
-                }
-                Ok(Answer::Refused {
-                    code,
-                    message,
-                    passes: true,
-                }) => {
+                    let why = format!("{}: {message} ({code})", manager.ip());
+                    if !passes {
+                        return JoinOutcome::Never(why);
+                    }
                     // Only the leader refuses requests.
-                    self.last_reply = format!("{}: {message} ({code})", manager.ip());
+                    self.last_reply = why;
                     break;
                 }
                 // Answers another kind of request.
@@ -144,12 +139,10 @@ impl JoinAttempts {
                     self.last_reply = format!("{}: not the Swarm leader", manager.ip());
                     prefer(&mut left, leader);
                 }
-                Err(error @ JoinRequestError::NoManager(_)) => {
-                    self.last_reply = format!("{}: {error}", manager.ip());
-                }
                 // The answers of other managers are more useful than connection errors.
                 Err(error) => {
-                    if left.len() + 1 == self.managers.len() {
+                    let is_first = left.len() + 1 == self.managers.len();
+                    if is_first || matches!(error, JoinRequestError::NoManager(_)) {
                         self.last_reply = format!("{}: {error}", manager.ip());
                     }
                 }
@@ -159,9 +152,7 @@ impl JoinAttempts {
         self.pause = (self.pause * 2).min(RETRY_INTERVAL.1);
         JoinOutcome::NotYet
     }
-}
 
-impl JoinAttempts {
     /// Reports a boot error to the leader. Returns true if a manager accepted the report.
     pub(super) async fn send_report(&self, found: &BootReport) -> bool {
         // Managers may have changed since the machine was created. A removed one gets no secret,
@@ -262,9 +253,7 @@ fn nonce_at(path: &Path, generation: Generation) -> io::Result<Nonce> {
     if let Some(stored) = stored.filter(|stored| stored.generation == generation) {
         return Ok(stored.nonce);
     }
-    let mut bytes = [0; 16];
-    File::open("/dev/urandom")?.read_exact(&mut bytes)?;
-    let nonce = Nonce::new(bytes);
+    let nonce = Nonce::new(kit_system::random::bytes()?);
     let stored = StoredNonce {
         generation,
         nonce: nonce.clone(),

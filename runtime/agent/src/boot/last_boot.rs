@@ -8,7 +8,7 @@ use super::BootPaths;
 
 /// Returns the last event of the last boot that has ended.
 pub(super) fn last_boot(paths: &BootPaths) -> Option<EventRecord> {
-    let events = fs::read_to_string(paths.document.with_file_name(EVENTS)).ok()?;
+    let events = fs::read_to_string(paths.file(EVENTS)).ok()?;
     let mut events = events
         .lines()
         .rev()

@@ -19,7 +19,6 @@ mod state_volume;
 mod steps;
 
 use std::fs;
-use std::future::Future;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::pin::pin;
@@ -37,7 +36,7 @@ use kit_system::event_log::EventSink;
 use kit_system::file_lock::FileLock;
 use kit_system::machine::{CONTROLLER_LISTENS, PROVIDED_VOLUME, boot_document_at, boot_revision};
 use kit_system::mounts::{bind, is_mounted};
-use kit_system::{OperatorError, PathError, codes, console, own_address};
+use kit_system::{OperatorError, PathError, ResultExt as _, codes, console, own_address};
 pub use last_boot::last_boot_error;
 pub use new_cluster::manager_state;
 pub use rebalance::report_rebalance;
@@ -47,7 +46,7 @@ use steps::Steps;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::services;
-use crate::services::{Service, ServiceError, Services, Storage};
+use crate::services::{Service, Services, Storage};
 
 /// Interval for polling.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
@@ -129,9 +128,22 @@ pub struct BootPaths {
 }
 
 impl BootPaths {
+    /// Returns the path of a file in the directory of the boot document.
+    fn file(&self, name: &str) -> PathBuf {
+        self.document.with_file_name(name)
+    }
+
+    /// Returns the command line of `kitc boot` with these options.
+    fn boot_command(&self, options: &[&str]) -> Vec<String> {
+        let mut command = vec![self.program.display().to_string(), "boot".to_owned()];
+        command.extend(options.iter().map(ToString::to_string));
+        command.push(self.document.display().to_string());
+        command
+    }
+
     /// Returns paths that are all in one directory, for tests.
     #[must_use]
-    pub fn in_directory(directory: &std::path::Path) -> Self {
+    pub fn in_directory(directory: &Path) -> Self {
         let at = |name: &str| directory.join(name);
         Self {
             document: at("boot.json"),
@@ -242,13 +254,12 @@ async fn until_interrupted<T>(
 
 fn document_of(paths: &BootPaths) -> Result<BootDocument, OperatorError> {
     let path = paths.document.display();
-    let bad = |why: String| OperatorError::new(codes::BAD_BOOT_DOCUMENT, why);
-    let document =
-        boot_document_at(&paths.document).map_err(|error| bad(format!("{path}: {error}")))?;
+    let document = boot_document_at(&paths.document).context(codes::BAD_BOOT_DOCUMENT, &path)?;
     document.ok_or_else(|| {
-        bad(format!(
-            "this machine was not created by Kit: {path} does not exist"
-        ))
+        OperatorError::new(
+            codes::BAD_BOOT_DOCUMENT,
+            format!("this machine was not created by Kit: {path} does not exist"),
+        )
     })
 }
 
@@ -268,18 +279,18 @@ struct Machine<'a> {
 impl Machine<'_> {
     /// Boots once no other boot of this machine is running.
     async fn boot_alone(&mut self) -> Result<Booted, OperatorError> {
-        let path = self.paths.document.with_file_name(LOCK);
-        let failed = |error: std::io::Error| OperatorError::at_path(&path, error);
-        let _alone = match FileLock::try_take(&path).map_err(failed)? {
+        let path = self.paths.file(LOCK);
+
+        let _alone = match FileLock::try_take(&path).at_path(&path)? {
             Some(lock) => lock,
             None => {
                 self.steps.is(
                     "boot-waits",
-                    "waiting for another `kitc boot` on this machine".to_owned(),
+                    "waiting for another `kitc boot` on this machine",
                 );
                 FileLock::take(&path, OTHER_BOOT_TIMEOUT)
                     .await
-                    .map_err(failed)?
+                    .at_path(&path)?
             }
         };
         self.boot().await
@@ -307,9 +318,7 @@ impl Machine<'_> {
             let accepted = Installation { paths: self.paths }
                 .accept_changes(&self.document)
                 .await;
-            accepted.map_err(|error| {
-                OperatorError::new(codes::ENGINE_NOT_STARTED, error.to_string())
-            })?;
+            accepted.with_code(codes::ENGINE_NOT_STARTED)?;
         }
         let mut runs = self.engine_is_ours().await?;
         self.force_new_cluster &= !runs || !self.has_leader().await;
@@ -328,7 +337,7 @@ impl Machine<'_> {
         if runs {
             self.steps.is(
                 "boot-engine",
-                "Docker is running with the labels of this member".to_owned(),
+                "Docker is running with the labels of this member",
             );
         } else if let Err(error) = self.start_engine().await {
             // Docker reads its Swarm state at each start, and fails if that is damaged. Only a
@@ -365,7 +374,7 @@ impl Machine<'_> {
     /// Writes to the console of a machine with user data. The operators of other machines reach
     /// them without it.
     fn write_to_console(&self, message: &str) {
-        if self.paths.document.with_file_name(USER_DATA).exists() {
+        if self.paths.file(USER_DATA).exists() {
             console::write(&self.paths.console, message);
         }
     }
@@ -373,7 +382,7 @@ impl Machine<'_> {
     /// Lets the image's default user open Docker's socket, as `kitc` and `DOCKER_HOST` do over SSH.
     /// That user can become root anyway.
     async fn add_user_to_docker(&self) {
-        let Ok(user) = fs::read_to_string(self.paths.document.with_file_name(DEFAULT_USER)) else {
+        let Ok(user) = fs::read_to_string(self.paths.file(DEFAULT_USER)) else {
             return;
         };
         let mut usermod = std::process::Command::new("usermod");
@@ -387,9 +396,14 @@ impl Machine<'_> {
         }
     }
 
+    /// Returns the join requests of this machine. None if it has no join ticket.
+    fn join_attempts(&self) -> Result<Option<JoinAttempts>, OperatorError> {
+        JoinAttempts::of(&self.document, &self.paths.document)
+    }
+
     /// True on a host that Kit did not create.
     fn is_host(&self) -> bool {
-        self.paths.document.with_file_name(HOST_RECORD).exists()
+        self.paths.file(HOST_RECORD).exists()
     }
 
     /// Boots a machine with a stateful service. It is not part of the Swarm, and Docker is left
@@ -460,15 +474,13 @@ impl Machine<'_> {
             .services
             .install_boot_service(&boot_service(self.paths), storage)
             .await
-            .map_err(|why| {
-                let why = format!("cannot install {BOOT}.service: {why}");
-                OperatorError::new(codes::ENGINE_NOT_STARTED, why)
-            })?;
-        let what = format!("{BOOT}.service boots this machine");
-        match has_changed {
-            Some(true) => self.steps.did("boot-units", what),
-            Some(false) => self.steps.is("boot-units", what),
-            None => {}
+            .context(
+                codes::ENGINE_NOT_STARTED,
+                format!("cannot install {BOOT}.service"),
+            )?;
+        if let Some(has_changed) = has_changed {
+            let what = format!("{BOOT}.service boots this machine");
+            self.steps.ensured("boot-units", what, has_changed);
         }
         Ok(())
     }
@@ -476,7 +488,6 @@ impl Machine<'_> {
     /// Binds [`PROVIDED_VOLUME`] to its place, if the provider has mounted the volume there.
     async fn bind_provided_volume(&mut self) -> Result<(), OperatorError> {
         let state = &self.paths.state;
-        let inode = |path: &Path| fs::metadata(path).ok().map(|it| (it.dev(), it.ino()));
         let provided = Path::new(PROVIDED_VOLUME);
         if !is_mounted(provided).unwrap_or(false) || inode(provided) == inode(state) {
             return Ok(());
@@ -486,9 +497,7 @@ impl Machine<'_> {
             self.stop_engine().await?;
         }
         let what = format!("{PROVIDED_VOLUME} at {}", state.display());
-        bind(provided, state).map_err(|error| {
-            OperatorError::new(codes::NO_VOLUME, format!("cannot mount {what}: {error}"))
-        })?;
+        bind(provided, state).context(codes::NO_VOLUME, format!("cannot mount {what}"))?;
         self.steps.did("boot-volume", format!("mounted {what}"));
         Ok(())
     }
@@ -533,7 +542,7 @@ impl Machine<'_> {
             }
             self.state_volume.discard_swarm(&record)?;
             let what = "deleted the Swarm state of the removed node from the volume; all other data is kept";
-            self.steps.did("boot-discard", what.to_owned());
+            self.steps.did("boot-discard", what);
             found = self.state_volume.observe()?;
         }
         let decide = if self.force_new_cluster {
@@ -583,22 +592,21 @@ impl Machine<'_> {
     /// prove its identity, and reports nothing.
     async fn send_report(&mut self, found: BootReport) {
         self.has_reported = true;
-        let join_attempts = JoinAttempts::of(&self.document, &self.paths.document);
-        let last_message = match &join_attempts {
+        let is_reported = match self.join_attempts() {
             Ok(Some(join_attempts)) => timeout(REPORT_TIMEOUT, join_attempts.send_report(&found))
                 .await
                 .unwrap_or(false),
             Ok(None) | Err(_) => false,
         };
-        if last_message {
+        if is_reported {
             self.steps.is(
                 "boot-told",
-                "reported this to the managers; `kitc status` shows it".to_owned(),
+                "reported this to the managers; `kitc status` shows it",
             );
         } else {
             self.steps.warn(
                 "boot-told",
-                "cannot report this to a manager; only the log of this machine shows it".to_owned(),
+                "cannot report this to a manager; only the log of this machine shows it",
             );
         }
     }
@@ -609,7 +617,7 @@ impl Machine<'_> {
         if self.is_host() {
             return;
         }
-        let Ok(Some(managers)) = JoinAttempts::of(&self.document, &self.paths.document) else {
+        let Ok(Some(managers)) = self.join_attempts() else {
             return;
         };
         let generation = self.document.generation;
@@ -670,7 +678,7 @@ impl Machine<'_> {
             ssh: &self.paths.ssh,
             volume: &self.paths.state,
         };
-        let settled = self.paths.document.with_file_name(HOST_KEYS_SETTLED);
+        let settled = self.paths.file(HOST_KEYS_SETTLED);
         let is_new = !settled.exists();
         if is_new && keys.take_over()? {
             let key = fs::read_to_string(self.paths.ssh.join("ssh_host_ed25519_key.pub"))
@@ -679,14 +687,12 @@ impl Machine<'_> {
             self.services.renew_ssh().await?;
             self.steps.did(
                 HOST_KEYS,
-                "restored the SSH host keys of the previous machine".to_owned(),
+                "restored the SSH host keys of the previous machine",
             );
         }
         if keys.save()? {
-            self.steps.did(
-                HOST_KEYS,
-                "saved the SSH host keys on the volume".to_owned(),
-            );
+            self.steps
+                .did(HOST_KEYS, "saved the SSH host keys on the volume");
         }
         if is_new {
             fs::write(&settled, "").map_err(PathError::at(&settled))?;
@@ -699,17 +705,15 @@ impl Machine<'_> {
             return Ok(());
         }
         let ip = own_address::of_manager(&self.document)?;
-        let failed = |why: String| OperatorError::new(codes::NOT_IN_SWARM, why);
         let revision = boot_revision(&self.paths.document, &self.document.revision);
         let spec = revision.as_ref().map(Spec::from_graph).transpose();
-        let spec = spec.map_err(|error| {
-            failed(format!(
-                "the first revision on this machine is invalid: {error}"
-            ))
-        })?;
+        let spec = spec.context(
+            codes::NOT_IN_SWARM,
+            "the first revision on this machine is invalid",
+        )?;
         let pool = spec.and_then(|spec| spec.overlay_pool);
         let begun = self.engine.init_swarm(ip, pool).await;
-        begun.map_err(|error| failed(format!("cannot initialize the Swarm: {error}")))?;
+        begun.context(codes::NOT_IN_SWARM, "cannot initialize the Swarm")?;
         let pool = pool
             .map(|pool| format!("; overlay networks use addresses of {pool}"))
             .unwrap_or_default();
@@ -719,41 +723,24 @@ impl Machine<'_> {
     }
 
     async fn start_controller(&mut self) -> Result<(), OperatorError> {
-        let failed = |why: ServiceError| {
-            OperatorError::new(
-                codes::REPLICA_NOT_STARTED,
-                format!("cannot start the controller: {why}"),
-            )
-        };
         let started = self
             .services
             .keep_running(&controller(&self.paths.program))
             .await
-            .map_err(failed)?;
-        let what = "the controller is running, and starts with the machine".to_owned();
-        if started {
-            self.steps.did("boot-replica", what)
-        } else {
-            self.steps.is("boot-replica", what)
-        }
+            .context(codes::REPLICA_NOT_STARTED, "cannot start the controller")?;
+        let what = "the controller is running, and starts with the machine";
+        self.steps.ensured("boot-replica", what, started);
         Ok(())
     }
 
     /// Waits until the machine's node is in the Swarm, and records its ID on the volume.
     async fn come_in(&mut self, entry: SwarmEntry) -> Result<Option<NodeId>, OperatorError> {
-        let mut join_attempts = match entry {
-            SwarmEntry::Join => JoinAttempts::of(&self.document, &self.paths.document)?,
-            SwarmEntry::As(_)
-            | SwarmEntry::ForceNewCluster(_)
-            | SwarmEntry::Init
-            | SwarmEntry::NoSwarm => None,
-        };
-        let (expected, time_limit) = match entry {
+        let (expected, mut join_attempts, time_limit) = match entry {
             SwarmEntry::As(node) | SwarmEntry::ForceNewCluster(node) => {
-                (Some(node), RETURN_TIMEOUT)
+                (Some(node), None, RETURN_TIMEOUT)
             }
-            SwarmEntry::Init => (None, RETURN_TIMEOUT),
-            SwarmEntry::Join => (None, JOIN_TIMEOUT),
+            SwarmEntry::Init => (None, None, RETURN_TIMEOUT),
+            SwarmEntry::Join => (None, self.join_attempts()?, JOIN_TIMEOUT),
             SwarmEntry::NoSwarm => return Ok(None),
         };
         let begun = Instant::now();
@@ -821,11 +808,7 @@ impl Machine<'_> {
             discarded_by,
         })?;
         let what = format!("this machine is node {node} of the Swarm");
-        if changed {
-            self.steps.did("boot-node", what)
-        } else {
-            self.steps.is("boot-node", what)
-        }
+        self.steps.ensured("boot-node", what, changed);
         Ok(Some(node))
     }
 
@@ -881,7 +864,7 @@ impl Machine<'_> {
         loop {
             match self.engine.part(time_limit).await {
                 Ok(part) => return Ok(part),
-                Err(error @ EngineError::Refused(_)) => return Err(silent(&error)),
+                Err(error @ EngineError::Refused { .. }) => return Err(silent(&error)),
                 Err(error) if begun.elapsed() > ENGINE_TIMEOUT => return Err(silent(&error)),
                 // A refused connection takes no time.
                 Err(_) => {
@@ -910,16 +893,11 @@ fn silent(error: &EngineError) -> OperatorError {
 
 /// Returns the service that boots a machine with systemd.
 fn boot_service(paths: &BootPaths) -> Service {
-    let word = |path: &std::path::Path| path.display().to_string();
-    let user_data = paths.document.with_file_name(USER_DATA);
+    let user_data = paths.file(USER_DATA);
     let command = if user_data.exists() {
-        vec!["/bin/sh".to_owned(), word(&user_data)]
+        vec!["/bin/sh".to_owned(), user_data.display().to_string()]
     } else {
-        vec![
-            word(&paths.program),
-            "boot".to_owned(),
-            word(&paths.document),
-        ]
+        paths.boot_command(&[])
     };
     Service {
         name: BOOT,
@@ -929,7 +907,7 @@ fn boot_service(paths: &BootPaths) -> Service {
 }
 
 /// Returns the service of the controller.
-fn controller(program: &std::path::Path) -> Service {
+fn controller(program: &Path) -> Service {
     let program = program.display().to_string();
     Service {
         name: CONTROLLER,
@@ -938,6 +916,16 @@ fn controller(program: &std::path::Path) -> Service {
             .map(str::to_owned)
             .to_vec(),
     }
+}
+
+/// Returns the device and the inode of a file.
+fn inode(path: &Path) -> Option<(u64, u64)> {
+    fs::metadata(path).ok().map(|it| (it.dev(), it.ino()))
+}
+
+/// Returns the home directory for scripts.
+fn home_directory() -> PathBuf {
+    std::env::home_dir().unwrap_or_else(|| "/root".into())
 }
 
 #[cfg(test)]

@@ -1,12 +1,13 @@
 //! Restart of a Swarm whose certificates expired while all managers were off, from the Raft state
 //! on this machine's volume.
 
-use std::time::{SystemTime, UNIX_EPOCH};
-use std::{fs, io};
+use std::fs;
 
 use kit_model::ManagerState;
 use kit_swarm::{Engine, committed_on_disk, node_on_disk};
-use kit_system::{OperatorError, codes};
+use kit_system::atomic_file::if_exists;
+use kit_system::clock::{Clock as _, SystemClock};
+use kit_system::{OperatorError, ResultExt as _, codes};
 
 use super::{BootPaths, Machine, own_address};
 
@@ -19,19 +20,14 @@ const DOCKER_STATE: &str = "swarm/docker-state.json";
 /// # Errors
 /// If the state cannot be read.
 pub async fn manager_state(paths: &BootPaths) -> Result<Option<ManagerState>, OperatorError> {
-    let unreadable =
-        |error: io::Error| OperatorError::new(codes::STATE_UNREADABLE, error.to_string());
-    let Some(found) = node_on_disk(&paths.state).map_err(unreadable)? else {
+    let Some(found) = node_on_disk(&paths.state).with_code(codes::STATE_UNREADABLE)? else {
         return Ok(None);
     };
     Ok(Some(ManagerState {
         node: found.node,
         expires_s: found.expires_s,
-        clock_s: SystemTime::now()
-            .duration_since(UNIX_EPOCH)
-            .unwrap_or_default()
-            .as_secs(),
-        committed: committed_on_disk(&paths.state).map_err(unreadable)?,
+        clock_s: SystemClock.now().wall.since_epoch().as_secs(),
+        committed: committed_on_disk(&paths.state).with_code(codes::STATE_UNREADABLE)?,
         has_leader: Engine::at(&paths.socket).swarm_pin().await.is_ok(),
     }))
 }
@@ -46,14 +42,12 @@ impl Machine<'_> {
     /// too, and creates an empty Swarm.
     pub(super) fn check_raft_state(&self) -> Result<(), OperatorError> {
         let state = &self.paths.state;
-        let unreadable =
-            |error: io::Error| OperatorError::new(codes::STATE_UNREADABLE, error.to_string());
         let is_manager = node_on_disk(state)
-            .map_err(unreadable)?
+            .with_code(codes::STATE_UNREADABLE)?
             .is_some_and(|node| node.is_manager);
         if is_manager
             && committed_on_disk(state)
-                .map_err(unreadable)?
+                .with_code(codes::STATE_UNREADABLE)?
                 .is_some_and(|index| index > 0)
         {
             return Ok(());
@@ -70,23 +64,17 @@ impl Machine<'_> {
     /// The Raft state and the node's key stay.
     pub(super) fn forget_docker_state(&self) -> Result<(), OperatorError> {
         let path = self.paths.state.join(DOCKER_STATE);
-        match fs::rename(&path, path.with_extension("json.before")) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                Err(OperatorError::at_path(&path, error))
-            }
-            _ => Ok(()),
-        }
+        if_exists(fs::rename(&path, path.with_extension("json.before"))).at_path(&path)?;
+        Ok(())
     }
 
     /// Starts the Swarm again, with this machine as its only manager.
     pub(super) async fn force_new_cluster(&mut self) -> Result<(), OperatorError> {
         let ip = own_address::of_manager(&self.document)?;
-        self.engine.force_new_cluster(ip).await.map_err(|error| {
-            OperatorError::new(
-                codes::NOT_IN_SWARM,
-                format!("Docker cannot start the Swarm again: {error}"),
-            )
-        })?;
+        self.engine
+            .force_new_cluster(ip)
+            .await
+            .context(codes::NOT_IN_SWARM, "Docker cannot start the Swarm again")?;
         self.steps.did(
             "boot-swarm",
             format!("started the Swarm again at {ip}, from the Raft state on the volume"),

@@ -30,18 +30,10 @@ impl Machine<'_> {
         if !self.document.spot || self.document.join.is_none() {
             return;
         }
-        let [program, document] =
-            [&self.paths.program, &self.paths.document].map(|path| path.display().to_string());
-        let command = vec![
-            program,
-            "boot".to_owned(),
-            "--rebalance".to_owned(),
-            document,
-        ];
         let service = Service {
             name: SERVICE,
             description: "Kit reports rebalance recommendations",
-            command,
+            command: self.paths.boot_command(&["--rebalance"]),
         };
         match self.services.keep_running(&service).await {
             Ok(true) => self.steps.did(

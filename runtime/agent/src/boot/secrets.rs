@@ -2,20 +2,20 @@
 //! the Swarm. Any other machine asks the managers for those that its `setup` reads, and keeps a
 //! copy on its volume in case there is no leader.
 
-use std::path::PathBuf;
+use std::fs;
 use std::time::Duration;
-use std::{fs, io};
 
 use kit_graph::{Graph, Script, Secrets};
 use kit_model::Spec;
 use kit_provider::Credentials;
 use kit_swarm::{ManagerEngine, SwarmMembership};
+use kit_system::atomic_file::if_exists;
 use kit_system::machine::boot_revision;
-use kit_system::{OperatorError, atomic_file, codes};
+use kit_system::{OperatorError, ResultExt as _, atomic_file, codes};
 use tokio::time::{Instant, sleep};
 use zeroize::Zeroizing;
 
-use super::join::{JoinAttempts, JoinOutcome};
+use super::join::JoinOutcome;
 use super::{JOIN_TIMEOUT, Machine, POLL_INTERVAL, RETURN_TIMEOUT, USER_DATA};
 use crate::services;
 
@@ -71,7 +71,7 @@ impl Machine<'_> {
     /// Asks the managers. Without a leader, returns the copy on the volume.
     async fn request_secrets(&mut self) -> Result<Secrets, OperatorError> {
         let copy = self.copy()?;
-        let mut join_attempts = JoinAttempts::of(&self.document, &self.paths.document)?;
+        let mut join_attempts = self.join_attempts()?;
         let begun = Instant::now();
         let time_limit = if copy.is_some() {
             COPY_AFTER
@@ -84,7 +84,7 @@ impl Machine<'_> {
                 JoinOutcome::Secrets(secrets) => {
                     self.steps.is(
                         "boot-secrets",
-                        "got the secrets of the setup script from a manager".to_owned(),
+                        "got the secrets of the setup script from a manager",
                     );
                     return Ok(secrets);
                 }
@@ -128,12 +128,7 @@ impl Machine<'_> {
         let Some((graph, secrets)) = self.secrets_of_cluster().await? else {
             return Ok(());
         };
-        let failed = |why: String| {
-            OperatorError::new(
-                codes::NOT_IN_SWARM,
-                format!("cannot write the cluster's secrets into the Swarm: {why}"),
-            )
-        };
+        let what = "cannot write the cluster's secrets into the Swarm";
         self.until_manager().await?;
         let uid = self.document.uid.clone();
         let manager = ManagerEngine::new(
@@ -141,11 +136,11 @@ impl Machine<'_> {
             uid.clone(),
             services::engine_of_this_machine(),
         )
-        .map_err(|error| failed(error.to_string()))?;
+        .context(codes::NOT_IN_SWARM, what)?;
         manager
             .store_secrets(&secrets, &[])
             .await
-            .map_err(|error| failed(error.to_string()))?;
+            .context(codes::NOT_IN_SWARM, what)?;
         if let Some(store) = self
             .providers
             .for_manager(&graph.cluster, Credentials::default())?
@@ -154,16 +149,14 @@ impl Machine<'_> {
             store
                 .forget_secrets(&uid)
                 .await
-                .map_err(|error| failed(error.to_string()))?;
+                .context(codes::NOT_IN_SWARM, what)?;
         }
-        let written = match fs::remove_file(self.sibling(OF_CLUSTER)) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-            _ => atomic_file::replace(&self.sibling(IN_SWARM), b""),
-        };
-        written.map_err(|error| failed(error.to_string()))?;
+        if_exists(fs::remove_file(self.paths.file(OF_CLUSTER)))
+            .and_then(|_| atomic_file::replace(&self.paths.file(IN_SWARM), b""))
+            .context(codes::NOT_IN_SWARM, what)?;
         self.steps.did(
             "boot-secrets",
-            "wrote the secrets of the cluster into the Swarm".to_owned(),
+            "wrote the secrets of the cluster into the Swarm",
         );
         Ok(())
     }
@@ -171,14 +164,14 @@ impl Machine<'_> {
     /// Returns the first revision with all secrets of the cluster. None if this is not the first
     /// manager, or the Swarm has them already.
     async fn secrets_of_cluster(&self) -> Result<Option<(Graph, Secrets)>, OperatorError> {
-        if !self.document.seed || self.sibling(IN_SWARM).exists() {
+        if !self.document.seed || self.paths.file(IN_SWARM).exists() {
             return Ok(None);
         }
         let graph = boot_revision(&self.paths.document, &self.document.revision);
         let Some(graph) = graph.filter(|graph| !graph.fingerprints.is_empty()) else {
             return Ok(None);
         };
-        if let Some(secrets) = read(&self.sibling(OF_CLUSTER))? {
+        if let Some(secrets) = read(&self.paths.file(OF_CLUSTER))? {
             return Ok(Some((graph, secrets)));
         }
         let provider = self
@@ -208,12 +201,12 @@ impl Machine<'_> {
     /// cluster needs none, or the machine got all its files at once.
     async fn secrets_from_operator(&self, graph: &Graph) -> Result<Option<Secrets>, OperatorError> {
         let needs_none = Spec::from_graph(graph).is_ok_and(|spec| spec.secrets().is_empty());
-        if needs_none || !self.sibling(USER_DATA).exists() {
+        if needs_none || !self.paths.file(USER_DATA).exists() {
             return Ok(None);
         }
         let begun = Instant::now();
         while begun.elapsed() < RETURN_TIMEOUT {
-            if let Some(secrets) = read(&self.sibling(OF_CLUSTER))? {
+            if let Some(secrets) = read(&self.paths.file(OF_CLUSTER))? {
                 return Ok(Some(secrets));
             }
             sleep(POLL_INTERVAL).await;
@@ -254,25 +247,15 @@ impl Machine<'_> {
 
     fn save_copy(&self, secrets: &Secrets) -> Result<(), OperatorError> {
         let path = self.paths.state.join(COPY);
-        let created = path.parent().map_or(Ok(()), fs::create_dir_all);
-        created
+        atomic_file::create_parent(&path)
             .and_then(|()| atomic_file::replace_private(&path, &secrets.to_json()))
-            .map_err(|error| OperatorError::at_path(&path, error))
-    }
-
-    fn sibling(&self, name: &str) -> PathBuf {
-        self.paths.document.with_file_name(name)
+            .at_path(&path)
     }
 }
 
 fn read(path: &std::path::Path) -> Result<Option<Secrets>, OperatorError> {
-    let unreadable = |why: String| OperatorError::at_path(path, why);
-    let bytes = atomic_file::read_limited(path, MAX_FILE_BYTES)
-        .map_err(|error| unreadable(error.to_string()))?;
+    let bytes = atomic_file::read_limited(path, MAX_FILE_BYTES).at_path(path)?;
     bytes
-        .map(|bytes| {
-            Secrets::from_json(&Zeroizing::new(bytes))
-                .map_err(|error| unreadable(error.to_string()))
-        })
+        .map(|bytes| Secrets::from_json(&Zeroizing::new(bytes)).at_path(path))
         .transpose()
 }

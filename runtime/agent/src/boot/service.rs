@@ -10,6 +10,7 @@ use std::process::{ExitStatus, Stdio};
 use std::sync::Arc;
 use std::time::Duration;
 
+use itertools::Itertools as _;
 use kit_graph::Secrets;
 use kit_model::{
     Address, BootDocument, BootInstant, Generation, ServiceOrders, ServiceReport, ServiceScripts,
@@ -18,7 +19,7 @@ use kit_system::clock::{Clock as _, SystemClock};
 use kit_system::event_log::{EventRecord, EventSink};
 use kit_system::mounts::is_mounted;
 use kit_system::process::{ErrorOutput, LastLine};
-use kit_system::{OperatorError, atomic_file, codes};
+use kit_system::{OperatorError, ResultExt as _, atomic_file, codes};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
@@ -86,16 +87,13 @@ struct Progress {
 /// Files and identity of the service.
 struct Member<'a> {
     document: &'a BootDocument,
-    directory: PathBuf,
+    paths: &'a BootPaths,
     data: PathBuf,
 }
 
 impl Member<'_> {
     fn progress(&self) -> io::Result<Option<Progress>> {
-        let bytes = atomic_file::read_limited(&self.data.join(PROGRESS), MAX_PROGRESS_BYTES)?;
-        bytes
-            .map(|bytes| serde_json::from_slice(&bytes).map_err(io::Error::from))
-            .transpose()
+        atomic_file::read_json(&self.data.join(PROGRESS), MAX_PROGRESS_BYTES)
     }
 
     /// Saves the progress, and the scripts with their environment.
@@ -107,7 +105,7 @@ impl Member<'_> {
             .iter()
             .map(|(name, value)| format!("{name}=\"{value}\"\n"))
             .collect();
-        atomic_file::replace(&self.directory.join(ENVIRONMENT), environment.as_bytes())?;
+        atomic_file::replace(&self.paths.file(ENVIRONMENT), environment.as_bytes())?;
         for name in ServiceScripts::NAMES {
             let Some(script) = orders.scripts.get(name) else {
                 continue;
@@ -129,11 +127,11 @@ impl Member<'_> {
     /// quotes.
     fn variables(&self, progress: &Progress) -> [(&'static str, String); 6] {
         let orders = &progress.orders.membership;
-        let members: Vec<String> = orders
+        let members = orders
             .members
             .iter()
             .map(|(id, ip)| format!("{id}={ip}"))
-            .collect();
+            .join(" ");
         let joins = if progress.may_run {
             progress.joins
         } else {
@@ -151,7 +149,7 @@ impl Member<'_> {
             ),
             ("KIT_IP", orders.ip.to_string()),
             ("KIT_DATA", self.data.display().to_string()),
-            ("KIT_MEMBERS", members.join(" ")),
+            ("KIT_MEMBERS", members),
             (
                 "KIT_STATE",
                 if joins { "existing" } else { "new" }.to_owned(),
@@ -160,7 +158,7 @@ impl Member<'_> {
     }
 
     fn script(&self, name: &str) -> PathBuf {
-        self.directory.join(format!("service-{name}"))
+        self.paths.file(&format!("service-{name}"))
     }
 
     /// Returns the command line of a script, if the service has it.
@@ -168,7 +166,7 @@ impl Member<'_> {
         let text = &orders.scripts.get(name)?.text;
         let (shell, _) = kit_graph::shell_of(text).ok()?;
         Some(command_line(
-            &self.directory.join(ENVIRONMENT),
+            &self.paths.file(ENVIRONMENT),
             shell.program(),
             &self.script(name),
         ))
@@ -280,15 +278,9 @@ impl EventSink for LastServiceExit {
 
 impl Machine<'_> {
     fn member(&self) -> Member<'_> {
-        let directory = self
-            .paths
-            .document
-            .parent()
-            .unwrap_or(Path::new("/"))
-            .to_owned();
         Member {
             document: &self.document,
-            directory,
+            paths: self.paths,
             data: self.paths.state.clone(),
         }
     }
@@ -299,12 +291,15 @@ impl Machine<'_> {
         &mut self,
     ) -> Result<Vec<(&'static str, String)>, OperatorError> {
         let failed = |why: String| OperatorError::new(codes::SETUP_FAILED, why);
-        let unreadable = |error: io::Error| failed(format!("cannot prepare the service: {error}"));
-        let former = self.member().progress().map_err(unreadable)?;
+        let what = "cannot prepare the service";
+        let former = self
+            .member()
+            .progress()
+            .context(codes::SETUP_FAILED, what)?;
         let generation = self.document.generation;
-        let join_attempts = JoinAttempts::of(&self.document, &self.paths.document)?;
-        let join_attempts =
-            join_attempts.ok_or_else(|| failed("this machine has no join ticket".to_owned()))?;
+        let join_attempts = self
+            .join_attempts()?
+            .ok_or_else(|| failed("this machine has no join ticket".to_owned()))?;
         let report = ServiceReport {
             generation,
             failure: Some("the machine is booting".to_owned()),
@@ -313,7 +308,7 @@ impl Machine<'_> {
         let begun = Instant::now();
         self.steps.is(
             "boot-service",
-            "waiting for the members of the service from a manager".to_owned(),
+            "waiting for the members of the service from a manager",
         );
         let time_limit = if former.is_some() {
             LAST_ORDERS_AFTER
@@ -351,37 +346,24 @@ impl Machine<'_> {
             }
         };
         let member = self.member();
-        member.save(&progress).map_err(unreadable)?;
+        member.save(&progress).context(codes::SETUP_FAILED, what)?;
         Ok(member.variables(&progress).into())
     }
 
     /// Starts the service, now and at each start of the machine.
     pub(super) async fn start_service(&mut self) -> Result<(), OperatorError> {
-        let word = |path: &Path| path.display().to_string();
-        let command = [
-            &*word(&self.paths.program),
-            "boot",
-            "--service",
-            &word(&self.paths.document),
-        ];
         let description = "Kit runs the stateful service of this machine";
         let service = Service {
             name: SERVICE,
             description,
-            command: command.map(str::to_owned).to_vec(),
+            command: self.paths.boot_command(&["--service"]),
         };
-        let started = self.services.keep_running(&service).await.map_err(|why| {
-            OperatorError::new(
-                codes::SETUP_FAILED,
-                format!("cannot start {SERVICE}.service: {why}"),
-            )
-        })?;
-        let what = "the service is running, and starts with the machine".to_owned();
-        if started {
-            self.steps.did("boot-service", what);
-        } else {
-            self.steps.is("boot-service", what);
-        }
+        let started = self.services.keep_running(&service).await.context(
+            codes::SETUP_FAILED,
+            format!("cannot start {SERVICE}.service"),
+        )?;
+        let what = "the service is running, and starts with the machine";
+        self.steps.ensured("boot-service", what, started);
         Ok(())
     }
 }
@@ -396,15 +378,14 @@ pub async fn run_service(
     interrupted: impl Future<Output = ()>,
 ) -> Result<(), OperatorError> {
     let document = document_of(paths)?;
-    let unreadable = |why: String| OperatorError::new(codes::STATE_UNREADABLE, why);
     let data = document
         .data
         .clone()
-        .ok_or_else(|| unreadable("this machine has no stateful service".to_owned()))?;
-    let directory = paths.document.parent().unwrap_or(Path::new("/")).to_owned();
+        .ok_or("this machine has no stateful service")
+        .with_code(codes::STATE_UNREADABLE)?;
     let member = Member {
         document: &document,
-        directory,
+        paths,
         data: data.into(),
     };
     let reporter = ServiceEvents {
@@ -413,7 +394,7 @@ pub async fn run_service(
     };
     let mut running = None;
     let result = tokio::select! {
-        result = member.keep(paths, &reporter, &mut running) => result.map_err(|error| unreadable(error.to_string())),
+        result = member.keep(&reporter, &mut running) => result.with_code(codes::STATE_UNREADABLE),
         () = interrupted => Ok(()),
     };
     if let Some(running) = running.take() {
@@ -425,7 +406,6 @@ pub async fn run_service(
 impl Member<'_> {
     async fn keep(
         &self,
-        paths: &BootPaths,
         reporter: &ServiceEvents,
         running: &mut Option<SupervisedService>,
     ) -> io::Result<()> {
@@ -440,7 +420,7 @@ impl Member<'_> {
             }
             sleep(STARTING_REPORT_EVERY).await;
         };
-        let join_attempts = JoinAttempts::of(self.document, &paths.document)
+        let join_attempts = JoinAttempts::of(self.document, &self.paths.document)
             .map_err(|error| io::Error::other(error.message))?;
         let mut join_attempts =
             join_attempts.ok_or_else(|| io::Error::other("this machine has no join ticket"))?;
@@ -515,19 +495,20 @@ impl Member<'_> {
         running: &mut Option<SupervisedService>,
         ends: &Arc<LastServiceExit>,
     ) -> Result<(), StepError> {
-        let save = |next: &Progress| self.save(next).map_err(StepError::Save);
+        // A step counts only once it is saved.
+        let record = |progress: &mut Progress, step: &dyn Fn(&mut Progress)| {
+            let mut next = progress.clone();
+            step(&mut next);
+            self.save(&next).map_err(StepError::Save)?;
+            *progress = next;
+            Ok::<_, StepError>(())
+        };
         if !progress.may_run {
             let joins = !progress.orders.membership.is_member;
             if joins {
                 self.run(&progress.orders, "join", &[]).await?;
             }
-            let next = Progress {
-                may_run: true,
-                joins,
-                ..progress.clone()
-            };
-            save(&next)?;
-            *progress = next;
+            record(progress, &|next| (next.may_run, next.joins) = (true, joins))?;
         }
         if running.is_none() {
             let line = self.command(&progress.orders, "run").unwrap_or_default();
@@ -542,23 +523,15 @@ impl Member<'_> {
             self.run(&progress.orders, "promote", &[])
                 .await
                 .map_err(|error| StepError::Joining(Box::new(error)))?;
-            let next = Progress {
-                promoted: true,
-                ..progress.clone()
-            };
-            save(&next)?;
-            *progress = next;
+            record(progress, &|next| next.promoted = true)?;
         }
         if let Err(why) = self.run(&progress.orders, "health", &[]).await {
             return Err(ends.recent().map_or(why, StepError::Ended));
         }
         if progress.healthy_on != Some(self.document.generation) {
-            let next = Progress {
-                healthy_on: Some(self.document.generation),
-                ..progress.clone()
-            };
-            save(&next)?;
-            *progress = next;
+            record(progress, &|next| {
+                next.healthy_on = Some(self.document.generation)
+            })?;
         }
         Ok(())
     }
@@ -721,9 +694,10 @@ mod tests {
             discarded_by: None,
         };
         StateVolume::at(&path("data")).write(&record).unwrap();
+        let paths = BootPaths::in_directory(directory.path());
         let member = Member {
             document: &document,
-            directory: directory.path().to_owned(),
+            paths: &paths,
             data: path("data"),
         };
         let progress = Progress {
@@ -736,7 +710,6 @@ mod tests {
         };
         member.save(&progress).unwrap();
 
-        let paths = BootPaths::in_directory(directory.path());
         let is_done = || async {
             let removed = Some((Address::from("store.e3"), Generation(1)));
             let is_last =

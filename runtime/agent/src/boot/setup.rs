@@ -2,10 +2,11 @@
 //! joins the Swarm.
 
 use std::convert::Infallible;
-use std::fs::{self, DirBuilder, Permissions};
+use std::fmt::Display;
+use std::fs::{self, Permissions};
 use std::io;
 use std::os::fd::AsFd as _;
-use std::os::unix::fs::{DirBuilderExt as _, PermissionsExt as _};
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
@@ -13,12 +14,12 @@ use std::time::Duration;
 use kit_graph::{MAX_SCRIPT_BYTES, Script, SecretText, Secrets, Value};
 use kit_model::BootStage;
 use kit_system::file_lock::FileLock;
-use kit_system::{OperatorError, atomic_file, codes};
+use kit_system::{OperatorError, ResultExt as _, atomic_file, codes, private_directory};
 use tokio::process::Command;
 use tokio::time::{Instant, sleep};
 
-use super::Machine;
 use super::engine_config::EngineConfig;
+use super::{Machine, home_directory};
 
 /// The script as the provider resolved it, in the directory of the boot document.
 pub(super) const SCRIPT: &str = "setup.json";
@@ -58,11 +59,11 @@ impl Machine<'_> {
         &mut self,
         variables: &[(&str, String)],
     ) -> Result<bool, OperatorError> {
-        let document = &self.paths.document;
-        if document.with_file_name(DONE).exists() {
+        let paths = self.paths;
+        if paths.file(DONE).exists() {
             return Ok(false);
         }
-        let Some(script) = script_at(&document.with_file_name(SCRIPT))? else {
+        let Some(script) = script_at(&paths.file(SCRIPT))? else {
             return Ok(false);
         };
         let secrets = self.secrets_of(&script).await?;
@@ -72,27 +73,22 @@ impl Machine<'_> {
         if has_engine {
             self.move_containerd().await;
             EngineConfig::at(&self.paths.engine_config).add_labels(&self.document)?;
-            self.services
-                .let_engine_start()
-                .map_err(|error| failed(&error.to_string()))?;
+            self.services.let_engine_start().map_err(failed)?;
         }
-        self.steps
-            .is("boot-setup", "running the setup script".to_owned());
-        let lock = FileLock::take(&document.with_file_name(LOCK), LOCK_TIMEOUT).await;
-        let lock = lock.map_err(|error| failed(&error.to_string()))?;
+        self.steps.is("boot-setup", "running the setup script");
+        let lock = FileLock::take(&paths.file(LOCK), LOCK_TIMEOUT).await;
+        let lock = lock.map_err(failed)?;
         let begun = Instant::now();
         tokio::select! {
-            result = run(&script, &secrets, variables, document, &self.paths.run) => result?,
+            result = run(&script, &secrets, variables, &paths.document, &paths.run) => result?,
             never = self.report_setup() => match never {},
         }
-        atomic_file::replace(&document.with_file_name(DONE), b"")
-            .map_err(|error| failed(&error.to_string()))?;
+        atomic_file::replace(&paths.file(DONE), b"").map_err(failed)?;
         drop(lock);
         if begun.elapsed() >= FIRST_REPORT_AFTER {
             self.report_stage(BootStage::SetupDone).await;
         }
-        self.steps
-            .did("boot-setup", "the setup script succeeded".to_owned());
+        self.steps.did("boot-setup", "the setup script succeeded");
         if !has_engine {
             return Ok(true);
         }
@@ -115,23 +111,16 @@ impl Machine<'_> {
 }
 
 fn script_at(path: &Path) -> Result<Option<Script>, OperatorError> {
-    let unreadable = |why: String| {
-        OperatorError::new(
-            codes::BAD_BOOT_DOCUMENT,
-            format!("{}: {why}", path.display()),
-        )
+    let script = match atomic_file::read_json(path, MAX_FILE_BYTES) {
+        Ok(None) => Ok(None),
+        Ok(Some(Value::Script(script))) => Ok(Some(*script)),
+        Ok(Some(_)) => Err(io::Error::other("expected a script")),
+        Err(error) => Err(error),
     };
-    let bytes = atomic_file::read_limited(path, MAX_FILE_BYTES)
-        .map_err(|error| unreadable(error.to_string()))?;
-    let Some(bytes) = bytes else { return Ok(None) };
-    match serde_json::from_slice(&bytes) {
-        Ok(Value::Script(script)) => Ok(Some(*script)),
-        Ok(_) => Err(unreadable("expected a script".to_owned())),
-        Err(error) => Err(unreadable(error.to_string())),
-    }
+    script.context(codes::BAD_BOOT_DOCUMENT, path.display())
 }
 
-fn failed(why: &str) -> OperatorError {
+fn failed(why: impl Display) -> OperatorError {
     OperatorError::new(
         codes::SETUP_FAILED,
         format!("the setup script failed: {why}"),
@@ -158,10 +147,10 @@ async fn run(
     let (path, hidden) = (document.with_file_name(RENDERED), memory.join(SECRETS));
     let rendered = script
         .render(&hidden.display().to_string(), secrets)
-        .map_err(|why| failed(&why.to_string()))?;
+        .map_err(failed)?;
     let _removed = Removed(hidden.clone());
     write(&path, &rendered.script, &hidden, rendered.secrets.as_ref())
-        .map_err(|error| failed(&format!("cannot write it: {error}")))?;
+        .map_err(|error| failed(format!("cannot write it: {error}")))?;
     let mut command = Command::new("sh");
     command.args(["-c", UMASK, "sh"]);
     if !rendered.script.starts_with("#!") {
@@ -170,10 +159,7 @@ async fn run(
     command.envs(variables.iter().map(|(name, value)| (name, value)));
     // Programs need it to find files such as ~/.docker/config.json. Neither systemd nor cloud-init
     // sets it.
-    command.env(
-        "HOME",
-        std::env::home_dir().unwrap_or_else(|| "/root".into()),
-    );
+    command.env("HOME", home_directory());
     // Standard output may be a log of events.
     let output = io::stderr()
         .as_fd()
@@ -186,11 +172,11 @@ async fn run(
         .kill_on_drop(true);
     match command.status().await {
         Ok(status) if status.success() => Ok(()),
-        Ok(status) => Err(failed(&status.to_string()).with_help(format!(
+        Ok(status) => Err(failed(status).with_help(format!(
             "the script is {}; `kitc logs` for this member shows its output; it runs again with the next attempt",
             path.display()
         ))),
-        Err(error) => Err(failed(&format!("cannot run it: {error}"))),
+        Err(error) => Err(failed(format!("cannot run it: {error}"))),
     }
 }
 
@@ -200,12 +186,7 @@ fn write(path: &Path, script: &str, hidden: &Path, secrets: Option<&SecretText>)
     let Some(secrets) = secrets else {
         return Ok(());
     };
-    if let Some(directory) = hidden.parent() {
-        DirBuilder::new()
-            .recursive(true)
-            .mode(0o700)
-            .create(directory)?;
-    }
+    private_directory::create_parent(hidden)?;
     atomic_file::replace_private(hidden, secrets.expose().as_bytes())
 }
 

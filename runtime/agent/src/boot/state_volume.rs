@@ -1,14 +1,16 @@
 //! Docker's data directory: checks if a volume is mounted there, and to which member it belongs.
 
 use std::path::{Path, PathBuf};
-use std::time::{SystemTime, UNIX_EPOCH};
 use std::{fs, io};
 
+use itertools::Itertools as _;
 use kit_model::BootDocument;
 use kit_planner::{Found, FoundRecord, FoundSwarm, VolumeRecord};
 use kit_swarm::node_on_disk;
+use kit_system::atomic_file::if_exists;
+use kit_system::clock::{Clock as _, SystemClock};
 use kit_system::mounts::is_mounted;
-use kit_system::{OperatorError, atomic_file, codes};
+use kit_system::{OperatorError, ResultExt as _, atomic_file, codes};
 
 /// File on a volume with its member.
 pub(super) const RECORD: &str = "kit/volume.json";
@@ -32,11 +34,8 @@ impl StateVolume {
 
     /// Returns the state of the directory.
     pub(super) fn observe(&self) -> Result<Found, OperatorError> {
-        let unreadable = |why: String| OperatorError::new(codes::STATE_UNREADABLE, why);
-        let mounted = is_mounted(&self.state).map_err(|error| unreadable(error.to_string()))?;
-        let other = self
-            .other()
-            .map_err(|error| unreadable(format!("{}: {error}", self.state.display())))?;
+        let mounted = is_mounted(&self.state).with_code(codes::STATE_UNREADABLE)?;
+        let other = self.other().at_path(&self.state)?;
         let record = match self.record() {
             Ok(None) => FoundRecord::None,
             Ok(Some(record)) => FoundRecord::Valid(record),
@@ -53,10 +52,7 @@ impl StateVolume {
             },
             Err(error) => FoundSwarm::Unreadable(error.to_string()),
         };
-        let now_s = SystemTime::now()
-            .duration_since(UNIX_EPOCH)
-            .unwrap_or_default()
-            .as_secs();
+        let now_s = SystemClock.now().wall.since_epoch().as_secs();
         Ok(Found {
             mounted,
             record,
@@ -76,15 +72,14 @@ impl StateVolume {
     /// Writes the volume's member. Returns false if it is up to date.
     pub(super) fn write(&self, record: &VolumeRecord) -> Result<bool, OperatorError> {
         let path = self.state.join(RECORD);
-        let failed = |error: io::Error| OperatorError::at_path(&path, error);
-        if self.record().map_err(failed)?.as_ref() == Some(record) {
+
+        if self.record().at_path(&path)?.as_ref() == Some(record) {
             return Ok(false);
         }
-        let bytes = serde_json::to_vec(record).map_err(|error| failed(error.into()))?;
-        let created = path.parent().map_or(Ok(()), fs::create_dir_all);
-        created
+        let bytes = serde_json::to_vec(record).at_path(&path)?;
+        atomic_file::create_parent(&path)
             .and_then(|()| atomic_file::replace(&path, &bytes))
-            .map_err(failed)?;
+            .at_path(&path)?;
         Ok(true)
     }
 
@@ -92,12 +87,8 @@ impl StateVolume {
     /// May be interrupted and repeated.
     pub(super) fn discard_swarm(&self, record: &VolumeRecord) -> Result<(), OperatorError> {
         let swarm = self.state.join("swarm");
-        match fs::remove_dir_all(&swarm) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                Err(OperatorError::at_path(&swarm, error))
-            }
-            _ => self.write(record).map(|_| ()),
-        }
+        if_exists(fs::remove_dir_all(&swarm)).at_path(&swarm)?;
+        self.write(record).map(drop)
     }
 
     pub(super) fn display_name(&self, document: &BootDocument) -> String {
@@ -110,26 +101,17 @@ impl StateVolume {
     }
 
     fn record(&self) -> io::Result<Option<VolumeRecord>> {
-        let bytes = atomic_file::read_limited(&self.state.join(RECORD), MAX_RECORD_BYTES)?;
-        bytes
-            .map(|bytes| serde_json::from_slice(&bytes).map_err(io::Error::from))
-            .transpose()
+        atomic_file::read_json(&self.state.join(RECORD), MAX_RECORD_BYTES)
     }
 
     /// Returns the first other name in the directory.
     fn other(&self) -> io::Result<Option<String>> {
-        let entries = match fs::read_dir(&self.state) {
-            Ok(entries) => entries,
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-            Err(error) => return Err(error),
-        };
-        let mut names = entries
-            .map(|entry| Ok(entry?.file_name()))
-            .collect::<io::Result<Vec<_>>>()?;
-        names.sort();
+        let entries = if_exists(fs::read_dir(&self.state))?.into_iter().flatten();
+        let names: Vec<_> = entries.map_ok(|entry| entry.file_name()).try_collect()?;
         let other = names
             .into_iter()
-            .find(|name| !NOTHING.iter().any(|nothing| name == *nothing));
+            .filter(|name| !NOTHING.iter().any(|nothing| name == *nothing))
+            .min();
         Ok(other.map(|name| name.display().to_string()))
     }
 }

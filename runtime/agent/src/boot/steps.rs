@@ -21,18 +21,23 @@ impl<'a> Steps<'a> {
     }
 
     /// Reports a step that had nothing to change.
-    pub(super) fn is(&self, kind: &str, what: String) {
+    pub(super) fn is(&self, kind: &str, what: impl Into<String>) {
         self.emit(report(Level::Info, kind, what), None);
     }
 
     /// Reports a step that changed something.
-    pub(super) fn did(&mut self, kind: &str, what: String) {
-        self.changed += 1;
+    pub(super) fn did(&mut self, kind: &str, what: impl Into<String>) {
+        self.ensured(kind, what, true);
+    }
+
+    /// Reports a step that may have changed something.
+    pub(super) fn ensured(&mut self, kind: &str, what: impl Into<String>, has_changed: bool) {
+        self.changed += usize::from(has_changed);
         self.is(kind, what);
     }
 
     /// Reports a warning.
-    pub(super) fn warn(&self, kind: &str, what: String) {
+    pub(super) fn warn(&self, kind: &str, what: impl Into<String>) {
         self.emit(report(Level::Warn, kind, what), None);
     }
 
@@ -46,7 +51,7 @@ impl<'a> Steps<'a> {
         } else {
             "booted"
         };
-        self.is("booted", what.to_owned());
+        self.is("booted", what);
     }
 
     pub(super) fn failed(&self, error: &OperatorError) {

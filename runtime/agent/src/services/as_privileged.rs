@@ -16,11 +16,7 @@ pub(super) fn make_writable() -> Vec<String> {
         let flags =
             MountFlags::NOSUID | MountFlags::NODEV | MountFlags::NOEXEC | MountFlags::RELATIME;
         // A container has its own sysfs. Of other file systems, only the mount is its own.
-        let whole = if kind == "sysfs" {
-            mount_remount(place, flags, "").is_ok()
-        } else {
-            false
-        };
+        let whole = kind == "sysfs" && mount_remount(place, flags, "").is_ok();
         if !whole && let Err(error) = mount_remount(place, flags | MountFlags::BIND, "") {
             failed.push(format!("cannot make {place} writable: {error}"));
         }

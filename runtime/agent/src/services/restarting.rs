@@ -8,7 +8,7 @@ use kit_model::{Address, Level};
 use kit_swarm::CommandError;
 use kit_system::clock::{Clock as _, SystemClock};
 use kit_system::event_log::{EventRecord, EventSink, report};
-use kit_system::process::ErrorOutput;
+use kit_system::process::{ErrorOutput, LastLine};
 use rustix::process::{Pid, Signal, kill_process};
 use thiserror::Error;
 use tokio::process::{Child, Command};
@@ -124,10 +124,7 @@ async fn keep(
                     Ok(status) => status.to_string(),
                     Err(error) => error.to_string(),
                 };
-                match errors {
-                    Some(errors) => errors.explain(why).await,
-                    None => why,
-                }
+                format!("{why}{}", LastLine::read(errors).await)
             }
         };
         if begun.elapsed() >= RAN_WELL {

@@ -3,14 +3,15 @@
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::os::unix::fs::{DirBuilderExt as _, PermissionsExt as _};
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
 use kit_model::Address;
+use kit_system::atomic_file::if_exists;
 use kit_system::event_log::EventSink;
-use kit_system::{OperatorError, codes};
+use kit_system::{OperatorError, PathError, ResultExt as _, codes, private_directory};
 use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::Mutex;
 use tokio::time::timeout;
@@ -59,13 +60,10 @@ pub async fn supervise(
     for why in super::as_privileged::make_writable() {
         reporter.warn("service-ground", why);
     }
-    let listener = listen(&socket).map_err(|error| {
-        let why = format!(
-            "cannot create the socket of the service supervisor: {}: {error}",
-            socket.display()
-        );
-        OperatorError::new(codes::ENGINE_NOT_STARTED, why)
-    })?;
+    let listener = listen(&socket).map_err(PathError::at(&socket)).context(
+        codes::ENGINE_NOT_STARTED,
+        "cannot create the socket of the service supervisor",
+    )?;
     let table = Table {
         commands: BTreeMap::from([(ENGINE.to_owned(), engine)]),
         services: BTreeMap::new(),
@@ -92,16 +90,8 @@ pub async fn supervise(
 
 /// Creates a socket that only root can use.
 fn listen(socket: &Path) -> std::io::Result<UnixListener> {
-    if let Some(directory) = socket.parent() {
-        fs::DirBuilder::new()
-            .recursive(true)
-            .mode(0o700)
-            .create(directory)?;
-    }
-    match fs::remove_file(socket) {
-        Err(error) if error.kind() != std::io::ErrorKind::NotFound => return Err(error),
-        _ => {}
-    }
+    private_directory::create_parent(socket)?;
+    if_exists(fs::remove_file(socket))?;
     let listener = UnixListener::bind(socket)?;
     fs::set_permissions(socket, fs::Permissions::from_mode(0o600))?;
     Ok(listener)

@@ -1,10 +1,11 @@
 //! Services of a machine with systemd, through `systemctl`.
 
+use std::fs;
 use std::path::{Path, PathBuf};
-use std::{fs, io};
 
 use async_trait::async_trait;
 use kit_swarm::{EngineService, EngineServiceError, ServiceCommands, run_command};
+use kit_system::atomic_file::if_exists;
 use kit_system::mounts::{bind, is_mounted};
 use kit_system::{PathError, atomic_file};
 
@@ -133,13 +134,9 @@ fn write_config(path: &Path, text: &str) -> Result<bool, PathError> {
 impl EngineService for Systemctl {
     async fn stop(&self) -> Result<(), EngineServiceError> {
         // First, so that nothing starts Docker again.
-        match fs::remove_file(&self.may_start) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                let error = PathError::at(&self.may_start)(error);
-                return Err(ServiceError::File(error).into());
-            }
-            _ => {}
-        }
+        if_exists(fs::remove_file(&self.may_start))
+            .map_err(PathError::at(&self.may_start))
+            .map_err(ServiceError::File)?;
         self.engine.stop().await
     }
 
@@ -204,10 +201,7 @@ impl Services for Systemctl {
 
     fn let_engine_start(&self) -> Result<(), ServiceError> {
         let failed = PathError::at(&self.may_start);
-        self.may_start
-            .parent()
-            .map_or(Ok(()), fs::create_dir_all)
-            .map_err(failed)?;
+        atomic_file::create_parent(&self.may_start).map_err(failed)?;
         Ok(fs::write(&self.may_start, "").map_err(failed)?)
     }
 

@@ -9,8 +9,9 @@ mod peer_events;
 mod refusals;
 mod worker;
 
+use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -60,8 +61,7 @@ pub(crate) trait Tokens: Send + Sync {
     async fn token(&self, role: NodeRole) -> Result<SecretText, EngineError>;
 
     /// Rotates the join tokens of `roles`.
-    async fn change(&self, roles: &std::collections::BTreeSet<NodeRole>)
-    -> Result<(), EngineError>;
+    async fn change(&self, roles: &BTreeSet<NodeRole>) -> Result<(), EngineError>;
 
     /// Returns the secret with this fingerprint, if the Swarm has it.
     async fn secret(&self, fingerprint: &str) -> Result<Option<SecretText>, StoreError>;
@@ -81,10 +81,7 @@ impl Tokens for ManagerEngine {
         self.engine().join_token(role).await
     }
 
-    async fn change(
-        &self,
-        roles: &std::collections::BTreeSet<NodeRole>,
-    ) -> Result<(), EngineError> {
+    async fn change(&self, roles: &BTreeSet<NodeRole>) -> Result<(), EngineError> {
         self.engine().rotate_join_tokens(roles).await
     }
 
@@ -119,15 +116,15 @@ impl JoinService {
         context: Context,
         manager: Arc<ManagerEngine>,
         spec: Arc<Spec>,
-        directory: &std::path::Path,
+        directory: &Path,
         events: Arc<dyn EventSink>,
     ) -> Result<Self, OperatorError> {
         let document = machine.read_boot_document()?;
         let (member, clock) = (document.address.clone(), Arc::clone(&context.clock));
         Ok(Self {
             document,
-            findings: machine.findings().clone(),
-            certificates: std::path::Path::new(ENGINE_STATE).join("swarm/certificates"),
+            findings: machine.findings.clone(),
+            certificates: Path::new(ENGINE_STATE).join("swarm/certificates"),
             tokens: manager,
             spec,
             policy: Policy::default(),
@@ -174,11 +171,7 @@ impl JoinService {
             Arc::clone(&refusals),
             self.findings.clone(),
         );
-        let peers = Arc::new(PeerEvents::new(
-            self.document.clone(),
-            Arc::clone(&self.tokens),
-            Arc::clone(&self.reporter),
-        ));
+        let peers = Arc::new(PeerEvents::new(Arc::clone(&self)));
         let spec = join_worker.watch_spec();
         let queue = Arc::new(JoinQueue {
             requests: request_sender,
@@ -235,11 +228,7 @@ impl JoinHandler for JoinQueue {
             return peers.answer(&request, after, from, &spec).await;
         }
         let (answer, answered) = oneshot::channel();
-        let busy = || Answer::Refused {
-            code: "busy".to_owned(),
-            message: "the manager is busy".to_owned(),
-            passes: true,
-        };
+        let busy = || Answer::try_again("busy", "the manager is busy");
         if self
             .requests
             .try_send(QueuedRequest {

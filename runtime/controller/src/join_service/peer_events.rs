@@ -12,7 +12,7 @@ use kit_system::event_log::{EventLog, EventSink as _};
 use tokio::sync::{OnceCell, watch};
 use tokio::time::sleep;
 
-use super::{EventReporter, Tokens};
+use super::JoinService;
 
 /// Interval between two copies.
 const COPY_EVERY: Duration = Duration::from_secs(5);
@@ -24,9 +24,7 @@ const COMPLETE_AFTER: Duration = Duration::from_secs(1);
 /// Both sides of the exchange. A manager proves who it is with the join ticket of its member, and
 /// with its IP address.
 pub(crate) struct PeerEvents {
-    document: BootDocument,
-    tokens: Arc<dyn Tokens>,
-    reporter: Arc<EventReporter>,
+    service: Arc<JoinService>,
     key: OnceCell<TicketKey>,
 }
 
@@ -38,22 +36,16 @@ fn managers(spec: &Spec) -> impl Iterator<Item = &MemberSpec> {
 }
 
 impl PeerEvents {
-    pub(super) fn new(
-        document: BootDocument,
-        tokens: Arc<dyn Tokens>,
-        reporter: Arc<EventReporter>,
-    ) -> Self {
+    pub(super) fn new(service: Arc<JoinService>) -> Self {
         Self {
-            document,
-            tokens,
-            reporter,
+            service,
             key: OnceCell::new(),
         }
     }
 
     async fn key(&self) -> Option<&TicketKey> {
         self.key
-            .get_or_try_init(|| self.tokens.ticket_key())
+            .get_or_try_init(|| self.service.tokens.ticket_key())
             .await
             .ok()
     }
@@ -71,21 +63,16 @@ impl PeerEvents {
         let has_ticket = |key| {
             request.ticket.is_of(
                 key,
-                &self.document.uid,
+                &self.service.document.uid,
                 &request.address,
                 request.generation,
             )
         };
         if !is_manager || !self.key().await.is_some_and(has_ticket) {
-            let message = "only managers may read events".to_owned();
-            return Answer::Refused {
-                code: "wrong-ticket".to_owned(),
-                message,
-                passes: true,
-            };
+            return Answer::try_again("wrong-ticket", "only managers may read events");
         }
-        let until = self.reporter.clock.now().wall - COMPLETE_AFTER;
-        let mut events = self.reporter.log.newest();
+        let until = self.service.reporter.clock.now().wall - COMPLETE_AFTER;
+        let mut events = self.service.reporter.log.newest();
         events.retain(|event| after < event.at && event.at <= until);
         Answer::Events(events)
     }
@@ -99,7 +86,7 @@ impl PeerEvents {
             sleep(COPY_EVERY).await;
             if pin.is_none() {
                 // Managers come and go, so any certificate of a manager of this Swarm is good.
-                pin = self.tokens.pin().await.ok().map(|pin| SwarmPin {
+                pin = self.service.tokens.pin().await.ok().map(|pin| SwarmPin {
                     managers: Vec::new(),
                     ..pin
                 });
@@ -112,7 +99,7 @@ impl PeerEvents {
                 address,
                 generation,
                 ..
-            } = &self.document;
+            } = &self.service.document;
             let ticket = Ticket::of(key, uid, address, *generation);
             let request = Request::new(
                 uid.clone(),
@@ -127,7 +114,7 @@ impl PeerEvents {
                     continue;
                 };
                 let (copy, last) = copies.entry(ip).or_insert_with(|| {
-                    let copy = self.reporter.log.copy_of(&peer.address);
+                    let copy = self.service.reporter.log.copy_of(&peer.address);
                     let last = copy
                         .newest()
                         .last()

@@ -7,12 +7,13 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use itertools::Itertools as _;
 use kit_graph::{Graph, Script, Secrets};
 use kit_join::{Answer, JoinGrant, Request};
 use kit_model::{
     Address, BootReport, BootStage, ClusterState, CommitResult, Generation, Inventory, Leadership,
     Level, Machine, NodeRole, OperationKind, Policy, RevisionId, ServiceOrders, ServiceReport,
-    Spec, StoppedUpdate, StoreError, SwarmPin, SwarmView, TicketKey, Versioned,
+    Spec, StoppedUpdate, SwarmPin, SwarmView, TicketKey, Versioned,
 };
 use kit_planner::{
     JoinDenied, JoinPurpose, JoinRequest, TicketRejected, identify_nodes, membership, precheck,
@@ -106,14 +107,13 @@ impl JoinWorker {
         refusals: Arc<Refusals>,
         boot_reports: BootReports,
     ) -> Self {
-        let (shared_spec, specs) = (watch::Sender::new(Arc::clone(&spec)), Vec::new());
         Self {
             own,
             context,
             tokens,
+            shared_spec: watch::Sender::new(Arc::clone(&spec)),
             spec,
-            shared_spec,
-            specs,
+            specs: Vec::new(),
             policy,
             reporter,
             refusals,
@@ -181,7 +181,7 @@ impl JoinWorker {
             }
             return;
         }
-        let (reports, waiting): (Vec<QueuedRequest>, Vec<QueuedRequest>) = waiting
+        let (reports, waiting) = waiting
             .into_iter()
             .partition(|queued| queued.request.found.is_some());
         // Join requests first.
@@ -227,15 +227,8 @@ impl JoinWorker {
     async fn handle_reports(&mut self, reports: Vec<QueuedRequest>) {
         let mut context = BatchContext::default();
         for queued in reports {
-            let answer = match self.handle_report(&queued, &mut context).await {
-                Ok(answer) => answer,
-                Err(error) => Answer::Refused {
-                    code: "not-known".to_owned(),
-                    message: error.to_string(),
-                    passes: true,
-                },
-            };
-            let _ = queued.answer.send(answer);
+            let answer = self.handle_report(&queued, &mut context).await;
+            let _ = queued.answer.send(answer.unwrap_or_else(not_known));
         }
     }
 
@@ -249,14 +242,7 @@ impl JoinWorker {
         let key = self.key().await?;
         let join_request = join_request_of(queued, &key);
         if let Some(why) = self.report_refusal(&join_request, queued, context).await? {
-            let proven = Some(&join_request.address).filter(|_| why != TicketRejected::WrongTicket);
-            self.refusals
-                .emit(proven, queued.from, why.code(), &why.to_string());
-            return Ok(Answer::Refused {
-                code: why.code().to_owned(),
-                message: why.to_string(),
-                passes: false,
-            });
+            return Ok(self.refuse(queued, &why, false));
         }
         let Some(found) = queued.request.found.clone().map(presentable) else {
             return Ok(Answer::Stored);
@@ -553,11 +539,8 @@ impl JoinWorker {
                 }
             };
             let (inventory, nodes) = match &seen {
-                Some((inventory, nodes)) => (inventory, nodes),
-                None => {
-                    let (inventory, nodes) = &*seen.insert(self.observe(cluster_state).await?);
-                    (inventory, nodes)
-                }
+                Some(seen) => seen,
+                None => seen.insert(self.observe(cluster_state).await?),
             };
             match redeem(&after, &spec, inventory, nodes, one, &policy, now) {
                 Ok(redeemed) => {
@@ -578,18 +561,13 @@ impl JoinWorker {
     }
 
     async fn answer(&self, queued: &QueuedRequest, found: RequestResult) -> Answer {
-        let failed = |message: String| Answer::Refused {
-            code: "not-known".to_owned(),
-            message,
-            passes: true,
-        };
         let address = &queued.request.address;
         let role = match found {
             RequestResult::Redeemed(role) => role,
             RequestResult::Secrets(fingerprints) => {
                 return match self.secrets(&fingerprints).await {
                     Ok(secrets) => {
-                        let names = fingerprints.into_keys().collect::<Vec<_>>().join(", ");
+                        let names = fingerprints.keys().join(", ");
                         let event_text = format!(
                             "machine at {} got the secrets of its setup script: {names}",
                             queued.from
@@ -598,21 +576,11 @@ impl JoinWorker {
                             .emit(Level::Info, "secrets", Some(address), event_text);
                         Answer::Secrets(secrets)
                     }
-                    Err(error) => failed(error.to_string()),
+                    Err(error) => not_known(error),
                 };
             }
-            RequestResult::Refused(why) => {
-                // Without a valid ticket, the member in the request is not logged.
-                let proven = Some(address).filter(|_| why != TicketRejected::WrongTicket);
-                self.refusals
-                    .emit(proven, queued.from, why.code(), &why.to_string());
-                return Answer::Refused {
-                    code: why.code().to_owned(),
-                    message: why.to_string(),
-                    passes: why.passes(),
-                };
-            }
-            RequestResult::Failed(why) => return failed(why),
+            RequestResult::Refused(why) => return self.refuse(queued, &why, why.passes()),
+            RequestResult::Failed(why) => return not_known(why),
         };
         match self.tokens.token(role).await {
             Ok(token) => {
@@ -640,7 +608,20 @@ impl JoinWorker {
                     ip: queued.from,
                 })
             }
-            Err(error) => failed(error.to_string()),
+            Err(error) => not_known(error),
+        }
+    }
+
+    /// Logs the refusal of a request, and returns its answer.
+    fn refuse(&self, queued: &QueuedRequest, why: &TicketRejected, passes: bool) -> Answer {
+        // Without a valid ticket, the member in the request is not logged.
+        let proven = Some(&queued.request.address).filter(|_| *why != TicketRejected::WrongTicket);
+        let (code, message) = (why.code().to_owned(), why.to_string());
+        self.refusals.emit(proven, queued.from, &code, &message);
+        Answer::Refused {
+            code,
+            message,
+            passes,
         }
     }
 
@@ -668,10 +649,10 @@ impl JoinWorker {
             return Ok(());
         }
         // After an error, the next call tries again.
-        let Ok(Some(Versioned {
+        let Ok(Versioned {
             version,
             value: cluster_state,
-        })) = self.cluster_state().await
+        }) = self.existing_state().await
         else {
             return Ok(());
         };
@@ -716,7 +697,7 @@ impl JoinWorker {
             return;
         }
         self.spec_read = Instant::now();
-        if let Ok(Ok(Some(state))) = timeout(TOKENS_EVERY, self.cluster_state()).await
+        if let Ok(Ok(state)) = timeout(TOKENS_EVERY, self.existing_state()).await
             && let Ok(spec) = self.spec_of(&state.value.revision).await
         {
             self.shared_spec.send_replace(Arc::clone(&spec));
@@ -724,12 +705,12 @@ impl JoinWorker {
         }
     }
 
-    async fn cluster_state(&self) -> Result<Option<Versioned<ClusterState>>, StoreError> {
-        self.context.store.cluster_state().await
-    }
-
     async fn existing_state(&self) -> Result<Versioned<ClusterState>, JoinServiceError> {
-        self.cluster_state().await?.ok_or(JoinServiceError::NoState)
+        self.context
+            .store
+            .cluster_state()
+            .await?
+            .ok_or(JoinServiceError::NoState)
     }
 
     async fn observe(
@@ -775,6 +756,11 @@ impl JoinWorker {
     }
 }
 
+/// Returns the answer after a temporary error.
+fn not_known(why: impl ToString) -> Answer {
+    Answer::try_again("not-known", why)
+}
+
 /// Returns the reason to refuse a machine that the provider does not list.
 fn unlisted_refusal(inventory: &Inventory, request: &JoinRequest) -> Option<TicketRejected> {
     if is_listed(inventory, &request.address, request.generation) {
@@ -788,21 +774,19 @@ fn unlisted_refusal(inventory: &Inventory, request: &JoinRequest) -> Option<Tick
 
 fn join_request_of(queued: &QueuedRequest, key: &TicketKey) -> JoinRequest {
     let request = &queued.request;
-    let (uid, address, generation): (_, Address, _) = (
-        request.uid.clone(),
-        request.address.clone(),
-        request.generation,
-    );
-    let has_valid_ticket = request.ticket.is_of(key, &uid, &address, generation);
+    let has_valid_ticket =
+        request
+            .ticket
+            .is_of(key, &request.uid, &request.address, request.generation);
     let purpose = if request.secrets {
         JoinPurpose::Secrets
     } else {
         JoinPurpose::ToJoin
     };
     JoinRequest {
-        uid,
-        address,
-        generation,
+        uid: request.uid.clone(),
+        address: request.address.clone(),
+        generation: request.generation,
         has_valid_ticket,
         nonce: request.nonce.hash(),
         from: queued.from,
@@ -827,34 +811,24 @@ fn is_listed(inventory: &Inventory, address: &Address, generation: Generation) -
 
 /// Shortens a machine's error message, and removes control characters. It is untrusted, and shown
 /// on terminals.
-fn presentable(found: BootReport) -> BootReport {
-    let plain = |text: String| {
-        let letters = text
-            .chars()
-            .map(|letter| if letter.is_control() { ' ' } else { letter });
-        letters.take(MAX_FINDING_LETTERS).collect()
-    };
-    match found {
-        BootReport::Refused(why) => BootReport::Refused(plain(why)),
-        BootReport::DockerFails(why) => BootReport::DockerFails(plain(why)),
-        BootReport::Health(generation, failure) => {
-            BootReport::Health(generation, failure.map(plain))
-        }
-        BootReport::Service(report) => BootReport::Service(ServiceReport {
-            failure: report.failure.map(plain),
-            ..report
-        }),
-        BootReport::Stage(generation, BootStage::Warning(why)) => {
-            BootReport::Stage(generation, BootStage::Warning(plain(why)))
-        }
-        BootReport::Stage(generation, BootStage::Failed(why)) => {
-            BootReport::Stage(generation, BootStage::Failed(plain(why)))
+fn presentable(mut found: BootReport) -> BootReport {
+    let message = match &mut found {
+        BootReport::Refused(why)
+        | BootReport::DockerFails(why)
+        | BootReport::Stage(_, BootStage::Warning(why) | BootStage::Failed(why)) => Some(why),
+        BootReport::Health(_, failure) | BootReport::Service(ServiceReport { failure, .. }) => {
+            failure.as_mut()
         }
         BootReport::CanRejoin
         | BootReport::NewNode(_)
         | BootReport::Rebalance(_)
-        | BootReport::Stage(..) => found,
+        | BootReport::Stage(..) => None,
+    };
+    if let Some(message) = message {
+        let plain = message.replace(char::is_control, " ");
+        *message = plain.chars().take(MAX_FINDING_LETTERS).collect();
     }
+    found
 }
 
 fn names_of(roles: &BTreeSet<NodeRole>) -> String {
@@ -862,5 +836,5 @@ fn names_of(roles: &BTreeSet<NodeRole>) -> String {
         NodeRole::Manager => "managers",
         NodeRole::Worker => "workers",
     };
-    roles.iter().map(name).collect::<Vec<_>>().join(" and ")
+    roles.iter().map(name).join(" and ")
 }

@@ -31,11 +31,10 @@ impl MemberMachine {
         member: &Address,
         machines: Result<Arc<dyn MachineAccess>, EffectError>,
     ) -> Self {
-        let (cluster, provider) = (connection.cluster.clone(), Arc::clone(&connection.provider));
         Self {
-            cluster,
+            cluster: connection.cluster.clone(),
             member: member.clone(),
-            provider,
+            provider: Arc::clone(&connection.provider),
             machines,
         }
     }

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+
 use kit_controller::{Context, JoinService, StateDirectory, ThisMachine};
 use kit_graph::Graph;
 use kit_model::{
@@ -21,7 +22,7 @@ use kit_system::clock::SystemClock;
 use kit_system::event_log::EventSink;
 use kit_system::machine::BOOT_DOCUMENT;
 use kit_system::ssh::SshTunnel;
-use kit_system::{OperatorError, codes, file_name};
+use kit_system::{OperatorError, ResultExt as _, codes, file_name};
 
 use super::{Connection, Endpoints, credentials};
 use crate::clusters::operator_provider;
@@ -76,7 +77,8 @@ impl Connection {
             }
             EngineLocation::Remote(tunnel) => (
                 Engine::at(tunnel.socket()),
-                Arc::new(RemoteMachine),
+                // Requests to its Docker Engine show whether it answers.
+                Arc::new(RemoteMachine(HostState::Running(BootId::from("elsewhere")))),
                 Some(tunnel),
             ),
         };
@@ -154,24 +156,15 @@ impl Connection {
             );
             return Err(OperatorError::new(codes::NOT_A_MANAGER, why));
         }
-        let unfit = |error: kit_swarm::InvalidUid| {
-            OperatorError::new(codes::NOT_A_MANAGER, error.to_string())
-        };
-        let manager = ManagerEngine::new(engine, boot.uid.clone(), service).map_err(unfit)?;
+        let manager = ManagerEngine::new(engine, boot.uid.clone(), service)
+            .with_code(codes::NOT_A_MANAGER)?;
         let graph = match committed(&manager).await {
             Ok(graph) => graph,
-            Err(error) => match cached(&directory, &boot)
+            Err(error) => cached(&directory, &boot)
                 .await
                 .or_else(|| machine.boot_revision(&boot.revision))
-            {
-                Some(graph) => graph,
-                None => {
-                    return Err(OperatorError::new(
-                        codes::NO_MANAGER_ANSWERS,
-                        error.to_string(),
-                    ));
-                }
-            },
+                .ok_or(error)
+                .with_code(codes::NO_MANAGER_ANSWERS)?,
         };
         let credentials = credentials::from_copy(&directory);
         let manager = Manager {
@@ -251,7 +244,8 @@ impl Connection {
             if self.manager() == Some(member) {
                 (Arc::clone(&manager.host), Arc::clone(&manager.engine) as _)
             } else {
-                (Arc::new(UnreachableHost), Arc::new(UnreachableHost))
+                let host = RemoteMachine(HostState::Down(NOT_REACHABLE.to_owned()));
+                (Arc::new(host), Arc::new(UnreachableHost))
             };
         Context {
             cluster: self.cluster.clone(),
@@ -299,22 +293,13 @@ async fn open_manager(
         .clusters()
         .await
         .map_err(|error| silent(error.to_string()))?;
-    let uid = match identity
+    let uid = identity
         .uid
         .filter(|uid| known.contains(uid))
-        .or_else(|| only(known))
-    {
-        Some(uid) => uid,
-        None => {
-            return Err(no_manager(
-                "is a manager of a Swarm that Kit did not create",
-            ));
-        }
-    };
-    let unfit = |error: kit_swarm::InvalidUid| {
-        no_manager(&format!("has an invalid cluster state: {error}"))
-    };
-    let manager = ManagerEngine::without_service(engine, uid).map_err(unfit)?;
+        .or_else(|| known.first().filter(|_| known.len() == 1).cloned())
+        .ok_or_else(|| no_manager("is a manager of a Swarm that Kit did not create"))?;
+    let manager = ManagerEngine::without_service(engine, uid)
+        .map_err(|error| no_manager(&format!("has an invalid cluster state: {error}")))?;
     let graph = committed(&manager).await.map_err(|error| match error.code {
             codes::NO_MANAGER_ANSWERS => silent(error.message),
             _ => error.with_help(
@@ -338,10 +323,6 @@ fn managers_of(graph: &Graph) -> BTreeMap<IpAddr, Address> {
         .collect()
 }
 
-fn only(mut known: Vec<ClusterUid>) -> Option<ClusterUid> {
-    known.pop().filter(|_| known.is_empty())
-}
-
 /// Returns the last graph that the controller of this machine used.
 async fn cached(directory: &Path, boot: &BootDocument) -> Option<Graph> {
     let place = directory.join("members").join(boot.address.as_str());
@@ -360,8 +341,7 @@ async fn cached(directory: &Path, boot: &BootDocument) -> Option<Graph> {
 
 /// Returns the committed graph.
 async fn committed(manager: &ManagerEngine) -> Result<Graph, OperatorError> {
-    let silent =
-        |error: StoreError| OperatorError::new(codes::NO_MANAGER_ANSWERS, error.to_string());
+    let silent = |error| OperatorError::new(codes::NO_MANAGER_ANSWERS, error);
     let nothing = || {
         silent(StoreError::Unavailable(
             "the cluster state is missing from the Swarm".to_owned(),
@@ -384,14 +364,13 @@ async fn committed(manager: &ManagerEngine) -> Result<Graph, OperatorError> {
     }
 }
 
-/// A machine of which only the Docker Engine is reached.
-struct RemoteMachine;
+/// A machine of which at most the Docker Engine is reached, with the state that is assumed.
+struct RemoteMachine(HostState);
 
 #[async_trait]
 impl Host for RemoteMachine {
     async fn state(&self) -> HostState {
-        // Requests to its Docker Engine show whether it answers.
-        HostState::Running(BootId::from("elsewhere"))
+        self.0.clone()
     }
 
     async fn boot_document(&self) -> Option<BootDocument> {
@@ -412,21 +391,6 @@ const NOT_REACHABLE: &str = "not reachable from this machine";
 impl LeaderDetector for UnreachableHost {
     async fn observe(&self) -> Leadership {
         Leadership::Unknown(NOT_REACHABLE.to_owned())
-    }
-}
-
-#[async_trait]
-impl Host for UnreachableHost {
-    async fn state(&self) -> HostState {
-        HostState::Down(NOT_REACHABLE.to_owned())
-    }
-
-    async fn boot_document(&self) -> Option<BootDocument> {
-        None
-    }
-
-    async fn boot_reports(&self) -> Vec<(Address, BootReport)> {
-        Vec::new()
     }
 }
 
@@ -462,11 +426,7 @@ impl Provider for UnavailableProvider {
         Err(self.provider_error())
     }
 
-    async fn list(
-        &self,
-        _uid: &ClusterUid,
-        _ips: &[std::net::IpAddr],
-    ) -> Result<Inventory, ProviderError> {
+    async fn list(&self, _uid: &ClusterUid, _ips: &[IpAddr]) -> Result<Inventory, ProviderError> {
         Err(self.provider_error())
     }
 

@@ -8,7 +8,7 @@ use kit_model::{Address, Inventory, Provider, ProviderError};
 use kit_provider::{AccessError, Registry};
 use kit_system::own_program::KITC;
 use kit_system::ssh::{FindManagers, SshTunnel, first_success};
-use kit_system::{OperatorError, codes};
+use kit_system::{OperatorError, ResultExt as _, codes};
 
 use super::{Connection, Endpoints, EngineLocation};
 use crate::logins::{Logins, ManagerLogin, running_managers};
@@ -35,9 +35,9 @@ impl Connection {
         else {
             return Ok(None);
         };
-        let inventory = inventory_of(&*self.provider, &self.cluster).await;
-        let inventory = inventory
-            .map_err(|error| OperatorError::new(codes::PROVIDER_SILENT, error.to_string()))?;
+        let inventory = inventory_of(&*self.provider, &self.cluster)
+            .await
+            .with_code(codes::PROVIDER_SILENT)?;
         let (logins, mut errors) = Logins::of(self).of_managers(inventory).await;
         let attempts: Vec<_> = logins
             .into_iter()

@@ -14,7 +14,9 @@ use kit_model::{
 };
 use kit_sim::{CloudFault, Engine, SimCloud, SimFile, SimFileError, SimMember, SimSettings};
 use kit_system::clock::Clock;
-use kit_system::{OperatorError, atomic_file, codes, file_name, private_directory, random};
+use kit_system::{
+    OperatorError, ResultExt as _, atomic_file, codes, file_name, private_directory, random,
+};
 
 use super::{Connection, Endpoints};
 
@@ -80,19 +82,21 @@ pub fn set_pace(graph: &Graph, clouds: &Path, pace: u32) -> Result<(), OperatorE
     let path = directory.join("pace");
     private_directory::create(&directory)
         .and_then(|()| atomic_file::replace(&path, pace.clamp(1, MAX_PACE).to_string().as_bytes()))
-        .map_err(|error| OperatorError::at_path(&path, error))
+        .at_path(&path)
 }
 
 fn pace_in(directory: &Path) -> Result<u32, OperatorError> {
     let path = directory.join("pace");
-    let unreadable = |why: String| OperatorError::at_path(&path, why);
-    match atomic_file::read_limited(&path, 16).map_err(|error| unreadable(error.to_string()))? {
+
+    match atomic_file::read_limited(&path, 16).at_path(&path)? {
         None => Ok(1),
         Some(bytes) => std::str::from_utf8(&bytes)
             .ok()
             .and_then(|text| text.trim().parse().ok())
             .filter(|pace| (1..=MAX_PACE).contains(pace))
-            .ok_or_else(|| unreadable(format!("expected a number from 1 to {MAX_PACE}"))),
+            .ok_or_else(|| {
+                OperatorError::at_path(&path, format!("expected a number from 1 to {MAX_PACE}"))
+            }),
     }
 }
 
@@ -124,7 +128,7 @@ fn policy_at(pace: u32) -> Policy {
     policy
 }
 
-fn unusable(error: &SimFileError) -> OperatorError {
+fn unusable(error: SimFileError) -> OperatorError {
     let code = if matches!(error, SimFileError::Missing(_)) {
         codes::NO_CLUSTER
     } else {
@@ -139,25 +143,21 @@ impl SimulatedCloud {
     ///
     /// # Errors
     /// If the simulated cloud cannot be read or written.
-    pub(crate) fn create(graph: &Graph, clouds: &Path) -> Result<SimulatedCloud, OperatorError> {
+    pub(crate) fn create(graph: &Graph, clouds: &Path) -> Result<Self, OperatorError> {
         let directory = clouds.join(file_name::of(&graph.cluster.name));
         let mut settings = SimSettings::from_provider(&graph.cluster.provider)
-            .map_err(|why| OperatorError::new(codes::CANNOT_APPLY, format!("{PROVIDER}: {why}")))?;
+            .context(codes::CANNOT_APPLY, PROVIDER)?;
         if let Ok(spec) = kit_model::Spec::from_graph(graph) {
             settings.ticket_lifetime = spec.ticket_lifetime(settings.ticket_lifetime);
         }
         let pace = pace_in(&directory)?;
         settings.scale(1, u64::from(pace));
-        let seed = random::bytes().map(u64::from_le_bytes).map_err(|error| {
-            OperatorError::new(
-                codes::STATE_UNREADABLE,
-                format!("cannot get a random seed: {error}"),
-            )
-        })?;
-        private_directory::create(&directory)
-            .map_err(|error| OperatorError::at_path(&directory, error))?;
-        let file = SimFile::open(&directory, settings, seed).map_err(|error| unusable(&error))?;
-        Ok(SimulatedCloud {
+        let seed = random::bytes()
+            .map(u64::from_le_bytes)
+            .context(codes::STATE_UNREADABLE, "cannot get a random seed")?;
+        private_directory::create(&directory).at_path(&directory)?;
+        let file = SimFile::open(&directory, settings, seed).map_err(unusable)?;
+        Ok(Self {
             cluster: graph.cluster.name.clone(),
             directory,
             file,
@@ -169,11 +169,11 @@ impl SimulatedCloud {
     ///
     /// # Errors
     /// If the simulated cloud cannot be read.
-    pub(crate) fn load(name: &str, clouds: &Path) -> Result<SimulatedCloud, OperatorError> {
+    pub(crate) fn load(name: &str, clouds: &Path) -> Result<Self, OperatorError> {
         let directory = clouds.join(file_name::of(name));
         let pace = pace_in(&directory)?;
-        let file = SimFile::open_existing(&directory).map_err(|error| unusable(&error))?;
-        Ok(SimulatedCloud {
+        let file = SimFile::open_existing(&directory).map_err(unusable)?;
+        Ok(Self {
             cluster: name.to_owned(),
             directory,
             file,
@@ -184,15 +184,10 @@ impl SimulatedCloud {
     /// Returns the operator's connection to it.
     #[must_use]
     pub fn connection(self) -> Connection {
-        let (cluster, directory, provider) = (
-            self.cluster.clone(),
-            self.directory.clone(),
-            self.file.provider(),
-        );
         Connection {
-            cluster,
-            directory,
-            provider: Arc::new(provider),
+            cluster: self.cluster.clone(),
+            directory: self.directory.clone(),
+            provider: Arc::new(self.file.provider()),
             bootstrap: None,
             endpoints: Endpoints::Simulated(Box::new(self)),
         }
@@ -290,7 +285,7 @@ impl SimulatedCloud {
         }
         self.file
             .with(|cloud| cloud.leader())
-            .map_err(|error| unusable(&error))?
+            .map_err(unusable)?
             .ok_or_else(|| {
                 OperatorError::new(codes::SIM_REFUSED, "the simulated Swarm has no leader")
             })
@@ -301,8 +296,8 @@ impl SimulatedCloud {
             let now = cloud.now();
             cloud.inject(fault, now)
         });
-        done.map_err(|error| unusable(&error))?.map_err(|error| {
-            OperatorError::new(codes::SIM_REFUSED, error.to_string())
+        done.map_err(unusable)?.map_err(|error| {
+            OperatorError::new(codes::SIM_REFUSED, error)
                 .with_help("`kitc simulate status` shows the simulated machines")
         })
     }
@@ -342,7 +337,7 @@ impl SimulatedCloud {
                             .last()
                             .and_then(|machine| machine.ip)
                     })
-                    .map_err(|error| unusable(&error))?;
+                    .map_err(unusable)?;
                 ip.ok_or_else(|| {
                     OperatorError::new(
                         codes::SIM_REFUSED,
@@ -363,7 +358,7 @@ impl SimulatedCloud {
     pub fn truth(&self, all: bool) -> Result<Vec<String>, OperatorError> {
         self.file
             .with(|cloud| truth_of(cloud, all))
-            .map_err(|error| unusable(&error))
+            .map_err(unusable)
     }
 
     /// Returns all addresses that a machine or volume in the simulated cloud ever had.
@@ -381,7 +376,7 @@ impl SimulatedCloud {
                     .map(|volume| volume.ownership.address.clone());
                 machines.chain(volumes).collect()
             })
-            .map_err(|error| unusable(&error))
+            .map_err(unusable)
     }
 }
 

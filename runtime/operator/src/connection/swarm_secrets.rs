@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use kit_graph::{ClusterKey, Secrets};
-use kit_model::{MachineState, ProviderError, StoreError};
+use kit_model::{MachineState, StoreError};
 use kit_swarm::ManagerEngine;
-use kit_system::{OperatorError, codes};
+use kit_system::{OperatorError, ResultExt as _, codes};
 
 use super::direct::MemberMachine;
 use super::{Connection, Endpoints};
@@ -70,22 +70,23 @@ impl Connection {
             Endpoints::Simulated(_) | Endpoints::ProviderOnly { .. } => return Ok(None),
             Endpoints::OnManager(manager) | Endpoints::ThroughManager(manager, _) => {
                 let answer = ask(Arc::clone(&manager.engine)).await;
-                return answer.map(Some).map_err(|error| {
-                    OperatorError::new(codes::NO_MANAGER_ANSWERS, error.to_string())
-                });
+                return answer.map(Some).with_code(codes::NO_MANAGER_ANSWERS);
             }
             Endpoints::Direct(machines) => machines,
         };
         let (provider, cluster) = (&self.provider, &self.cluster);
-        let silent =
-            |error: ProviderError| OperatorError::new(codes::PROVIDER_SILENT, error.to_string());
-        let Some(cluster_claim) = provider.cluster_claim(cluster).await.map_err(silent)? else {
+
+        let Some(cluster_claim) = provider
+            .cluster_claim(cluster)
+            .await
+            .with_code(codes::PROVIDER_SILENT)?
+        else {
             return Ok(None);
         };
         let inventory = provider
             .list(&cluster_claim.uid, &[])
             .await
-            .map_err(silent)?;
+            .with_code(codes::PROVIDER_SILENT)?;
         if !kit_planner::is_formed(&inventory) {
             return Ok(None);
         }

@@ -3,10 +3,11 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
-use bollard::models::ConfigSpec;
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use kit_model::{ClusterState, CommitResult, StateError, StateVersion, StoreError, Versioned};
 
-use super::{StoredConfig, Written, inspect_within, relabel};
+use super::{StoredConfig, inspect_within, relabel};
 use crate::engine::{CALL_TIMEOUT, Engine, QUERY_TIMEOUT};
 use crate::failpoints::{Point, fail_point};
 use crate::names::Names;
@@ -14,8 +15,8 @@ use crate::names::Names;
 /// The label with the cluster state.
 const HEAD_LABEL: &str = "kit.head";
 
-/// One byte in base 64, because Docker refuses a config without data.
-const ONE_BYTE: &str = "AA==";
+/// One byte, because Docker refuses a config without data.
+const ONE_BYTE: &[u8] = &[0];
 
 /// Reads the cluster state with a short timeout: a manager that becomes the leader must not wait
 /// for the previous one.
@@ -69,13 +70,7 @@ pub(crate) async fn create(
         Ok(labels) => labels,
         Err(result) => return result,
     };
-    let spec = ConfigSpec {
-        name: Some(names.cluster_state()),
-        labels: Some(labels),
-        data: Some(ONE_BYTE.to_owned()),
-        templating: None,
-    };
-    match super::create(engine, spec).await {
+    match super::create(engine, &names.cluster_state(), Some(labels), ONE_BYTE).await {
         Ok(_) => {
             fail_point(Point::FirstStateWritten, "");
             confirmed(engine, names, cluster_state).await
@@ -102,15 +97,15 @@ pub(crate) async fn update(
         version: base.0,
         name: names.cluster_state(),
         labels: HashMap::new(),
-        data: ONE_BYTE.to_owned(),
+        data: STANDARD.encode(ONE_BYTE),
     };
     match relabel(engine, &kept, labels).await {
-        Written::Done => {
+        Ok(true) => {
             fail_point(Point::StateWritten, cluster_state.lease.word());
             confirmed(engine, names, cluster_state).await
         }
-        Written::Stale => CommitResult::Stale,
-        Written::Unknown(why) => CommitResult::Unknown(why),
+        Ok(false) => CommitResult::Stale,
+        Err(error) => CommitResult::Unknown(error.to_string()),
     }
 }
 

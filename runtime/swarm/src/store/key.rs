@@ -3,11 +3,10 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use bollard::models::ConfigSpec;
 use kit_graph::KEY_BYTES;
 use kit_model::StoreError;
 
-use super::{inspect, unavailable};
+use super::inspect;
 use crate::engine::Engine;
 
 /// Reads the key in a config.
@@ -22,13 +21,10 @@ pub(crate) async fn read(
         .decode(&config.data)
         .ok()
         .and_then(|bytes| <[u8; KEY_BYTES]>::try_from(bytes).ok());
-    match bytes {
-        Some(bytes) => Ok(Some(bytes)),
-        // The error must not repeat the data.
-        None => Err(StoreError::Corrupt(format!(
-            "config {name} has no key of {KEY_BYTES} bytes"
-        ))),
-    }
+    // The error must not repeat the data.
+    bytes.map(Some).ok_or_else(|| {
+        StoreError::Corrupt(format!("config {name} has no key of {KEY_BYTES} bytes"))
+    })
 }
 
 /// Stores a key. Returns false if there is another one.
@@ -37,17 +33,11 @@ pub(crate) async fn store(
     name: &str,
     key: &[u8; KEY_BYTES],
 ) -> Result<bool, StoreError> {
-    let spec = ConfigSpec {
-        name: Some(name.to_owned()),
-        labels: None,
-        data: Some(STANDARD.encode(key)),
-        templating: None,
-    };
-    match super::create(engine, spec).await {
+    match super::create(engine, name, None, key).await {
         Ok(_) => Ok(true),
         Err(error) if error.is_conflict() => Ok(read(engine, name)
             .await?
             .is_some_and(|stored| stored == *key)),
-        Err(error) => Err(unavailable(&error)),
+        Err(error) => Err(error.into()),
     }
 }

@@ -10,8 +10,11 @@ pub(crate) mod secrets;
 use std::collections::HashMap;
 use std::time::Duration;
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use bollard::models::{Config, ConfigSpec};
 use bollard::query_parameters::{ListConfigsOptions, UpdateConfigOptions};
+use itertools::Itertools as _;
 use kit_model::StoreError;
 
 use crate::engine::{CALL_TIMEOUT, Engine, EngineError};
@@ -53,29 +56,6 @@ impl StoredConfig {
             data: spec.data.unwrap_or_default(),
         })
     }
-
-    /// Returns the update that replaces the labels. It must repeat the name and the data.
-    fn with(&self, labels: HashMap<String, String>) -> ConfigSpec {
-        ConfigSpec {
-            name: Some(self.name.clone()),
-            labels: Some(labels),
-            data: Some(self.data.clone()),
-            templating: None,
-        }
-    }
-}
-
-/// Result of an update.
-pub(crate) enum Written {
-    Done,
-    /// Another process changed or deleted the config.
-    Stale,
-    /// Unknown; the reason.
-    Unknown(String),
-}
-
-pub(crate) fn unavailable(error: &EngineError) -> StoreError {
-    StoreError::Unavailable(error.to_string())
 }
 
 /// Returns the config with this name or ID, if it exists.
@@ -98,7 +78,7 @@ pub(crate) async fn inspect_within(
     {
         Ok(config) => StoredConfig::of(config).map(Some),
         Err(error) if error.is_missing(name) => Ok(None),
-        Err(error) => Err(unavailable(&error)),
+        Err(error) => Err(error.into()),
     }
 }
 
@@ -115,20 +95,27 @@ pub(crate) async fn all_named(
         .send_request(CALL_TIMEOUT, async |docker| {
             docker.list_configs(options).await
         })
-        .await;
-    let found = found.map_err(|error| unavailable(&error))?;
-    let configs = found
+        .await?;
+    found
         .into_iter()
         .map(StoredConfig::of)
-        .collect::<Result<Vec<_>, _>>()?;
-    Ok(configs
-        .into_iter()
-        .filter(|config| config.name.starts_with(prefix))
-        .collect())
+        .filter_ok(|config| config.name.starts_with(prefix))
+        .collect()
 }
 
 /// Creates a config and returns its ID.
-pub(crate) async fn create(engine: &Engine, spec: ConfigSpec) -> Result<String, EngineError> {
+pub(crate) async fn create(
+    engine: &Engine,
+    name: &str,
+    labels: Option<HashMap<String, String>>,
+    data: &[u8],
+) -> Result<String, EngineError> {
+    let spec = ConfigSpec {
+        name: Some(name.to_owned()),
+        labels,
+        data: Some(STANDARD.encode(data)),
+        templating: None,
+    };
     Ok(engine
         .send_request(CALL_TIMEOUT, async |docker| {
             docker.create_config(spec).await
@@ -137,25 +124,33 @@ pub(crate) async fn create(engine: &Engine, spec: ConfigSpec) -> Result<String, 
         .id)
 }
 
-/// Replaces the labels of a config, if it still has the version that was read.
+/// Replaces the labels of a config, if it still has the version that was read. Returns false if
+/// another process changed or deleted it. After an error, the result is unknown.
 pub(crate) async fn relabel(
     engine: &Engine,
     config: &StoredConfig,
     labels: HashMap<String, String>,
-) -> Written {
+) -> Result<bool, EngineError> {
     let Ok(version) = i64::try_from(config.version) else {
-        return Written::Stale;
+        return Ok(false);
     };
-    let (spec, options) = (config.with(labels), UpdateConfigOptions { version });
+    // The update must repeat the name and the data.
+    let spec = ConfigSpec {
+        name: Some(config.name.clone()),
+        labels: Some(labels),
+        data: Some(config.data.clone()),
+        templating: None,
+    };
+    let options = UpdateConfigOptions { version };
     match engine
         .send_request(CALL_TIMEOUT, async |docker| {
             docker.update_config(&config.id, spec, options).await
         })
         .await
     {
-        Ok(()) => Written::Done,
-        Err(error) if error.is_out_of_sequence() || error.is_missing(&config.id) => Written::Stale,
-        Err(error) => Written::Unknown(error.to_string()),
+        Ok(()) => Ok(true),
+        Err(error) if error.is_out_of_sequence() || error.is_missing(&config.id) => Ok(false),
+        Err(error) => Err(error),
     }
 }
 

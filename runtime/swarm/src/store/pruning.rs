@@ -12,10 +12,7 @@ use kit_model::{RevisionId, StoreError, Timestamp};
 use super::revisions::{
     PENDING_DELETION_LABEL, PUT_LABEL, is_pending_deletion, parts_of, revision_in,
 };
-use super::{
-    RETAINED_REVISIONS, StoredConfig, Written, all_named, cluster_state, relabel, remove,
-    unavailable,
-};
+use super::{RETAINED_REVISIONS, StoredConfig, all_named, cluster_state, relabel, remove};
 use crate::engine::Engine;
 use crate::names::Names;
 
@@ -40,23 +37,17 @@ pub(crate) async fn prune(
         if !is_pending_deletion(first) {
             let mut labels = first.labels.clone();
             labels.insert(PENDING_DELETION_LABEL.to_owned(), String::new());
-            match relabel(engine, first, labels).await {
-                Written::Done => {}
+            if !relabel(engine, first, labels).await? {
                 // Another process stored it again.
-                Written::Stale => continue,
-                Written::Unknown(why) => return Err(StoreError::Unavailable(why)),
+                continue;
             }
         }
         for id in std::iter::once(first.id.as_str()).chain(parts_of(first)) {
-            remove(engine, id)
-                .await
-                .map_err(|error| unavailable(&error))?;
+            remove(engine, id).await?;
         }
     }
     for part in orphans(&configs, names, now) {
-        remove(engine, &part.id)
-            .await
-            .map_err(|error| unavailable(&error))?;
+        remove(engine, &part.id).await?;
     }
     Ok(())
 }

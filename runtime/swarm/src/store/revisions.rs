@@ -11,16 +11,13 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use bollard::models::ConfigSpec;
 use flate2::Compression;
 use flate2::read::{ZlibDecoder, ZlibEncoder};
+use itertools::Itertools as _;
 use kit_graph::sha256_hex;
 use kit_model::{RevisionId, StoreError, Timestamp};
 
-use super::{
-    MAX_REVISION_BYTES, StoredConfig, Written, all_named, inspect, pruning, relabel, remove,
-    unavailable,
-};
+use super::{MAX_REVISION_BYTES, StoredConfig, all_named, inspect, pruning, relabel, remove};
 use crate::engine::Engine;
 use crate::names::Names;
 
@@ -146,18 +143,12 @@ async fn renew(
     };
     // A damaged config is deleted by its ID, and so is one that another process is about to delete.
     if !whole || is_pending_deletion(first) {
-        remove(engine, &first.id)
-            .await
-            .map_err(|error| unavailable(&error))?;
+        remove(engine, &first.id).await?;
         return Ok(false);
     }
     let mut labels = first.labels.clone();
-    labels.insert(PUT_LABEL.to_owned(), now().as_millis().to_string());
-    match relabel(engine, first, labels).await {
-        Written::Done => Ok(true),
-        Written::Stale => Ok(false),
-        Written::Unknown(why) => Err(StoreError::Unavailable(why)),
-    }
+    labels.extend(labels_with_time([]));
+    Ok(relabel(engine, first, labels).await?)
 }
 
 /// Writes all parts, the first one last. Returns false if another process was faster.
@@ -186,30 +177,21 @@ async fn make(
     let first = parts.next().unwrap_or_default();
     let mut ids = Vec::new();
     for part in parts {
-        let labels = [
-            (PART_LABEL, revision.to_string()),
-            (PUT_LABEL, now().as_millis().to_string()),
-        ];
-        match super::create(
-            engine,
-            spec_of(names.part(revision, random()), &labels, part),
-        )
-        .await
-        {
+        let labels = labels_with_time([(PART_LABEL, revision.to_string())]);
+        match super::create(engine, &names.part(revision, random()), Some(labels), part).await {
             Ok(id) => ids.push(id),
             Err(error) => {
                 discard(engine, &ids).await;
-                return Err(unavailable(&error));
+                return Err(error.into());
             }
         }
     }
-    let labels = [
+    let labels = labels_with_time([
         (REVISION_LABEL, revision.to_string()),
         (PARTS_LABEL, ids.join(",")),
         (HASH_LABEL, hash),
-        (PUT_LABEL, now().as_millis().to_string()),
-    ];
-    match super::create(engine, spec_of(names.revision(revision), &labels, first)).await {
+    ]);
+    match super::create(engine, &names.revision(revision), Some(labels), first).await {
         Ok(_) => Ok(true),
         Err(error) if error.is_conflict() => {
             discard(engine, &ids).await;
@@ -217,7 +199,7 @@ async fn make(
         }
         // The config may still be created, and then needs its parts. Otherwise, they are deleted
         // later.
-        Err(error) => Err(unavailable(&error)),
+        Err(error) => Err(error.into()),
     }
 }
 
@@ -246,13 +228,12 @@ async fn discard(engine: &Engine, ids: &[String]) {
 
 pub(crate) async fn list(engine: &Engine, names: &Names) -> Result<Vec<RevisionId>, StoreError> {
     let configs = all_named(engine, &names.revisions()).await?;
-    let mut found: Vec<RevisionId> = configs
+    Ok(configs
         .iter()
         .filter(|config| !is_pending_deletion(config))
         .filter_map(|first| revision_in(first, names))
-        .collect();
-    found.sort_unstable();
-    Ok(found)
+        .sorted()
+        .collect())
 }
 
 /// Returns the revision of a first part. None for other configs.
@@ -281,17 +262,16 @@ pub(crate) fn is_pending_deletion(config: &StoredConfig) -> bool {
     config.labels.contains_key(PENDING_DELETION_LABEL)
 }
 
-fn spec_of(name: String, labels: &[(&str, String)], data: &[u8]) -> ConfigSpec {
-    let labels: HashMap<String, String> = labels
-        .iter()
-        .map(|(label, text)| ((*label).to_owned(), text.clone()))
-        .collect();
-    ConfigSpec {
-        name: Some(name),
-        labels: Some(labels),
-        data: Some(STANDARD.encode(data)),
-        templating: None,
-    }
+/// Returns `labels` together with the current time in [`PUT_LABEL`].
+pub(crate) fn labels_with_time<const N: usize>(
+    labels: [(&str, String); N],
+) -> HashMap<String, String> {
+    let labels = labels
+        .into_iter()
+        .chain([(PUT_LABEL, now().as_millis().to_string())]);
+    labels
+        .map(|(label, text)| (label.to_owned(), text))
+        .collect()
 }
 
 pub(crate) fn now() -> Timestamp {

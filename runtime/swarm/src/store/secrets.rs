@@ -5,16 +5,13 @@ use std::collections::{BTreeSet, HashMap};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use bollard::models::ConfigSpec;
 use kit_graph::{Graph, SecretText};
 use kit_model::{RevisionId, StoreError};
 use zeroize::Zeroizing;
 
 use super::pruning::is_old;
-use super::revisions::{PENDING_DELETION_LABEL, PUT_LABEL, is_pending_deletion, now};
-use super::{
-    StoredConfig, Written, all_named, create, inspect, relabel, remove, revisions, unavailable,
-};
+use super::revisions::{PENDING_DELETION_LABEL, is_pending_deletion, now};
+use super::{StoredConfig, all_named, create, inspect, relabel, remove, revisions};
 use crate::engine::Engine;
 use crate::names::Names;
 
@@ -53,32 +50,21 @@ pub(crate) async fn put(
 ) -> Result<(), StoreError> {
     let name = names.secret(fingerprint);
     for _ in 0..MAX_TRIES {
-        let labels = HashMap::from([(PUT_LABEL.to_owned(), now().as_millis().to_string())]);
+        let labels = revisions::labels_with_time([]);
         match inspect(engine, &name).await? {
             Some(stored) if is_pending_deletion(&stored) => {
-                remove(engine, &stored.id)
-                    .await
-                    .map_err(|error| unavailable(&error))?;
+                remove(engine, &stored.id).await?;
             }
-            Some(stored) => match relabel(engine, &stored, labels).await {
-                Written::Done => return Ok(()),
-                Written::Stale => {}
-                Written::Unknown(why) => return Err(StoreError::Unavailable(why)),
-            },
-            None => {
-                let data = Some(STANDARD.encode(secret.expose()));
-                let spec = ConfigSpec {
-                    name: Some(name.clone()),
-                    labels: Some(labels),
-                    data,
-                    templating: None,
-                };
-                match create(engine, spec).await {
-                    Ok(_) => return Ok(()),
-                    Err(error) if error.is_conflict() => {}
-                    Err(error) => return Err(unavailable(&error)),
+            Some(stored) => {
+                if relabel(engine, &stored, labels).await? {
+                    return Ok(());
                 }
             }
+            None => match create(engine, &name, Some(labels), secret.expose().as_bytes()).await {
+                Ok(_) => return Ok(()),
+                Err(error) if error.is_conflict() => {}
+                Err(error) => return Err(error.into()),
+            },
         }
     }
     Err(StoreError::Unavailable(format!(
@@ -119,16 +105,12 @@ pub(crate) async fn prune(
     {
         if !is_pending_deletion(config) {
             let labels = HashMap::from([(PENDING_DELETION_LABEL.to_owned(), String::new())]);
-            match relabel(engine, config, labels).await {
-                Written::Done => {}
+            if !relabel(engine, config, labels).await? {
                 // Another process stored it again.
-                Written::Stale => continue,
-                Written::Unknown(why) => return Err(StoreError::Unavailable(why)),
+                continue;
             }
         }
-        remove(engine, &config.id)
-            .await
-            .map_err(|error| unavailable(&error))?;
+        remove(engine, &config.id).await?;
     }
     Ok(())
 }

@@ -50,11 +50,6 @@ impl ErrorOutput {
         });
         Self { tail, copying }
     }
-
-    /// Returns `why` with the last line of the output, once the program has ended.
-    pub async fn explain(self, why: String) -> String {
-        format!("{why}{}", LastLine::read(Some(self)).await)
-    }
 }
 
 /// Last line of a program's error output, as the end of a message: `: LINE`, or nothing.

@@ -68,9 +68,8 @@ pub async fn all_of(pipe: Option<impl AsyncRead + Unpin>, limit: u64) -> io::Res
 pub fn last_error_line(stderr_text: &str) -> String {
     let last = stderr_text
         .lines()
-        .rev()
         .map(str::trim)
-        .find(|line| !line.is_empty());
+        .rfind(|line| !line.is_empty());
     last.unwrap_or("ssh ended without an error message")
         .to_owned()
 }

@@ -69,9 +69,7 @@ pub(super) fn destination(to: &str) -> Result<Destination, OperatorError> {
         }
         None => (host, None),
     };
-    let (user, name) = host
-        .split_once('@')
-        .map_or((None, host), |(user, name)| (Some(user), name));
+    let (user, name) = split_user(host);
     let name = name
         .strip_prefix('[')
         .and_then(|name| name.strip_suffix(']'))
@@ -92,6 +90,12 @@ pub(super) fn destination(to: &str) -> Result<Destination, OperatorError> {
         socket,
         pinned: None,
     })
+}
+
+/// Splits `USER@HOST`. The user is optional.
+pub(super) fn split_user(host: &str) -> (Option<&str>, &str) {
+    host.split_once('@')
+        .map_or((None, host), |(user, name)| (Some(user), name))
 }
 
 #[cfg(test)]

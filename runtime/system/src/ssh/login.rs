@@ -12,7 +12,7 @@ use super::SshError;
 use super::command::{
     AS_ROOT, NO_CREDENTIALS, NO_FORWARDINGS, PinnedKey, batch_mode, require_key, ssh_program,
 };
-use super::destination::{Destination, destination};
+use super::destination::{Destination, destination, split_user};
 use crate::own_program::{INSTALL, KITC};
 use crate::process::{is_plain, output_of};
 use crate::{OperatorError, PathError, codes};
@@ -164,9 +164,7 @@ impl SshLogin {
         let mut login = Self::direct(&ip.to_string(), user, None)?;
         let Some(via) = via else { return Ok(login) };
         let Destination { host, port, .. } = destination(via)?;
-        let (user, name) = host
-            .split_once('@')
-            .map_or((None, &*host), |(user, name)| (Some(user), name));
+        let (user, name) = split_user(&host);
         login.user = login.user.or(user.map(str::to_owned));
         if is_via {
             (login.host, login.port) = (name.to_owned(), port);

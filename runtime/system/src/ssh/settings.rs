@@ -1,13 +1,16 @@
 //! The user's configuration of ssh, and `known_hosts`.
 
-use std::fs::{self, DirBuilder, OpenOptions};
-use std::io::{self, Write as _};
-use std::os::unix::fs::DirBuilderExt as _;
+use std::fs;
+use std::io;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
+use itertools::Itertools as _;
+
 use super::SshLogin;
 use super::command::ssh_program;
+use crate::atomic_file::{self, if_exists};
+use crate::private_directory;
 use crate::process::{ProcessError, output_of};
 
 impl SshLogin {
@@ -20,7 +23,7 @@ impl SshLogin {
         else {
             return;
         };
-        let key = Vec::from_iter(entry.split_whitespace().skip(1).take(2)).join(" ");
+        let key = entry.split_whitespace().skip(1).take(2).join(" ");
         if let Ok(settings) = SshSettings::of(self.host()).await
             && let Some(path) = settings.known_hosts()
         {
@@ -77,32 +80,20 @@ impl SshSettings {
 /// Appends a line to a `known_hosts` file, unless it has that line. Other lines stay: ssh accepts a
 /// host if one of its keys matches.
 fn add_known_host(path: &Path, entry: &str) -> io::Result<()> {
-    let known = match fs::read(path) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
-        known => known?,
-    };
+    let known = if_exists(fs::read(path))?.unwrap_or_default();
     if known
         .split(|byte| *byte == b'\n')
         .any(|line| line == entry.as_bytes())
     {
         return Ok(());
     }
-    if let Some(directory) = path.parent() {
-        DirBuilder::new()
-            .recursive(true)
-            .mode(0o700)
-            .create(directory)?;
-    }
+    private_directory::create_parent(path)?;
     let separator = if known.last().is_none_or(|byte| *byte == b'\n') {
         ""
     } else {
         "\n"
     };
-    OpenOptions::new()
-        .create(true)
-        .append(true)
-        .open(path)?
-        .write_all(format!("{separator}{entry}\n").as_bytes())
+    atomic_file::append(path, format!("{separator}{entry}\n").as_bytes())
 }
 
 #[cfg(test)]

@@ -16,7 +16,7 @@ use tempfile::TempDir;
 use thiserror::Error;
 
 use super::command::{AS_ROOT, NO_FORWARDINGS, ssh_program, ssh_to};
-use super::destination::{Destination, destination};
+use super::destination::{Destination, destination, split_user};
 use super::{SshError, SshLogin, working_login};
 use crate::clock::{Clock as _, SystemClock};
 use crate::own_program::{INSTALL, KITC};
@@ -236,9 +236,7 @@ impl SshTunnel {
         let Destination {
             host, port, pinned, ..
         } = self.end();
-        let (user, name) = host
-            .split_once('@')
-            .map_or((None, &*host), |(user, name)| (Some(user), name));
+        let (user, name) = split_user(&host);
         Some(
             SshLogin::direct(name, user, port)
                 .ok()?
@@ -422,7 +420,7 @@ impl SshProcess {
             source,
         })?;
         let pipes = (ssh.stdin.take(), ssh.stdout.take(), ssh.stderr.take());
-        let (Some(stdin), Some(stdout), Some(stderr)) = pipes else {
+        let (Some(stdin), Some(stdout), Some(mut stderr)) = pipes else {
             return Err(OpenError::NoPipes);
         };
         let line = Self { ssh, _open: stdin };
@@ -431,7 +429,6 @@ impl SshProcess {
         let (error_sender, error_output) = mpsc::channel();
         thread::spawn(move || {
             let mut bytes = Vec::new();
-            let mut stderr = stderr;
             let _ = stderr
                 .by_ref()
                 .take(MAX_STDERR_BYTES)

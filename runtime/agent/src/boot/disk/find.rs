@@ -7,6 +7,7 @@ use std::fs;
 use std::os::unix::fs::{FileTypeExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 
+use itertools::Itertools as _;
 use kit_model::BootDisk;
 use tokio::task::JoinSet;
 
@@ -183,16 +184,14 @@ pub(super) async fn find(
             disk.is_anonymous() && names.iter().any(|name| disk.device.ends_with(name))
         });
     }
-    match (found.pop(), found.is_empty()) {
-        (None, _) => SearchResult::None(disks),
-        (Some(disk), true) => {
+    match found.len() {
+        0 => SearchResult::None(disks),
+        1 => {
+            let disk = found.remove(0);
             let copies = all(&|other| other.number != disk.number && matches_uuid(other));
             SearchResult::One { disk, copies }
         }
-        (Some(last), false) => {
-            found.push(last);
-            SearchResult::Many { by, disks: found }
-        }
+        _ => SearchResult::Many { by, disks: found },
     }
 }
 
@@ -272,9 +271,8 @@ fn number_of(path: &Path) -> Option<u64> {
 
 fn names_in(directory: &Path) -> Vec<String> {
     let entries = fs::read_dir(directory).into_iter().flatten().flatten();
-    let mut names: Vec<String> = entries
+    entries
         .map(|entry| entry.file_name().display().to_string())
-        .collect();
-    names.sort();
-    names
+        .sorted()
+        .collect()
 }

@@ -146,14 +146,11 @@ fn is_superblock(bytes: &[u8]) -> bool {
 }
 
 fn uuid_in(superblock: &[u8]) -> Option<String> {
-    let mut text = String::new();
-    for (number, byte) in superblock.get(UUID)?.iter().enumerate() {
-        if [4, 6, 8, 10].contains(&number) {
-            text.push('-');
-        }
-        text.push_str(&format!("{byte:02x}"));
-    }
-    Some(text)
+    Some(
+        uuid::Uuid::from_slice(superblock.get(UUID)?)
+            .ok()?
+            .to_string(),
+    )
 }
 
 fn bytes_in(superblock: &[u8]) -> Option<u64> {

@@ -46,12 +46,9 @@ pub(in crate::boot) async fn wait_for_mkfs() {
 
 pub(super) async fn make(device: &str, label: &str, uuid: &str) -> Result<(), ToolError> {
     let _making = MAKING.lock().await;
-    let (code, printed) = run("mkfs.ext4", &["-q", "-L", label, "-U", uuid, device]).await?;
-    if code == Some(0) {
-        Ok(())
-    } else {
-        Err(failed("mkfs.ext4", code, &printed))
-    }
+    run_to_success("mkfs.ext4", &["-q", "-L", label, "-U", uuid, device])
+        .await
+        .map(drop)
 }
 
 /// Checks the file system on a device, and repairs what can be repaired automatically.
@@ -66,21 +63,22 @@ pub(super) async fn check(device: &str) -> Result<Check, ToolError> {
 }
 
 pub(super) async fn mount(device: &str, place: &str) -> Result<(), ToolError> {
-    let (code, printed) = run("mount", &["-t", "ext4", device, place]).await?;
-    if code == Some(0) {
-        Ok(())
-    } else {
-        Err(failed("mount", code, &printed))
-    }
+    run_to_success("mount", &["-t", "ext4", device, place])
+        .await
+        .map(drop)
 }
 
 /// Grows a mounted file system to the size of its device. Returns true if it was smaller.
 pub(super) async fn grow(device: &str) -> Result<bool, ToolError> {
-    let (code, printed) = run("resize2fs", &[device]).await?;
-    if code == Some(0) {
-        Ok(!printed.contains("Nothing to do"))
-    } else {
-        Err(failed("resize2fs", code, &printed))
+    let printed = run_to_success("resize2fs", &[device]).await?;
+    Ok(!printed.contains("Nothing to do"))
+}
+
+/// Runs a program that must exit with 0, and returns its output.
+async fn run_to_success(program: &'static str, arguments: &[&str]) -> Result<String, ToolError> {
+    match run(program, arguments).await? {
+        (Some(0), printed) => Ok(printed),
+        (code, printed) => Err(failed(program, code, &printed)),
     }
 }
 
