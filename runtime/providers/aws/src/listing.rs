@@ -124,7 +124,8 @@ impl Connection {
             })
             .collect();
         live.sort_by(|a, b| (&a.address, &a.id).cmp(&(&b.address, &b.id)));
-        // Of two duplicates the first one counts. The operator who created the other deletes it.
+        // Of two duplicates, the one with the lower ID counts. The other one is deleted by its
+        // creator, or else by `kitc destroy`.
         live.dedup_by(|later, first| later.address == first.address);
         Ok(Inventory {
             machines,

@@ -158,7 +158,7 @@ impl Candidate {
         let Some(node) = swarm.and_then(|swarm| swarm.nodes.iter().find(|node| node.id == id))
         else {
             return Err(HostError::Check(format!(
-                "it is node {id} of a Swarm, but no manager in the file liststhat node"
+                "it is node {id} of a Swarm, but no manager in the file lists that node"
             )));
         };
         let finding = match (node.is_manager, self.target.is_manager) {
