@@ -20,33 +20,34 @@ mod scripts;
 mod secrets;
 
 use std::collections::BTreeSet;
-use std::hash::BuildHasherDefault;
 use std::rc::Rc;
 
 use indexmap::IndexMap;
-use kit_lang::Span;
-use rustc_hash::FxHasher;
+use kit_lang::{Diagnostic, Span};
 
 pub(crate) use self::access::{attribute, attributes_of};
 use self::blocks::Owner;
 pub(crate) use self::literals::literal_hint;
 pub(crate) use self::methods::{method_names, method_of};
 pub(crate) use self::mismatch::literal_texts;
-use self::mismatch::quoted_name;
 pub(crate) use self::recorded_types::RecordedTypes;
 use crate::cycles::{self, Step};
 use crate::diagnostics;
 use crate::hir::{
-    BinaryOp, BuiltIn, DefKind, DefRef, Expr, ExprId, Item, MemberDecl, MemberId, NameUse, Program,
-    Target, TextSpan, UnaryOp,
+    BinaryOp, BuiltIn, DefKind, DefRef, Expr, ExprId, Item, MemberDecl, MemberId, Program, Target,
+    TextSpan, UnaryOp,
 };
-use crate::names::{Name, own};
+use crate::names::{FxIndexMap, Name, own};
 use crate::report::Report;
 use crate::types::{FieldTy, Ty, widen};
 
 /// The maximum length of a chain of definitions and their expressions. The checker and the
 /// evaluator are recursive.
 pub(crate) const MAX_DEPENDENCY_DEPTH: u32 = 250;
+
+fn too_deep(span: Span) -> Diagnostic {
+    diagnostics::dependencies_too_deep(span, MAX_DEPENDENCY_DEPTH)
+}
 
 /// Results of the checker that the evaluator needs.
 #[derive(Debug, Default)]
@@ -55,9 +56,9 @@ pub(crate) struct Checked {
     errors: Vec<Vec<bool>>,
     /// Expressions whose value must be converted to a type: `{ port = 80 }` for a record with
     /// defaults, or for a map.
-    completed: IndexMap<(u16, ExprId), Ty, BuildHasherDefault<FxHasher>>,
+    completed: FxIndexMap<(u16, ExprId), Ty>,
     /// Records that a `for` uses as maps.
-    iterated: IndexMap<(u16, ExprId), Ty, BuildHasherDefault<FxHasher>>,
+    iterated: FxIndexMap<(u16, ExprId), Ty>,
     groups: IndexMap<DefRef, Rc<GroupInfo>>,
     /// Definitions that depend on themselves.
     cyclic: BTreeSet<DefRef>,
@@ -75,21 +76,13 @@ impl Checked {
 
     /// The map type of a record that a `for` uses as a map.
     pub(crate) fn iterated_as(&self, module: u16, expr: ExprId) -> Option<&Ty> {
-        if self.iterated.is_empty() {
-            None
-        } else {
-            self.iterated.get(&(module, expr))
-        }
+        self.iterated.get(&(module, expr))
     }
 
     /// The type that the value of an expression must be converted to.
     #[inline]
     pub(crate) fn completed_by(&self, module: u16, expr: ExprId) -> Option<&Ty> {
-        if self.completed.is_empty() {
-            None
-        } else {
-            self.completed.get(&(module, expr))
-        }
+        self.completed.get(&(module, expr))
     }
 
     pub(crate) fn is_cyclic(&self, def: DefRef) -> bool {
@@ -100,8 +93,8 @@ impl Checked {
         self.optional_resources.contains(&def)
     }
 
-    pub(crate) fn group(&self, def: DefRef) -> Option<&Rc<GroupInfo>> {
-        self.groups.get(&def)
+    pub(crate) fn group(&self, def: DefRef) -> Option<&GroupInfo> {
+        self.groups.get(&def).map(Rc::as_ref)
     }
 }
 
@@ -114,7 +107,7 @@ pub(crate) struct GroupInfo {
     /// The type of the machine, if it has a name and therefore perhaps a condition.
     pub(crate) machine_named: Option<Ty>,
     /// Members with a written ID.
-    pub(crate) members: IndexMap<Name, MemberInfo, BuildHasherDefault<FxHasher>>,
+    pub(crate) members: FxIndexMap<Name, MemberInfo>,
     /// Has members with computed IDs.
     pub(crate) has_generated: bool,
     /// Has unknown fields or syntax errors, so that nothing is reported as missing.
@@ -188,6 +181,8 @@ pub(crate) struct Checker<'a> {
     pub(crate) report: &'a mut Report,
     states: Vec<Vec<State>>,
     checked: Checked,
+    /// The module of the expressions that are being checked.
+    module: u16,
     /// Types of variables. Those of the current body begin at `base`.
     locals: Vec<Ty>,
     base: usize,
@@ -198,7 +193,7 @@ pub(crate) struct Checker<'a> {
     /// Paths matched by a `match`, and their types in the current arm.
     matched: Vec<(u16, ExprId, Ty)>,
     /// Definitions that are being checked, each with the expression that uses it.
-    open: Vec<(DefRef, Option<(u16, ExprId)>)>,
+    open: Vec<(DefRef, Option<Span>)>,
     /// Groups whose machine is being checked.
     open_groups: Vec<DefRef>,
     open_components: Vec<DefRef>,
@@ -229,6 +224,7 @@ impl<'a> Checker<'a> {
                 recorded,
                 ..Checked::default()
             },
+            module: 0,
             locals: Vec::new(),
             base: 0,
             loop_variables: Vec::new(),
@@ -244,18 +240,20 @@ impl<'a> Checker<'a> {
 
     pub(crate) fn check_module(&mut self, module: u16) {
         let program = self.program;
-        self.data_sources(module);
-        let count = u32::try_from(program.module(module).defs.len()).unwrap_or(u32::MAX);
-        for index in 0..count {
-            self.def_type(DefRef { module, index }, None);
+        let outer = std::mem::replace(&mut self.module, module);
+        let contents = program.module(module);
+        self.data_sources();
+        for (def, _) in program.defs(module) {
+            self.def_type(def, None);
         }
-        self.requires(module, &program.module(module).requires);
-        for cluster in &program.module(module).clusters {
-            self.cluster(module, cluster);
+        self.requires(&contents.requires);
+        for cluster in &contents.clusters {
+            self.cluster(cluster);
         }
-        for test in &program.module(module).tests {
-            self.test(module, test);
+        for test in &contents.tests {
+            self.test(test);
         }
+        self.module = outer;
     }
 
     pub(crate) fn finish(mut self) -> Checked {
@@ -275,25 +273,22 @@ impl<'a> Checker<'a> {
         self.checked
     }
 
-    fn record_field(&self, module: u16, written: TextSpan, field: &FieldTy) {
-        self.program.record_name(|| {
-            NameUse::new(
-                self.program.span(module, written),
-                Target::Field {
-                    module: field.home,
-                    span: field.span,
-                },
-            )
-        });
+    fn record_field(&self, written: Span, field: &FieldTy) {
+        self.program.record_use(
+            written,
+            Target::Field {
+                module: field.home,
+                span: field.span,
+            },
+        );
     }
 
-    fn record_access(&self, module: u16, name: Name, start: u32, target: Target) {
-        self.program
-            .record_name(|| NameUse::new(self.name_span(module, name, start), target));
+    fn record_built_in(&self, written: Span, name: BuiltIn) {
+        self.program.record_use(written, Target::BuiltIn(name));
     }
 
     /// The type of a definition. `from` is the expression that uses it.
-    pub(crate) fn def_type(&mut self, def: DefRef, from: Option<(u16, ExprId)>) -> Ty {
+    pub(crate) fn def_type(&mut self, def: DefRef, from: Option<Span>) -> Ty {
         match &self.states[def.module as usize][def.index as usize] {
             State::Done(ty) => return ty.clone(),
             State::Open => return self.cycle(def, from),
@@ -307,38 +302,42 @@ impl<'a> Checker<'a> {
             State::New => {}
         }
         if self.depth >= MAX_DEPENDENCY_DEPTH {
-            self.too_deep(self.program.def_span(def));
+            self.report.push(|_| too_deep(self.program.def_span(def)));
             return Ty::Error;
         }
         self.states[def.module as usize][def.index as usize] = State::Open;
-        self.open.push((def, from));
-        let outer_base = std::mem::replace(&mut self.base, self.locals.len());
+        let outer = self.enter_body(def, from);
         let outer_present = std::mem::take(&mut self.present);
         let outer_matched = std::mem::take(&mut self.matched);
         let ty = self.definition(def);
-        self.open.pop();
-        self.locals.truncate(self.base);
-        self.base = outer_base;
+        self.leave_body(outer);
         self.present = outer_present;
         self.matched = outer_matched;
         let state = &mut self.states[def.module as usize][def.index as usize];
         // A cycle may have set the error type.
-        if !matches!(state, State::Done(_)) {
-            *state = State::Done(ty);
+        if let State::Done(error) = state {
+            return error.clone();
         }
-        match state {
-            State::Done(ty) => ty.clone(),
-            State::New | State::Open => Ty::Error,
-        }
+        *state = State::Done(ty.clone());
+        ty
     }
 
-    pub(crate) fn too_deep(&mut self, span: Span) {
-        self.report
-            .push(|_| diagnostics::dependencies_too_deep(span, MAX_DEPENDENCY_DEPTH));
+    /// Begins to check a part of a definition. Returns the outer module and base, for `leave_body`.
+    fn enter_body(&mut self, def: DefRef, from: Option<Span>) -> (u16, usize) {
+        let outer = (self.module, self.base);
+        self.open.push((def, from));
+        (self.module, self.base) = (def.module, self.locals.len());
+        outer
+    }
+
+    fn leave_body(&mut self, outer: (u16, usize)) {
+        self.open.pop();
+        self.locals.truncate(self.base);
+        (self.module, self.base) = outer;
     }
 
     /// The type of a definition that is used while it is being checked.
-    fn cycle(&mut self, def: DefRef, from: Option<(u16, ExprId)>) -> Ty {
+    fn cycle(&mut self, def: DefRef, from: Option<Span>) -> Ty {
         let program = self.program;
         match &program.def(def).kind {
             // Their types do not depend on their bodies.
@@ -363,17 +362,15 @@ impl<'a> Checker<'a> {
         if is_reported {
             return Ty::Error;
         }
-        let place =
-            |at: Option<(u16, ExprId)>| at.map(|(module, expr)| program.expr_span(module, expr));
         let mut steps: Vec<Step> = cycle
             .iter()
             .map(|(open, at)| Step {
                 name: program.path_of(*open),
-                used: place(*at),
+                used: *at,
             })
             .collect();
         if let Some(first) = steps.first_mut() {
-            first.used = place(from);
+            first.used = from;
         }
         let name = program.path_of(def);
         self.report.push(|_| {
@@ -386,13 +383,20 @@ impl<'a> Checker<'a> {
         Ty::Error
     }
 
-    pub(crate) fn mark_error(&mut self, module: u16, expr: ExprId) {
-        self.checked.errors[module as usize][expr.0 as usize] = true;
+    fn mark_error(&mut self, expr: ExprId) {
+        self.checked.errors[self.module as usize][expr.0 as usize] = true;
+    }
+
+    /// Marks an expression as wrong, and reports the error at its place.
+    fn reject(&mut self, expr: ExprId, error: impl FnOnce(Span) -> Diagnostic) {
+        self.mark_error(expr);
+        let span = self.expr_span(expr);
+        self.report.push(|_| error(span));
     }
 
     /// Records that a value of type `found` must be converted to `ty`.
-    fn complete(&mut self, module: u16, expr: ExprId, found: &Ty, ty: &Ty) {
-        let key = (module, expr);
+    fn complete(&mut self, expr: ExprId, found: &Ty, ty: &Ty) {
+        let key = (self.module, expr);
         if self.program.is_less(found, ty) || self.checked.completed.contains_key(&key) {
             self.checked.completed.insert(key, ty.clone());
         }
@@ -405,61 +409,95 @@ impl<'a> Checker<'a> {
             .unwrap_or(Ty::Error)
     }
 
-    pub(crate) fn expr(&self, module: u16, expr: ExprId) -> &'a Expr {
-        self.program.expr(module, expr)
+    pub(crate) fn expr(&self, expr: ExprId) -> &'a Expr {
+        self.program.expr(self.module, expr)
     }
 
-    fn name_span(&self, module: u16, name: Name, start: u32) -> Span {
-        let length = u32::try_from(self.program.names.text(name).len()).unwrap_or(0);
-        self.program.span(
-            module,
-            TextSpan {
-                start,
-                end: start.saturating_add(length),
-            },
-        )
+    fn quoted(&self, expr: ExprId) -> Option<&'a str> {
+        self.program.quoted(self.module, expr)
+    }
+
+    fn expr_span(&self, expr: ExprId) -> Span {
+        self.program.expr_span(self.module, expr)
+    }
+
+    fn span(&self, span: TextSpan) -> Span {
+        self.program.span(self.module, span)
+    }
+
+    fn name_span(&self, name: Name, start: u32) -> Span {
+        self.span(TextSpan::at(start, self.program.names.text(name).len()))
+    }
+
+    /// Checks a condition, and runs `check` where it is true.
+    fn under_condition<R>(&mut self, condition: ExprId, check: impl FnOnce(&mut Self) -> R) -> R {
+        self.check(condition, &Ty::Bool, ValueContext::Computed);
+        self.assuming(condition, true, check)
+    }
+
+    /// Checks the condition and the message of a `require` or a `where`.
+    fn rule(&mut self, condition: ExprId, message: Option<ExprId>) {
+        self.check(condition, &Ty::Bool, ValueContext::Computed);
+        if let Some(message) = message {
+            self.assuming(condition, false, |checker| {
+                checker.check(message, &Ty::Str, ValueContext::Unnamed)
+            });
+        }
+    }
+
+    /// Checks a value against its declared type, or infers the type.
+    fn declared_or_inferred(
+        &mut self,
+        declared: Option<&Ty>,
+        value: ExprId,
+        place: ValueContext,
+    ) -> Ty {
+        let Some(ty) = declared else {
+            return self.infer(value);
+        };
+        self.check(value, ty, place);
+        ty.clone()
     }
 
     /// Runs `check` where a condition is known to be `truth`: some paths are not `none` there.
     fn assuming<R>(
         &mut self,
-        module: u16,
         condition: ExprId,
         truth: bool,
         check: impl FnOnce(&mut Self) -> R,
     ) -> R {
         let present = self.present.len();
-        self.assume(module, condition, truth);
+        self.assume(condition, truth);
         let result = check(self);
         self.present.truncate(present);
         result
     }
 
-    fn assume(&mut self, module: u16, condition: ExprId, truth: bool) {
-        match self.expr(module, condition) {
+    fn assume(&mut self, condition: ExprId, truth: bool) {
+        match self.expr(condition) {
             Expr::Unary {
                 op: UnaryOp::Not,
                 operand,
-            } => self.assume(module, *operand, !truth),
+            } => self.assume(*operand, !truth),
             Expr::Binary {
                 op: op @ (BinaryOp::And | BinaryOp::Or),
                 left,
                 right,
             } if (*op == BinaryOp::And) == truth => {
-                self.assume(module, *left, truth);
-                self.assume(module, *right, truth);
+                self.assume(*left, truth);
+                self.assume(*right, truth);
             }
             Expr::Binary {
-                op: op @ (BinaryOp::Eq | BinaryOp::NotEq),
+                op: op @ (BinaryOp::Equal | BinaryOp::NotEqual),
                 left,
                 right,
             } => {
-                if (*op == BinaryOp::NotEq) != truth {
+                if (*op == BinaryOp::NotEqual) != truth {
                     return;
                 }
-                match (self.expr(module, *left), self.expr(module, *right)) {
-                    (_, Expr::None | Expr::Error) => self.present.push((module, *left)),
-                    (Expr::None, _) => self.present.push((module, *right)),
+                match (self.expr(*left), self.expr(*right)) {
+                    (_, Expr::None | Expr::Error) => self.present.push((self.module, *left)),
+                    (Expr::None, _) => self.present.push((self.module, *right)),
                     _ => {}
                 }
             }
@@ -467,34 +505,19 @@ impl<'a> Checker<'a> {
         }
     }
 
-    fn is_present(&self, module: u16, expr: ExprId) -> bool {
+    fn is_present(&self, expr: ExprId) -> bool {
         self.present.iter().any(|(known_module, known)| {
-            *known_module == module && self.same_path(module, *known, expr)
+            *known_module == self.module && self.program.same_path(self.module, *known, expr)
         })
     }
 
     /// The type of a path in the arm of a `match` of this path.
-    fn matched_type(&self, module: u16, expr: ExprId) -> Option<&Ty> {
+    fn matched_type(&self, expr: ExprId) -> Option<&Ty> {
         let mut inner_first = self.matched.iter().rev();
-        let found = inner_first
-            .find(|(of, path, _)| *of == module && self.same_path(module, *path, expr))?;
+        let found = inner_first.find(|(of, path, _)| {
+            *of == self.module && self.program.same_path(self.module, *path, expr)
+        })?;
         Some(&found.2)
-    }
-
-    fn same_path(&self, module: u16, a: ExprId, b: ExprId) -> bool {
-        match (self.expr(module, a), self.expr(module, b)) {
-            (Expr::Local(x), Expr::Local(y)) => x == y,
-            (Expr::Def(x), Expr::Def(y)) => x == y,
-            (
-                Expr::Field {
-                    base: x, name: m, ..
-                },
-                Expr::Field {
-                    base: y, name: n, ..
-                },
-            ) => m == n && self.same_path(module, *x, *y),
-            _ => false,
-        }
     }
 }
 
@@ -535,7 +558,7 @@ impl Checker<'_> {
                         MemberId::Name(name) => {
                             let target = Target::Member { group: def, name };
                             let place = program.span(def.module, member.span);
-                            program.record_name(|| NameUse::new(place, target).declaring());
+                            program.record_declaration(place, target);
                             info.members.entry(name).or_insert(own);
                         }
                         MemberId::Computed(_) => info.has_generated = true,
@@ -560,10 +583,7 @@ impl Checker<'_> {
             return info;
         }
         let program = self.program;
-        let DefKind::Group { items, .. } = &program.def(def).kind else {
-            return info;
-        };
-        let machine = Item::field(items, own::MACHINE);
+        let machine = program.group_field(def, own::MACHINE);
         let mut info = GroupInfo {
             has_machine: true,
             ..GroupInfo::clone(&info)
@@ -583,11 +603,9 @@ impl Checker<'_> {
     /// The type of the machine of a group. It cannot use the members of the group.
     fn machine_type(&mut self, def: DefRef, machine: ExprId) -> Ty {
         self.open_groups.push(def);
-        self.open.push((def, None));
-        let outer = std::mem::replace(&mut self.base, self.locals.len());
-        let ty = self.infer(def.module, machine);
-        self.base = outer;
-        self.open.pop();
+        let outer = self.enter_body(def, None);
+        let ty = self.infer(machine);
+        self.leave_body(outer);
         self.open_groups.pop();
         ty
     }
@@ -606,17 +624,19 @@ impl Checker<'_> {
 
     /// True if an expression can be `none`, as far as literals and declared types show it.
     fn is_optional(&self, module: u16, expr: ExprId) -> bool {
-        match self.expr(module, expr) {
+        match self.program.expr(module, expr) {
             Expr::None => true,
             Expr::Def(def) => match &self.program.def(*def).kind {
                 DefKind::Param { ty, .. } | DefKind::Let { ty: Some(ty), .. } => {
-                    matches!(self.program.strip(ty), Ty::Opt(_))
+                    self.program.is_optional(ty)
                 }
-                DefKind::Let { value, .. } => matches!(self.expr(def.module, *value), Expr::None),
+                DefKind::Let { value, .. } => {
+                    matches!(self.program.expr(def.module, *value), Expr::None)
+                }
                 _ => false,
             },
             Expr::CallFn { function, .. } => match &self.program.def(*function).kind {
-                DefKind::Fn { ret: Some(ret), .. } => matches!(self.program.strip(ret), Ty::Opt(_)),
+                DefKind::Fn { ret: Some(ret), .. } => self.program.is_optional(ret),
                 _ => false,
             },
             Expr::If {
@@ -651,17 +671,13 @@ impl Checker<'_> {
 
     /// True if a resource configuration sets a field, as far as its text shows it.
     fn sets(&self, module: u16, expr: ExprId, wanted: Name) -> bool {
-        let sets = |items: &[Item]| {
-            items
-                .iter()
-                .any(|item| matches!(item, Item::Field { name, .. } if *name == wanted))
-        };
-        match self.expr(module, expr) {
+        let sets = |items: &[Item]| Item::field(items, wanted).is_some();
+        match self.program.expr(module, expr) {
             Expr::Construct { items, .. } => sets(items),
             Expr::With { base, items } => sets(items) || self.sets(module, *base, wanted),
             Expr::Def(def) => match &self.program.def(*def).kind {
                 DefKind::Let { value, .. } if def.module == module => {
-                    matches!(self.expr(module, *value), Expr::Construct { items, .. } if sets(items))
+                    matches!(self.program.expr(module, *value), Expr::Construct { items, .. } if sets(items))
                 }
                 _ => false,
             },
@@ -672,91 +688,81 @@ impl Checker<'_> {
     fn group(&mut self, def: DefRef, role: Option<DefRef>, items: &[Item]) {
         let program = self.program;
         let info = self.group_with_machine(def);
-        let module = def.module;
         for item in items {
             let Item::Field { name, span, value } = item else {
-                self.group_item(module, item, &info);
+                self.group_item(item, &info);
                 continue;
             };
             let schema = role.map(|role| (role, program.schema(role)));
             if schema.is_none_or(|(_, schema)| schema.field(*name).is_none()) {
-                let place = program.span(module, *span);
-                program.record_name(|| NameUse::new(place, Target::BuiltIn(BuiltIn::FieldOfGroup)));
+                self.record_built_in(self.span(*span), BuiltIn::FieldOfGroup);
             }
             match (*name, schema) {
                 (own::MACHINE, _) => {
                     let ty = self.machine_type(def, *value);
                     let is_machine = matches!(program.strip(&ty), Ty::Config(of) if program.schema(*of).is_machine());
                     if !is_machine && !matches!(program.strip(&ty), Ty::Error) {
-                        self.mark_error(module, *value);
-                        let (span, found) = (
-                            program.expr_span(module, *value),
-                            program.show(&widen(program.strip(&ty))),
-                        );
-                        let error = diagnostics::mismatch(
-                            span,
-                            "machine",
-                            "a machine configuration",
-                            &found,
-                        );
-                        self.report
-                            .push(|_| match quoted_name(program, module, *value) {
+                        let found = program.show(&widen(program.strip(&ty)));
+                        let quoted = self.quoted_name(*value);
+                        self.reject(*value, |span| {
+                            let error = diagnostics::mismatch(
+                                span,
+                                "machine",
+                                "a machine configuration",
+                                &found,
+                            );
+                            match quoted {
                                 Some(name) => diagnostics::quoted_name(error, name),
                                 None => error,
-                            });
+                            }
+                        });
                     }
                 }
-                (own::COUNT, _) => self.count(module, *value),
+                (own::COUNT, _) => self.count(*value),
                 (_, Some((role, schema))) => {
                     let owner = Owner::Group {
                         role,
                         machine: info.machine,
                     };
-                    self.field(module, (*name, *span, *value), schema, owner);
+                    self.field((*name, *span, *value), schema, owner);
                 }
-                (_, None) => drop(self.infer(module, *value)),
+                (_, None) => drop(self.infer(*value)),
             }
         }
     }
 
     /// Checks the `count` of a group: a number, a range, or an `if` that chooses between them.
-    fn count(&mut self, module: u16, expr: ExprId) {
-        match self.expr(module, expr) {
-            _ if self.program.is_range(module, expr) => drop(self.infer(module, expr)),
+    fn count(&mut self, expr: ExprId) {
+        match self.expr(expr) {
+            _ if self.program.is_range(self.module, expr) => drop(self.infer(expr)),
             Expr::If {
                 condition,
                 then,
                 otherwise,
             } => {
-                self.check(module, *condition, &Ty::Bool, ValueContext::Computed);
-                self.assuming(module, *condition, true, |checker| {
-                    checker.count(module, *then)
-                });
-                self.assuming(module, *condition, false, |checker| {
-                    checker.count(module, *otherwise)
-                });
+                self.under_condition(*condition, |checker| checker.count(*then));
+                self.assuming(*condition, false, |checker| checker.count(*otherwise));
             }
-            _ => self.check(module, expr, &Ty::Int, ValueContext::Named(own::COUNT)),
+            _ => self.check(expr, &Ty::Int, ValueContext::Named(own::COUNT)),
         }
     }
 
-    fn group_item(&mut self, module: u16, item: &Item, info: &GroupInfo) {
+    fn group_item(&mut self, item: &Item, info: &GroupInfo) {
         self.each_item(
-            module,
             std::slice::from_ref(item),
             "in the `for` or `if` of a group",
             &mut |checker, item| match item {
                 Item::Member(member) => {
                     if let MemberId::Computed(id) = member.id {
-                        checker.check(module, id, &Ty::Str, ValueContext::Unnamed);
+                        checker.check(id, &Ty::Str, ValueContext::Unnamed);
                     }
-                    checker.paired_volume(module, &member.items);
+                    checker.paired_volume(&member.items);
                     match info.machine {
-                        Some(machine) => checker.config_fields(module, &member.items, machine),
+                        Some(machine) => checker.config_fields(&member.items, machine),
                         None => {
                             for item in &member.items {
                                 if let Item::Field { value, .. } = item {
-                                    checker.infer(module, *value);
+                                    checker.infer(*value);
                                 }
                             }
                         }
@@ -764,18 +770,15 @@ impl Checker<'_> {
                     true
                 }
                 Item::Field { name, span, value } => {
-                    checker.infer(module, *value);
-                    let (span, name) = (
-                        checker.program.span(module, *span),
-                        checker.program.names.text(*name),
-                    );
+                    checker.infer(*value);
+                    let (span, name) = (checker.span(*span), checker.program.names.text(*name));
                     checker
                         .report
                         .push(|_| diagnostics::conditional_field(span, name));
                     true
                 }
                 Item::Require(_) => {
-                    checker.requires(module, std::slice::from_ref(item));
+                    checker.requires(std::slice::from_ref(item));
                     true
                 }
                 _ => false,
@@ -784,27 +787,26 @@ impl Checker<'_> {
     }
 
     /// Reports a declared volume of two members.
-    fn paired_volume(&mut self, module: u16, items: &[Item]) {
+    fn paired_volume(&mut self, items: &[Item]) {
         let program = self.program;
         let volume = Item::field(items, own::VOLUME);
-        let Some(value) = volume.filter(|value| self.is_path(module, *value)) else {
+        let Some(value) = volume.filter(|value| self.is_path(*value)) else {
             return;
         };
-        if !matches!(program.strip(&self.infer(module, value)), Ty::Ref(_)) {
+        if !matches!(program.strip(&self.infer(value)), Ty::Ref(_)) {
             return;
         }
-        let span = program.expr_span(module, value);
+        let span = self.expr_span(value);
         let Some((_, first)) = self
             .paired
             .iter()
-            .find(|(known, _)| self.same_path(module, *known, value))
+            .find(|(known, _)| self.program.same_path(self.module, *known, value))
             .copied()
         else {
             self.paired.push((value, span));
             return;
         };
-        self.mark_error(module, value);
-        self.report.push(|_| diagnostics::volume_twice(span, first));
+        self.reject(value, |span| diagnostics::volume_twice(span, first));
     }
 }
 

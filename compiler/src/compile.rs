@@ -11,9 +11,7 @@ use crate::check::{Checked, Checker};
 use crate::error_regions::{ErrorRegions, misplaced_text};
 use crate::eval::expand::Expanded;
 use crate::eval::{Evaluator, Mode, RecordedValues};
-use crate::hir::{
-    Def, DefKind, DefRef, Item, Module, NameUse, Program, Target, TestDecl, TextSpan,
-};
+use crate::hir::{DefKind, Item, Module, Program, Target, TestDecl, TextSpan};
 use crate::index::Index;
 use crate::input_values::{hide_inputs, input_params};
 use crate::inputs::{InputSource, Inputs};
@@ -21,11 +19,12 @@ use crate::lookups::{
     Lookup, missing_in_snapshot, name_of, needed, next_lookups, next_round, provider_of,
 };
 use crate::lower::Lowering;
+use crate::names::is_word_char;
 use crate::report::Report;
 use crate::resolve::{Used, resolve};
 use crate::sources::Sources;
 use crate::warnings::allowances_in;
-use crate::{codes, convert, diagnostics, stdlib, warnings};
+use crate::{codes, diagnostics, stdlib, warnings};
 
 /// Diagnostics, sorted by place.
 #[derive(Debug, Clone, Default)]
@@ -112,17 +111,8 @@ pub fn check_cluster(sources: &mut Sources, root: SourceId) -> Findings {
         .iter()
         .any(|def| matches!(def.kind, DefKind::Group { .. }));
     if let Some(cluster) = cluster.filter(|_| has_machines && !found.has_errors()) {
-        let start = cluster.span.start;
-        let span = Span {
-            source: module.source,
-            start,
-            end: start + 7,
-        };
-        let missing = Diagnostic::error(
-            codes::MISSING_FIELD,
-            span,
-            "missing field `leader` of the cluster",
-        );
+        let missing =
+            diagnostics::missing_cluster_field(program.span(0, cluster.keyword), "leader");
         let help = "managers of a Swarm keep all machines of a cluster: write `leader = managers`, with a group of `swarm.Manager`";
         found.diagnostics.push(missing.with_help(help));
     }
@@ -280,19 +270,16 @@ fn lower(
 /// The values of the parameters.
 fn parameters(evaluator: &mut Evaluator<'_>, inputs: &Inputs) -> Vec<ParameterValue> {
     let program = evaluator.program;
-    let defs = (0..).zip(&program.module(0).defs);
-    let declared = defs.filter(|(_, def)| matches!(def.kind, DefKind::Param { .. }));
-    let value_of = |(index, def): (u32, &Def)| {
-        let value = evaluator.def_value(DefRef { module: 0, index });
-        let name = program.names.text(def.name).to_owned();
-        let origin = inputs.params.get(&name).map(|input| input.by);
+    let value_of = |(param, _)| {
+        let value = evaluator.def_value(param);
+        let name = program.def_name(param);
         ParameterValue {
-            value: convert::to_graph(program, &value, &|resource| evaluator.address(resource)),
-            name,
-            source: origin,
+            name: name.to_owned(),
+            value: evaluator.to_graph(&value),
+            source: inputs.params.get(name).map(|input| input.by),
         }
     };
-    declared.map(value_of).collect()
+    program.params(0).map(value_of).collect()
 }
 
 /// Lists the definitions of a file with their types, one a line. For tests and for developers of
@@ -302,12 +289,8 @@ pub fn describe(sources: &mut Sources, root: SourceId) -> String {
     let (program, _) = load(sources, root, &mut report);
     let mut checker = Checker::new(&program, &mut report);
     let mut text = String::new();
-    for (index, def) in program.module(0).defs.iter().enumerate() {
+    for (at, def) in program.defs(0) {
         let kind = def.kind.kind().name();
-        let at = DefRef {
-            module: 0,
-            index: u32::try_from(index).unwrap_or(u32::MAX),
-        };
         let ty = match &def.kind {
             DefKind::Type { ty, .. } => ty.clone(),
             _ => checker.def_type(at, None),
@@ -350,13 +333,13 @@ pub(crate) fn load_into(
     inputs: &Inputs,
     report: &mut Report,
 ) -> (Program, Checked) {
-    let mut program = crate::compile::read_into(program, sources, root, report);
+    let mut program = read_into(program, sources, root, report);
     crate::params_files::read(&mut program, sources, inputs, report);
     let mut checker = Checker::new(&program, report);
-    for module in 0..program.modules.len() {
+    for (index, module) in (0..).zip(&program.modules) {
         // Definitions of the standard library are checked when they are used.
-        if !program.modules[module].is_std && !program.modules[module].is_component {
-            checker.check_module(u16::try_from(module).unwrap_or(u16::MAX));
+        if !module.is_std && !module.is_component {
+            checker.check_module(index);
         }
     }
     let checked = checker.finish();
@@ -545,11 +528,10 @@ fn cycle_names(
     users: impl Iterator<Item = SourceId>,
     source: SourceId,
 ) -> Vec<&str> {
-    let text = |source: SourceId| sources.name(source);
     users
         .skip_while(|user| *user != source)
         .chain([source])
-        .map(text)
+        .map(|source| sources.name(source))
         .collect()
 }
 
@@ -581,12 +563,10 @@ fn record_modules(program: &Program, file: &OpenFile) {
         let target = Target::Module(*module);
         match declaration.alias() {
             Some(alias) => {
-                program.record_name(|| NameUse::new(path, target.clone()));
-                program.record_name(|| {
-                    NameUse::new(alias.span(file.source), target.clone()).declaring()
-                });
+                program.record_use(path, target.clone());
+                program.record_declaration(alias.span(file.source), target);
             }
-            None => program.record_name(|| NameUse::new(path, target).declaring()),
+            None => program.record_declaration(path, target),
         }
     }
 }
@@ -693,9 +673,7 @@ fn used_module(
 /// True if the stem of a file can be a name.
 fn is_name(stem: &str) -> bool {
     stem.starts_with(|first: char| first.is_ascii_lowercase() || first == '_')
-        && stem
-            .bytes()
-            .all(|byte| byte.is_ascii_alphanumeric() || byte == b'_')
+        && stem.chars().all(is_word_char)
 }
 
 #[cfg(test)]

@@ -8,6 +8,7 @@ use kit_lang::{Code, Diagnostic, Span};
 
 use crate::examples;
 use crate::hir::Program;
+use crate::inputs::ParamValue;
 use crate::json_spans::{self, JsonSpans};
 use crate::report::{DiagnosticExt as _, listed};
 use crate::types::{Lit, Ty, widen};
@@ -28,13 +29,16 @@ pub(crate) struct Problem {
 #[derive(Debug)]
 pub(crate) struct Problems(Vec<Problem>);
 
-impl From<Problem> for Problems {
-    fn from(problem: Problem) -> Self {
-        Self(vec![problem])
-    }
-}
-
 impl Problems {
+    /// One problem in the value itself.
+    fn new(message: String, help: Option<String>) -> Self {
+        Self(vec![Problem {
+            message,
+            help,
+            steps: Vec::new(),
+        }])
+    }
+
     /// The same problems in the value that has this value at `step`.
     fn inside(mut self, step: &str) -> Self {
         self.0
@@ -71,17 +75,7 @@ impl Problems {
     }
 }
 
-impl Problem {
-    fn new(message: String) -> Self {
-        Self {
-            message,
-            help: None,
-            steps: Vec::new(),
-        }
-    }
-}
-
-fn mismatch(program: &Program, ty: &Ty, found: &str) -> Problem {
+fn mismatch(program: &Program, ty: &Ty, found: &str) -> Problems {
     let example = match program.strip(ty) {
         // Messages never show a part of a secret.
         _ if program.holds_secret(ty) => None,
@@ -91,13 +85,13 @@ fn mismatch(program: &Program, ty: &Ty, found: &str) -> Problem {
         scalar => examples::of_scalar(scalar).map(str::to_owned),
     };
     let help = example.map(|example| format!("for example {example}"));
-    Problem {
-        help,
-        ..Problem::new(format!(
+    Problems::new(
+        format!(
             "expected {}, found {found}",
             program.show(&widen(program.strip(ty)))
-        ))
-    }
+        ),
+        help,
+    )
 }
 
 /// Collects the parts of a value, or the problems of all parts.
@@ -119,12 +113,7 @@ fn collect<T>(parts: impl Iterator<Item = Result<T, Problems>>) -> Result<Vec<T>
 }
 
 /// Converts text from the command line or the environment to a type.
-pub(crate) fn from_text(
-    program: &Program,
-    text: &str,
-    ty: &Ty,
-    origin: Origin,
-) -> Result<Value, Problems> {
+fn from_text(program: &Program, text: &str, ty: &Ty, origin: Origin) -> Result<Value, Problems> {
     let value = |data| Ok(Value::new(data, origin));
     // Messages never show a part of a secret.
     let found = if program.holds_secret(ty) {
@@ -132,11 +121,12 @@ pub(crate) fn from_text(
     } else {
         format!("`{text}`")
     };
+    let wrong = || mismatch(program, ty, &found);
     match program.strip(ty) {
         Ty::Str => value(Data::Str(text.into())),
         Ty::Lit(Lit::Str(allowed)) if **allowed == *text => value(Data::Str(text.into())),
         Ty::Lit(Lit::Int(allowed)) if text.parse() == Ok(*allowed) => value(Data::Int(*allowed)),
-        Ty::Lit(_) => Err(mismatch(program, ty, &found).into()),
+        Ty::Lit(_) => Err(wrong()),
         Ty::Script => value(script(text)?),
         Ty::Secret(inner) => {
             from_text(program, text, inner, origin).map_err(|_| invalid_secret(program, inner))
@@ -146,21 +136,23 @@ pub(crate) fn from_text(
         Ty::Union(alternatives) => union(program, alternatives, Some(text), origin, |one| {
             from_text(program, text, one, origin).ok()
         })
-        .ok_or_else(|| mismatch(program, ty, &found).into()),
+        .ok_or_else(wrong),
         Ty::List(_) | Ty::Map(_) | Ty::Record(_) => {
             match serde_json::from_str::<GraphValue>(text) {
-                Ok(json) => from_graph(program, &json, ty, origin),
-                Err(_) => Err(mismatch(program, ty, &format!("{found}, which is not JSON")).into()),
+                Ok(json) => from_data(program, &json, ty, origin, false),
+                Err(_) => Err(mismatch(
+                    program,
+                    ty,
+                    &format!("{found}, which is not JSON"),
+                )),
             }
         }
         Ty::Error => value(Data::Error),
-        scalar if scalar.is_scalar() => match read_literal(text, &widen(scalar)) {
-            Some(data) => value(data),
-            None => Err(mismatch(program, ty, &found).into()),
-        },
-        other => {
-            Err(Problem::new(format!("a {} cannot be a parameter", program.show(other))).into())
-        }
+        scalar if scalar.is_scalar() => value(read_literal(text, scalar).ok_or_else(wrong)?),
+        other => Err(Problems::new(
+            format!("a {} cannot be a parameter", program.show(other)),
+            None,
+        )),
     }
 }
 
@@ -185,13 +177,13 @@ fn read_literal(text: &str, ty: &Ty) -> Option<Data> {
     }
 }
 
-fn script(text: &str) -> Result<Data, Problem> {
+fn script(text: &str) -> Result<Data, Problems> {
     match kit_graph::shell_of(text) {
         Ok(_) => Ok(Data::Script(Rc::new(Script {
             text: text.into(),
             variables: ValueMap::default(),
         }))),
-        Err(reason) => Err(Problem::new(reason.to_string())),
+        Err(reason) => Err(Problems::new(reason.to_string(), None)),
     }
 }
 
@@ -216,27 +208,26 @@ fn union(
     other.or(text.filter(|_| alternatives.iter().any(is_string)))
 }
 
-/// Converts JSON from a parameter file or the answer of a data source to a type.
-pub(crate) fn from_graph(
+/// Converts the text or the data of a parameter or an answer to a type. Other inputs are the error
+/// value.
+pub(crate) fn from_input(
     program: &Program,
-    value: &GraphValue,
+    input: &ParamValue,
     ty: &Ty,
     origin: Origin,
+    is_revision: bool,
 ) -> Result<Value, Problems> {
-    from_data(program, value, ty, origin, false)
+    match input {
+        ParamValue::Text(text) => from_text(program, text, ty, origin),
+        ParamValue::Data(value) => from_data(program, value, ty, origin, is_revision),
+        ParamValue::InParamsFile | ParamValue::Refused | ParamValue::Unparsed => {
+            Ok(Value::error(origin))
+        }
+    }
 }
 
-/// Converts a parameter of an earlier revision to a type. It can have names of secrets, and scripts
-/// with variables.
-pub(crate) fn from_revision(
-    program: &Program,
-    value: &GraphValue,
-    ty: &Ty,
-    origin: Origin,
-) -> Result<Value, Problems> {
-    from_data(program, value, ty, origin, true)
-}
-
+/// Converts JSON from a parameter file or the answer of a data source to a type. A parameter of an
+/// earlier revision can have names of secrets, and scripts with variables.
 fn from_data(
     program: &Program,
     value: &GraphValue,
@@ -247,12 +238,11 @@ fn from_data(
     let from = |value: &GraphValue, ty: &Ty, step: &str| {
         from_data(program, value, ty, origin, is_revision).map_err(|problems| problems.inside(step))
     };
+    let wrong = || mismatch(program, ty, &shown(program, value, ty));
     let stripped = program.strip(ty);
     let data = match (stripped, value) {
         (Ty::Error, _) => Data::Error,
-        (Ty::Secret(_), GraphValue::Secret(name)) if is_revision => {
-            Data::Runtime(Rc::new(RuntimeValue::Secret(name.as_str().into())))
-        }
+        (Ty::Secret(_), GraphValue::Secret(name)) if is_revision => Data::secret(name.as_str()),
         (Ty::Script, GraphValue::Script(script)) if is_revision => revision_script(script, origin),
         (Ty::Opt(_), GraphValue::Null) => Data::None,
         (Ty::Opt(inner), _) => return from_data(program, value, inner, origin, is_revision),
@@ -276,7 +266,7 @@ fn from_data(
         (Ty::Union(alternatives), _) => {
             let read = |one: &Ty| from_data(program, value, one, origin, is_revision).ok();
             let found = union(program, alternatives, value.as_str(), origin, read);
-            return found.ok_or_else(|| mismatch(program, ty, &shown(program, value, ty)).into());
+            return found.ok_or_else(wrong);
         }
         (Ty::List(element), GraphValue::List(items)) => {
             let items = items.iter().enumerate();
@@ -285,17 +275,18 @@ fn from_data(
             )?))
         }
         (Ty::Map(of), GraphValue::Map(entries)) => {
-            let entries =
-                collect(entries.iter().map(|(key, entry)| {
-                    match key.starts_with('$') {
-                        true => Err(Problem::new(format!(
-                            "invalid key {key:?}: keys with `$` are reserved"
-                        ))
-                        .into()),
+            let entries = collect(
+                entries
+                    .iter()
+                    .map(|(key, entry)| match key.starts_with('$') {
+                        true => Err(Problems::new(
+                            format!("invalid key {key:?}: keys with `$` are reserved"),
+                            None,
+                        )),
                         false => Ok((Rc::from(key.as_str()), from(entry, of, key)?)),
-                    }
-                }));
-            Data::Map(Rc::new(entries?.into_iter().collect()))
+                    }),
+            );
+            Data::map(entries?)
         }
         (Ty::Record(record), GraphValue::Map(entries)) => {
             let fields = entries.iter().map(|(key, entry)| {
@@ -307,19 +298,14 @@ fn from_data(
                             .iter()
                             .map(|field| program.names.text(field.name)),
                     );
-                    let (help, steps) = (Some(format!("fields: {names}")), vec![key.clone()]);
-                    return Err(Problem {
-                        message: "unknown field".to_owned(),
-                        help,
-                        steps,
-                    }
-                    .into());
+                    let help = Some(format!("fields: {names}"));
+                    return Err(Problems::new("unknown field".to_owned(), help).inside(key));
                 };
                 Ok((field.name, from(entry, &field.ty, key)?))
             });
             Data::Record(Rc::new(collect(fields)?))
         }
-        _ => return Err(mismatch(program, ty, &shown(program, value, ty)).into()),
+        _ => return Err(wrong()),
     };
     Ok(Value::new(data, origin))
 }
@@ -330,9 +316,7 @@ fn revision_script(script: &kit_graph::Script, origin: Origin) -> Data {
         GraphValue::Bool(truth) => Data::Bool(*truth),
         GraphValue::Int(number) => Data::Int(*number),
         GraphValue::String(text) => Data::Str(text.as_str().into()),
-        GraphValue::Secret(name) => {
-            Data::Runtime(Rc::new(RuntimeValue::Secret(name.as_str().into())))
-        }
+        GraphValue::Secret(name) => Data::secret(name.as_str()),
         // Parameters have no runtime fields.
         _ => Data::Error,
     };
@@ -348,11 +332,13 @@ fn revision_script(script: &kit_graph::Script, origin: Origin) -> Data {
 
 /// The error of a secret does not show its value.
 fn invalid_secret(program: &Program, ty: &Ty) -> Problems {
-    Problem::new(format!(
-        "expected {}, found another value, which is secret",
-        program.show(ty)
-    ))
-    .into()
+    Problems::new(
+        format!(
+            "expected {}, found another value, which is secret",
+            program.show(ty)
+        ),
+        None,
+    )
 }
 
 /// A value in a message. A value near a secret is not shown.
@@ -372,6 +358,9 @@ pub(crate) fn to_graph(
     value: &Value,
     address: &dyn Fn(Resource) -> String,
 ) -> GraphValue {
+    let convert = |value: &Value| to_graph(program, value, address);
+    let entry = |(key, value): (&Rc<str>, &Value)| (key.to_string(), convert(value));
+    let field = |name, value: &Value| (program.names.text(name).to_owned(), convert(value));
     match &value.data {
         Data::Bool(truth) => GraphValue::Bool(*truth),
         Data::Int(number) => GraphValue::Int(*number),
@@ -382,28 +371,13 @@ pub(crate) fn to_graph(
         Data::Range(first, last) => {
             GraphValue::List((*first..=*last).map(GraphValue::Int).collect())
         }
-        Data::List(items) => GraphValue::List(
-            items
-                .iter()
-                .map(|item| to_graph(program, item, address))
-                .collect(),
-        ),
-        Data::Map(entries) => GraphValue::Map(
-            entries
-                .iter()
-                .map(|(key, entry)| (key.to_string(), to_graph(program, entry, address)))
-                .collect(),
-        ),
+        Data::List(items) => GraphValue::List(items.iter().map(convert).collect()),
+        Data::Map(entries) => GraphValue::Map(entries.iter().map(entry).collect()),
         Data::Record(fields) => GraphValue::Map(
             fields
                 .iter()
-                .filter(|(_, field)| !matches!(field.data, Data::None))
-                .map(|(name, field)| {
-                    (
-                        program.names.text(*name).to_owned(),
-                        to_graph(program, field, address),
-                    )
-                })
+                .filter(|(_, field)| !field.is_none())
+                .map(|(name, value)| field(*name, value))
                 .collect(),
         ),
         Data::Config(config) => {
@@ -416,31 +390,17 @@ pub(crate) fn to_graph(
                     .filter(|(field, value)| {
                         !field.is_runtime && !matches!(value.data, Data::None | Data::Missing)
                     })
-                    .map(|(field, value)| {
-                        (
-                            program.names.text(field.name).to_owned(),
-                            to_graph(program, value, address),
-                        )
-                    })
+                    .map(|(declared, value)| field(declared.name, value))
                     .collect(),
             )
         }
         Data::Script(script) => GraphValue::Script(Box::new(kit_graph::Script {
             text: script.text.to_string(),
-            variables: script
-                .variables
-                .iter()
-                .map(|(name, value)| (name.to_string(), to_graph(program, value, address)))
-                .collect(),
+            variables: script.variables.iter().map(entry).collect(),
         })),
         Data::Runtime(runtime) => match &**runtime {
             RuntimeValue::Field(_, address) => GraphValue::Ref(address.clone()),
-            RuntimeValue::Concat(parts) => GraphValue::Concat(
-                parts
-                    .iter()
-                    .map(|part| to_graph(program, part, address))
-                    .collect(),
-            ),
+            RuntimeValue::Concat(parts) => GraphValue::Concat(parts.iter().map(convert).collect()),
             RuntimeValue::Secret(name) => GraphValue::Secret(name.to_string()),
         },
         Data::Resource(resource) => GraphValue::Ref(address(*resource)),

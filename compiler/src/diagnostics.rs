@@ -1,20 +1,33 @@
 //! Messages of the resolver and the type checker, one function each.
 
+use itertools::Itertools as _;
 use kit_lang::{Diagnostic, Span};
 
 use crate::hir::{DeclKind, FieldTy, Program};
-use crate::names::{BUILT_IN_TYPES, DECLARED_BY_FILES};
+use crate::names::{BUILT_IN_TYPES, DECLARED_BY_FILES, is_word_char};
 use crate::report::{DiagnosticExt as _, Suggester, listed};
 use crate::{codes, stdlib};
 
 /// `` `name`: expected int, found string``; `subject` is the name, or empty.
 fn expected(subject: &str, expected: &str, found: &str) -> String {
-    let subject = if subject.is_empty() {
+    format!("{}expected {expected}, found {found}", prefix(subject))
+}
+
+/// The beginning of a message about `subject`, which may be empty.
+fn prefix(subject: &str) -> String {
+    if subject.is_empty() {
         String::new()
     } else {
         format!("`{subject}`: ")
-    };
-    format!("{subject}expected {expected}, found {found}")
+    }
+}
+
+/// Adds the name in Kit for a name of another language, as help and as a fix.
+fn use_instead(error: Diagnostic, name: &str) -> Diagnostic {
+    let span = error.span;
+    error
+        .with_help(format!("use `{name}`"))
+        .with_fix(span, name, true)
 }
 
 // Names
@@ -74,9 +87,7 @@ pub(crate) fn undefined<'n>(
 ) -> Diagnostic {
     let error = undefined_name(span, name);
     if let Some(own) = synonym(name, false) {
-        return error
-            .with_help(format!("use `{own}`"))
-            .with_fix(span, own, true);
+        return use_instead(error, own);
     }
     if let Some((_, help)) = HINTS.iter().find(|(hint, _)| is_called && *hint == name) {
         return error.with_help(*help);
@@ -86,10 +97,10 @@ pub(crate) fn undefined<'n>(
             |other: &&stdlib::Module| known.clone().into_iter().any(|known| known == other.name);
         let mut providers = stdlib::MODULES
             .iter()
-            .filter(|module| crate::stdlib::has_provider(module));
+            .filter(|module| stdlib::has_provider(module));
         return match providers
             .find(is_used)
-            .filter(|_| crate::stdlib::has_provider(module))
+            .filter(|_| stdlib::has_provider(module))
         {
             Some(used) => {
                 error.with_help(format!("use `{}`, as in the rest of the file", used.name))
@@ -97,12 +108,12 @@ pub(crate) fn undefined<'n>(
             None => error.with_help(format!("add `use {}` at the top of the file", module.path)),
         };
     }
-    let error = names.suggest(error, name, known, "");
-    match error.help {
-        Some(_) => error,
-        None if is_called => error.with_help("declare it with `fn`"),
-        None => error.with_help("declare it with `let` or `param`; a string needs quotes"),
-    }
+    let help = if is_called {
+        "declare it with `fn`"
+    } else {
+        "declare it with `let` or `param`; a string needs quotes"
+    };
+    names.suggest(error, name, known, "").or_help(help)
 }
 
 /// `name` is the first word of the string.
@@ -147,22 +158,15 @@ pub(crate) fn undefined_type<'n>(
         return error.with_help("the type of an optional value ends with `?`, such as `string?`");
     }
     if let Some(own) = synonym(name, true) {
-        return error
-            .with_help(format!("use `{own}`"))
-            .with_fix(span, own, true);
+        return use_instead(error, own);
     }
     let known: Vec<&str> = BUILT_IN_TYPES.iter().copied().chain(declared).collect();
-    let error = names.suggest(error, name, known.iter().copied(), "");
-    match error.help {
-        Some(_) => error,
-        None if name.starts_with(char::is_uppercase) => {
-            error.with_help(format!("declare it: `type {name} = …`"))
-        }
-        None => error.with_help(format!(
-            "built-in types: {}",
-            listed(BUILT_IN_TYPES.iter().copied())
-        )),
-    }
+    let help = if name.starts_with(char::is_uppercase) {
+        format!("declare it: `type {name} = …`")
+    } else {
+        format!("built-in types: {}", listed(BUILT_IN_TYPES.iter().copied()))
+    };
+    names.suggest(error, name, known, "").or_help(help)
 }
 
 pub(crate) fn not_in_module<'n>(
@@ -446,11 +450,7 @@ pub(crate) fn not_allowed(
     value: &str,
     allowed: &[String],
 ) -> Diagnostic {
-    let subject = if subject.is_empty() {
-        String::new()
-    } else {
-        format!("`{subject}`: ")
-    };
+    let subject = prefix(subject);
     let error = Diagnostic::error(
         codes::NOT_ALLOWED,
         span,
@@ -634,7 +634,6 @@ pub(crate) fn missing_fields<'f>(
             program.show(&field.ty)
         )
     };
-    let missing: Vec<String> = fields.iter().map(describe).collect();
     let owner = if owner.is_empty() {
         String::new()
     } else {
@@ -646,7 +645,7 @@ pub(crate) fn missing_fields<'f>(
         span,
         format!("missing field{plural} {names}{owner}"),
     )
-    .with_help(format!("add {}", missing.join(", ")))
+    .with_help(format!("add {}", fields.iter().map(describe).join(", ")))
 }
 
 pub(crate) fn field_twice(span: Span, first: Span, name: &str) -> Diagnostic {
@@ -699,9 +698,7 @@ pub(crate) fn conditional_field(span: Span, name: &str) -> Diagnostic {
 }
 
 pub(crate) fn quoted_field(span: Span, name: &str) -> Diagnostic {
-    let is_name = name
-        .bytes()
-        .all(|byte| byte.is_ascii_alphanumeric() || byte == b'_');
+    let is_name = name.chars().all(is_word_char);
     Diagnostic::error(
         codes::WRONG_PLACE,
         span,
@@ -818,6 +815,14 @@ pub(crate) fn missing_arms(span: Span, values: &[String]) -> Diagnostic {
 pub(crate) fn machine_as_resource(span: Span) -> Diagnostic {
     Diagnostic::error(codes::WRONG_PLACE, span, "a machine cannot be a `resource`")
         .with_help("use `let`, and the name as the `machine` of a group")
+}
+
+pub(crate) fn missing_cluster_field(span: Span, field: &str) -> Diagnostic {
+    Diagnostic::error(
+        codes::MISSING_FIELD,
+        span,
+        format!("missing field `{field}` of the cluster"),
+    )
 }
 
 pub(crate) fn machine_uses_members(span: Span, group: &str) -> Diagnostic {
@@ -1036,13 +1041,9 @@ pub(crate) fn unknown_test_field(
         span,
         format!("a test has no field `{name}`"),
     );
-    let error = names.suggest(error, name, [known], "");
-    match error.help {
-        Some(_) => error,
-        None => error.with_help(format!(
-            "parameters belong before the braces: `test \"…\" with {{ {name} = … }} {{ … }}`"
-        )),
-    }
+    names.suggest(error, name, [known], "").or_help(format!(
+        "parameters belong before the braces: `test \"…\" with {{ {name} = … }} {{ … }}`"
+    ))
 }
 
 pub(crate) fn invalid_expected_error(span: Span, field: &str) -> Diagnostic {
@@ -1067,4 +1068,12 @@ pub(crate) fn unknown_parameter<'n>(
         format!("unknown parameter `{name}`"),
     );
     names.suggest(error, name, known, "parameters")
+}
+
+pub(crate) fn missing_parameter(span: Span, name: &str) -> Diagnostic {
+    Diagnostic::error(
+        codes::PARAM_MISSING,
+        span,
+        format!("missing parameter `{name}`"),
+    )
 }

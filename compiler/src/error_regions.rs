@@ -3,7 +3,9 @@
 use std::collections::BTreeSet;
 
 use kit_lang::ast::AstNode;
-use kit_lang::{Code, Diagnostic, Edit, Span, SyntaxKind, SyntaxNode, TextSize};
+use kit_lang::{Code, Diagnostic, Edit, Span, SyntaxKind, SyntaxNode, TextSize, codes};
+
+use crate::sources::line_start;
 
 /// The syntax errors of one file.
 #[derive(Debug, Clone, Default)]
@@ -16,10 +18,10 @@ pub(crate) struct ErrorRegions {
 
 /// Errors after which the tree has the meant structure.
 const HARMLESS: [Code; 4] = [
-    kit_lang::codes::UNCLOSED,
-    kit_lang::codes::NAME_CASE,
-    kit_lang::codes::BAD_ESCAPE,
-    kit_lang::codes::MERGE_CONFLICT,
+    codes::UNCLOSED,
+    codes::NAME_CASE,
+    codes::BAD_ESCAPE,
+    codes::MERGE_CONFLICT,
 ];
 
 /// True for an error that is certainly repaired by a comma, or by removing a character.
@@ -39,21 +41,18 @@ impl ErrorRegions {
         let mut regions = Self::default();
         for error in errors {
             let start = (error.span.start as usize).min(text.len());
-            let line = text[..start].rfind('\n').map_or(0, |newline| newline + 1);
-            let own_line = if error.code == kit_lang::codes::MISPLACED {
+            let line = line_start(text, start);
+            let own_line = if error.code == codes::MISPLACED {
                 text[line..].trim_start()
             } else {
                 &text[line..]
             };
             regions.words.extend(head_words(own_line));
-            if error.code == kit_lang::codes::NAME_CASE {
+            if error.code == codes::NAME_CASE {
                 let name = &text[start..(error.span.end as usize).min(text.len())];
                 regions.words.extend(other_case(name));
             }
-            if matches!(
-                error.code,
-                kit_lang::codes::UNCLOSED | kit_lang::codes::MERGE_CONFLICT
-            ) {
+            if matches!(error.code, codes::UNCLOSED | codes::MERGE_CONFLICT) {
                 // The block contains the declarations after it, and the conflict may contain
                 // others.
                 regions
@@ -139,14 +138,11 @@ impl ErrorRegions {
 /// by its indentation, to the place where the parser expects the closing bracket.
 pub(crate) fn misplaced_text(errors: &[Diagnostic], text: &str) -> Vec<Span> {
     let indentation = |line: &str| line.len() - line.trim_start().len();
-    let unclosed = errors
-        .iter()
-        .filter(|error| error.code == kit_lang::codes::UNCLOSED);
+    let unclosed = errors.iter().filter(|error| error.code == codes::UNCLOSED);
     let misplaced = unclosed.filter_map(|error| {
         let bracket = error.span.end as usize;
         let end = error.labels.first()?.span.start;
-        let own =
-            indentation(&text[text[..bracket].rfind('\n').map_or(0, |newline| newline + 1)..]);
+        let own = indentation(&text[line_start(text, bracket)..]);
         let mut start = bracket;
         for (number, line) in text[bracket..].split_inclusive('\n').enumerate() {
             if number > 0 && !line.trim().is_empty() && indentation(line) <= own {

@@ -18,13 +18,11 @@ mod scripts;
 mod secrets;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::hash::BuildHasherDefault;
 use std::rc::Rc;
 
 use indexmap::IndexMap;
 use kit_graph::SecretText;
 use kit_lang::{Code, Diagnostic, Span};
-use rustc_hash::FxHasher;
 
 pub(crate) use self::coerce::ErrorSite;
 use self::eval_stack::{Frame, Task};
@@ -37,10 +35,10 @@ use crate::check::{Checked, MAX_DEPENDENCY_DEPTH};
 use crate::hir::{Arm, DefKind, DefRef, Expr, ExprId, Pattern, Piece, Program, UnaryOp};
 use crate::inputs::Answer;
 use crate::json_spans::JsonSpans;
+use crate::names::FxIndexMap;
 use crate::report::{Cause, DiagnosticExt as _, Report};
 use crate::value::{
-    Data, Origin, OriginKind, ResourceConfig, RuntimeValue, Script, Unknown, Value, ValueMap,
-    write_scalar,
+    Data, Origin, OriginKind, ResourceConfig, RuntimeValue, Script, Value, ValueMap, write_scalar,
 };
 use crate::{codes, diagnostics};
 
@@ -85,10 +83,19 @@ pub(crate) struct ParamBinding {
 }
 
 #[derive(Debug, Clone)]
-pub(crate) enum Slot {
+pub(crate) enum Slot<T = Value> {
     New,
     Open,
-    Done(Value),
+    Done(T),
+}
+
+impl<T> Slot<T> {
+    fn value(&self) -> Option<&T> {
+        match self {
+            Self::Done(value) => Some(value),
+            Self::New | Self::Open => None,
+        }
+    }
 }
 
 /// The group that leads the cluster.
@@ -123,12 +130,12 @@ pub(crate) struct Evaluator<'a> {
     /// Values of secrets by name.
     pub(crate) secrets: BTreeMap<String, SecretText>,
     pub(crate) slots: Vec<Vec<Slot>>,
-    pub(crate) groups: IndexMap<DefRef, GroupState<'a>, BuildHasherDefault<FxHasher>>,
+    pub(crate) groups: FxIndexMap<DefRef, GroupState<'a>>,
     /// Variables. Those of the current body begin at `base`.
     pub(crate) stack: Vec<Value>,
     pub(crate) base: usize,
     /// Default values of fields. They are constants.
-    defaults: IndexMap<(u16, ExprId), Value, BuildHasherDefault<FxHasher>>,
+    defaults: FxIndexMap<(u16, ExprId), Value>,
     /// Origins that are not expressions.
     pub(crate) spans: Vec<Span>,
     /// Cache of the current loop.
@@ -139,7 +146,7 @@ pub(crate) struct Evaluator<'a> {
     pub(crate) scratch: Vec<Value>,
     pub(crate) instances: Vec<Instance>,
     /// Instances by the resource that declares them, and its entry.
-    instance_of: IndexMap<(DefRef, u32), u16, BuildHasherDefault<FxHasher>>,
+    instance_of: FxIndexMap<(DefRef, u32), u16>,
     /// Tasks that are being evaluated, each for the one before it.
     frames: Vec<Frame>,
     /// The last expression of the current task.
@@ -201,16 +208,16 @@ impl<'a> Evaluator<'a> {
             lookup_keys: BTreeMap::new(),
             secrets: BTreeMap::new(),
             slots,
-            groups: IndexMap::default(),
+            groups: FxIndexMap::default(),
             stack: Vec::new(),
             base: 0,
-            defaults: IndexMap::default(),
+            defaults: FxIndexMap::default(),
             spans: Vec::new(),
             loop_cache: None,
             member_cache: LoopCache::default(),
             scratch: Vec::new(),
             instances: Vec::new(),
-            instance_of: IndexMap::default(),
+            instance_of: FxIndexMap::default(),
             frames: Vec::new(),
             at: None,
             current: 0,
@@ -240,7 +247,7 @@ impl<'a> Evaluator<'a> {
         let written = self.program.written(module);
         if self.checked.has_error(written, expr) {
             self.expect_error(origin);
-            return Value::new(Data::Error, origin);
+            return Value::error(origin);
         }
         if self.steps >= MAX_STEPS || self.depth >= MAX_DEPENDENCY_DEPTH {
             return self.limit_exceeded(module, expr);
@@ -248,10 +255,10 @@ impl<'a> Evaluator<'a> {
         self.depth += 1;
         let mut value = self.eval_inner(module, expr, origin);
         if let Some(ty) = self.checked.completed_by(written, expr) {
-            value = self.coerce(value, ty, &ErrorSite::default());
+            value = self.convert(value, ty);
         }
         self.depth -= 1;
-        if matches!(value.data, Data::Error) {
+        if value.is_error() {
             self.expect_error(origin);
         }
         if let Some(recorded) = &mut self.recorded {
@@ -263,8 +270,12 @@ impl<'a> Evaluator<'a> {
     /// Counts the steps of visiting all parts of a value.
     fn visit(&mut self, value: &Value) -> usize {
         let parts = value.parts(MAX_PARTS);
-        self.steps += u64::try_from(parts).unwrap_or(u64::MAX) / PARTS_OF_A_STEP;
+        self.count_parts(parts);
         parts
+    }
+
+    fn count_parts(&mut self, parts: usize) {
+        self.steps += parts as u64 / PARTS_OF_A_STEP;
     }
 
     /// Checks the size of a new value.
@@ -304,7 +315,7 @@ impl<'a> Evaluator<'a> {
                 format!("the file needs more than {MAX_STEPS} evaluation steps")
             });
         }
-        Value::new(Data::Error, Origin::expr(module, expr))
+        Value::error(Origin::expr(module, expr))
     }
 
     /// Records an error value, or a resource without a place in the graph, if no error is reported:
@@ -348,7 +359,7 @@ impl<'a> Evaluator<'a> {
                     Diagnostic::error(code, span, message()).maybe_help(help.map(str::to_owned))
                 });
         }
-        Value::new(Data::Error, Origin::expr(module, expr))
+        Value::error(Origin::expr(module, expr))
     }
 
     /// An expression as the cause of a diagnostic. It is the same in each instance of a component.
@@ -356,14 +367,6 @@ impl<'a> Evaluator<'a> {
         Cause {
             module: self.program.written(module),
             expr: expr.0,
-        }
-    }
-
-    pub(crate) fn def_origin(def: DefRef) -> Origin {
-        Origin {
-            kind: OriginKind::Def,
-            module: def.module,
-            index: def.index,
         }
     }
 
@@ -394,15 +397,19 @@ impl<'a> Evaluator<'a> {
         !self.program.module(origin.module).is_std
     }
 
-    /// The parameter or data source of an unknown value, for messages.
-    pub(crate) fn describe_unknown(&self, unknown: Unknown) -> String {
-        match unknown {
-            Unknown::Param(def) => format!("the parameter `{}`", self.program.path_of(def)),
-            Unknown::Lookup(module, expr) => match self.program.expr(module, expr) {
-                Expr::Meta(path, _) => format!("`meta.{}`", self.program.meta_name(path)),
-                _ => "a data source".to_owned(),
-            },
-        }
+    /// Converts a value to a value of the graph.
+    pub(crate) fn to_graph(&self, value: &Value) -> kit_graph::Value {
+        crate::convert::to_graph(self.program, value, &|resource| self.address(resource))
+    }
+
+    /// Begins a body with variables of its own. Returns the outer base, for `leave_body`.
+    fn enter_body(&mut self) -> usize {
+        std::mem::replace(&mut self.base, self.stack.len())
+    }
+
+    fn leave_body(&mut self, outer: usize) {
+        self.stack.truncate(self.base);
+        self.base = outer;
     }
 }
 
@@ -444,7 +451,7 @@ impl<'a> Evaluator<'a> {
             Expr::Local(slot) => {
                 return match self.stack.get(self.base + *slot as usize) {
                     Some(value) => value.clone(),
-                    None => Value::new(Data::Error, origin),
+                    None => Value::error(origin),
                 };
             }
             Expr::Def(def) => return self.named(self.here(module, *def), origin),
@@ -509,7 +516,7 @@ impl<'a> Evaluator<'a> {
         match value.data {
             Data::Unknown(unknown) => Value::new(Data::Unknown(unknown), origin),
             Data::Runtime(_) => self.runtime_value_used(module, expr),
-            _ => Value::new(Data::Error, origin),
+            _ => Value::error(origin),
         }
     }
 
@@ -596,42 +603,28 @@ impl<'a> Evaluator<'a> {
     fn call(&mut self, module: u16, function: DefRef, args: &[ExprId], origin: Origin) -> Value {
         let program = self.program;
         let DefKind::Fn { params, ret, body } = &program.def(function).kind else {
-            return Value::new(Data::Error, origin);
+            return Value::error(origin);
         };
         if self.checked.is_cyclic(program.written_def(function)) {
-            return Value::new(Data::Error, origin);
+            return Value::error(origin);
         }
         let mut values = Vec::with_capacity(params.len());
         for (index, param) in params.iter().enumerate() {
             let value = match (args.get(index), param.default) {
                 (Some(arg), _) => self.eval(module, *arg),
-                (None, Some(default)) => self.default_value(
-                    crate::hir::ExprRef {
-                        module: function.module,
-                        expr: default,
-                    },
-                    &param.ty,
-                ),
-                (None, None) => Value::new(Data::Error, origin),
+                (None, Some(default)) => self.default_value(function.module, default, &param.ty),
+                (None, None) => Value::error(origin),
             };
-            let value = if program.needs_coercion(&param.ty) {
-                self.coerce(value, &param.ty, &ErrorSite::default())
-            } else {
-                value
-            };
-            values.push(value);
+            values.push(self.convert_if_needed(value, &param.ty));
         }
-        let outer = std::mem::replace(&mut self.base, self.stack.len());
+        let outer = self.enter_body();
         self.stack.extend(values);
         let around = self.enter_module(function.module);
         let mut result = self.eval(function.module, *body);
         self.leave_module(around);
-        self.stack.truncate(self.base);
-        self.base = outer;
-        if let Some(ret) = ret
-            && program.needs_coercion(ret)
-        {
-            result = self.coerce(result, ret, &ErrorSite::default());
+        self.leave_body(outer);
+        if let Some(ret) = ret {
+            result = self.convert_if_needed(result, ret);
         }
         // The origin of the result is the call.
         if result.origin.module != module && result.origin.kind == OriginKind::Expr {
@@ -693,6 +686,6 @@ impl<'a> Evaluator<'a> {
             }
         }
         // The checker has checked that each value has an arm.
-        Value::new(Data::Error, Origin::expr(module, expr))
+        Value::error(Origin::expr(module, expr))
     }
 }

@@ -8,15 +8,15 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::rc::Rc;
 
-use indexmap::IndexMap;
 use ipnet::IpNet;
-use kit_lang::SourceId;
+pub(crate) use kit_lang::ast::{BinaryOp, UnaryOp};
+use kit_lang::{SourceId, Span};
 
 pub(crate) use self::name_use::{BuiltIn, NameUse, Target};
 pub(crate) use self::program::{ParamsFile, Program};
 pub(crate) use self::types::{FieldTy, Lit, RecordTy, Ty};
 use crate::error_regions::ErrorRegions;
-use crate::names::Name;
+use crate::names::{FxIndexMap, Name};
 
 /// A definition of a module.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -43,8 +43,33 @@ pub(crate) struct TextSpan {
     pub(crate) end: u32,
 }
 
+impl TextSpan {
+    /// The range of `length` bytes from `start`.
+    pub(crate) fn at(start: u32, length: usize) -> Self {
+        let end = start.saturating_add(u32::try_from(length).unwrap_or(u32::MAX));
+        Self { start, end }
+    }
+
+    pub(crate) fn in_source(self, source: SourceId) -> Span {
+        Span {
+            source,
+            start: self.start,
+            end: self.end,
+        }
+    }
+}
+
+impl From<kit_lang::TextRange> for TextSpan {
+    fn from(range: kit_lang::TextRange) -> Self {
+        Self {
+            start: range.start().into(),
+            end: range.end().into(),
+        }
+    }
+}
+
 /// A file or a component.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Module {
     pub(crate) source: SourceId,
     /// The name in messages. Empty for the file of the cluster.
@@ -56,8 +81,7 @@ pub(crate) struct Module {
     pub(crate) exprs: Vec<Expr>,
     pub(crate) spans: Vec<TextSpan>,
     pub(crate) defs: Vec<Def>,
-    pub(crate) by_name:
-        IndexMap<Name, Binding, std::hash::BuildHasherDefault<rustc_hash::FxHasher>>,
+    pub(crate) by_name: FxIndexMap<Name, Binding>,
     pub(crate) clusters: Vec<Cluster>,
     /// Conditions at the top level, also in `for` and `if`.
     pub(crate) requires: Vec<Item>,
@@ -118,29 +142,10 @@ impl Module {
             source,
             name,
             is_std,
-            is_component: false,
-            exprs: Vec::new(),
-            spans: Vec::new(),
-            defs: Vec::new(),
-            by_name: IndexMap::default(),
-            clusters: Vec::new(),
-            requires: Vec::new(),
-            outputs: Vec::new(),
-            metadata: Vec::new(),
-            tests: Vec::new(),
-            unused: Vec::new(),
-            variable_keys: Vec::new(),
-            only_text: Vec::new(),
-            in_scripts: Vec::new(),
-            allowances: Vec::new(),
-            errors: Rc::default(),
-            undefined: BTreeSet::new(),
-            is_incomplete: false,
+            ..Self::default()
         }
     }
-}
 
-impl Module {
     /// True if the module would have this name without its errors.
     pub(crate) fn may_declare(&self, name: Name, text: &str) -> bool {
         self.is_incomplete || self.errors.may_declare(text) || self.undefined.contains(&name)
@@ -170,6 +175,16 @@ pub(crate) enum Binding {
     Def(u32),
     /// None if the module could not be loaded.
     Module(Option<u16>, TextSpan),
+}
+
+impl Binding {
+    /// The module, if the name is that of a loaded one.
+    pub(crate) fn module(&self) -> Option<u16> {
+        match self {
+            Self::Module(module, _) => *module,
+            Self::Def(_) => None,
+        }
+    }
 }
 
 /// A definition at the top level.
@@ -325,7 +340,8 @@ pub(crate) struct Refinement {
 /// The `cluster` block.
 #[derive(Debug)]
 pub(crate) struct Cluster {
-    pub(crate) span: TextSpan,
+    /// The place of the keyword.
+    pub(crate) keyword: TextSpan,
     pub(crate) items: Vec<Item>,
 }
 
@@ -386,9 +402,7 @@ impl Item {
             _ => None,
         })
     }
-}
 
-impl Item {
     /// True if the item or an item in its `for` and `if` blocks fulfils a condition.
     pub(crate) fn has(&self, is_one: fn(&Item) -> bool) -> bool {
         match self {
@@ -483,60 +497,37 @@ pub(crate) struct MetaPath {
     pub(crate) indexes: Vec<u32>,
 }
 
-/// A binary operator.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum BinaryOp {
-    Add,
-    Sub,
-    Mul,
-    Eq,
-    NotEq,
-    Less,
-    LessEq,
-    Greater,
-    GreaterEq,
-    And,
-    Or,
-    Coalesce,
-    In,
-    Range,
+/// True for comparisons.
+pub(crate) fn is_comparison(op: BinaryOp) -> bool {
+    matches!(
+        op,
+        BinaryOp::Equal
+            | BinaryOp::NotEqual
+            | BinaryOp::Less
+            | BinaryOp::LessOrEqual
+            | BinaryOp::Greater
+            | BinaryOp::GreaterOrEqual
+    )
 }
 
-impl BinaryOp {
-    /// True for comparisons.
-    pub(crate) fn compares(self) -> bool {
-        matches!(
-            self,
-            Self::Eq | Self::NotEq | Self::Less | Self::LessEq | Self::Greater | Self::GreaterEq
-        )
+/// The operator in the source text.
+pub(crate) fn symbol_of(op: BinaryOp) -> &'static str {
+    match op {
+        BinaryOp::Add => "+",
+        BinaryOp::Subtract => "-",
+        BinaryOp::Multiply => "*",
+        BinaryOp::Equal => "==",
+        BinaryOp::NotEqual => "!=",
+        BinaryOp::Less => "<",
+        BinaryOp::LessOrEqual => "<=",
+        BinaryOp::Greater => ">",
+        BinaryOp::GreaterOrEqual => ">=",
+        BinaryOp::And => "&&",
+        BinaryOp::Or => "||",
+        BinaryOp::Coalesce => "??",
+        BinaryOp::In => "in",
+        BinaryOp::Range => "..=",
     }
-
-    /// The operator in the source text.
-    pub(crate) fn symbol(self) -> &'static str {
-        match self {
-            Self::Add => "+",
-            Self::Sub => "-",
-            Self::Mul => "*",
-            Self::Eq => "==",
-            Self::NotEq => "!=",
-            Self::Less => "<",
-            Self::LessEq => "<=",
-            Self::Greater => ">",
-            Self::GreaterEq => ">=",
-            Self::And => "&&",
-            Self::Or => "||",
-            Self::Coalesce => "??",
-            Self::In => "in",
-            Self::Range => "..=",
-        }
-    }
-}
-
-/// A unary operator.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum UnaryOp {
-    Not,
-    Negate,
 }
 
 /// A part of a string with interpolations.
@@ -634,6 +625,18 @@ pub(crate) enum Expr {
 }
 
 impl Expr {
+    /// The ends of a range such as `6..=40`.
+    pub(crate) fn as_range(&self) -> Option<(ExprId, ExprId)> {
+        match *self {
+            Self::Binary {
+                op: BinaryOp::Range,
+                left,
+                right,
+            } => Some((left, right)),
+            _ => None,
+        }
+    }
+
     /// True for literals, lists and records.
     pub(crate) fn is_literal(&self) -> bool {
         matches!(

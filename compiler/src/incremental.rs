@@ -7,21 +7,17 @@
 //! suggestions.
 
 use std::collections::BTreeSet;
-use std::hash::BuildHasherDefault;
 
-use indexmap::IndexMap;
 use kit_lang::ast::{AstNode as _, Decl};
 use kit_lang::{MAX_DIAGNOSTICS, SourceId, Span};
-use rustc_hash::FxHasher;
 
 use crate::codes;
 use crate::compile::{Findings, checked, evaluated, load_into};
 use crate::hir::{Binding, Program, UnusedKind};
 use crate::inputs::Inputs;
+use crate::names::{FxIndexMap, words_of};
 use crate::report::Report;
 use crate::sources::Sources;
-
-type Map<K, V> = IndexMap<K, V, BuildHasherDefault<FxHasher>>;
 
 /// Words of declarations that are never skipped. Members are compared with those of other groups,
 /// variables of scripts can be set anywhere, and data sources use modules without their names.
@@ -50,7 +46,7 @@ impl IncrementalCheck {
             .as_ref()
             .filter(|baseline| baseline.modules == modules);
         if let Some(edit) =
-            baseline.and_then(|baseline| baseline.compare(text_of(sources, root), &declarations))
+            baseline.and_then(|baseline| baseline.compare(sources.text(root), &declarations))
         {
             if let Some(found) = edit.check(sources, root, &declarations) {
                 self.skipped = edit
@@ -64,13 +60,8 @@ impl IncrementalCheck {
         }
         let (found, program, ..) = checked(Program::new(), sources, root);
         if !found.has_errors() {
-            self.baseline = Baseline::new(
-                text_of(sources, root),
-                &declarations,
-                modules,
-                &found,
-                &program,
-            );
+            self.baseline =
+                Baseline::new(sources.text(root), &declarations, modules, &found, &program);
         }
         self.skipped = 0;
         found
@@ -89,8 +80,8 @@ struct Baseline {
     /// Texts of the modules, without the standard library.
     modules: Vec<String>,
     /// By their text, in the order of the file.
-    declarations: Map<Box<str>, Declaration>,
-    words: Map<Box<str>, Word>,
+    declarations: FxIndexMap<Box<str>, Declaration>,
+    words: FxIndexMap<Box<str>, Word>,
 }
 
 #[derive(Debug)]
@@ -164,8 +155,8 @@ impl Baseline {
         let warnings: Vec<_> = warnings.chain(allowed).chain(unused).collect();
         let mut baseline = Self {
             modules,
-            declarations: Map::default(),
-            words: Map::default(),
+            declarations: FxIndexMap::default(),
+            words: FxIndexMap::default(),
         };
         for (declaration, may_be_skipped) in all.iter().zip(may_be_skipped) {
             let (index, own) = (baseline.declarations.len(), part_of(text, declaration));
@@ -389,15 +380,6 @@ fn module_name(program: &Program, span: Span) -> Option<&str> {
         .map(|(name, _)| program.names.text(*name))
 }
 
-fn text_of(sources: &Sources, source: SourceId) -> &str {
-    sources.text(source)
-}
-
 fn part_of<'t>(text: &'t str, declaration: &Decl) -> &'t str {
     &text[declaration.syntax().text_range()]
-}
-
-fn words_of(text: &str) -> impl Iterator<Item = &str> {
-    text.split(|c: char| !c.is_ascii_alphanumeric() && c != '_')
-        .filter(|word| !word.is_empty())
 }

@@ -23,7 +23,7 @@ pub use signatures::{Parameter, Signature};
 
 use crate::check::{Checked, RecordedTypes};
 use crate::eval::RecordedValues;
-use crate::hir::{ExprId, Module, NameUse, Program, Target};
+use crate::hir::{ExprId, Module, NameUse, Program, Target, Ty};
 
 /// Recorded names, types and values.
 #[derive(Debug)]
@@ -106,7 +106,7 @@ impl Index {
 
     /// The module at a position: a component or the file.
     fn module_at(&self, source: SourceId, offset: u32) -> Option<u16> {
-        let inside = |module: &crate::hir::Module| {
+        let inside = |module: &Module| {
             module.is_component
                 && module.source == source
                 && module
@@ -114,13 +114,23 @@ impl Index {
                     .iter()
                     .any(|span| span.start <= offset && offset <= span.end)
         };
-        let modules = || (0_u16..).zip(&self.program.modules);
-        modules()
-            .find(|(_, module)| inside(module))
-            .or_else(|| {
-                modules().find(|(_, module)| module.source == source && !module.is_component)
-            })
-            .map(|(number, _)| number)
+        self.find_module(inside)
+            .or_else(|| self.file_module(source))
+    }
+
+    /// The module of a file, not one of its components.
+    fn file_module(&self, source: SourceId) -> Option<u16> {
+        self.find_module(|module| module.source == source && !module.is_component)
+    }
+
+    fn find_module(&self, is_wanted: impl Fn(&Module) -> bool) -> Option<u16> {
+        u16::try_from(self.program.modules.iter().position(is_wanted)?).ok()
+    }
+
+    /// The type of the outermost expression with this place.
+    fn type_at(&self, span: Span) -> Option<&Ty> {
+        let (module, expr) = self.expression_at(span)?;
+        self.types.of(module, expr)
     }
 
     /// The expressions in a text.
@@ -145,15 +155,7 @@ impl Index {
 
 fn expressions_of(number: u16, module: &Module) -> impl Iterator<Item = (u16, ExprId, Span)> {
     let source = module.source;
-    (0..).zip(&module.spans).map(move |(index, span)| {
-        (
-            number,
-            ExprId(index),
-            Span {
-                source,
-                start: span.start,
-                end: span.end,
-            },
-        )
-    })
+    (0..)
+        .zip(&module.spans)
+        .map(move |(index, span)| (number, ExprId(index), span.in_source(source)))
 }

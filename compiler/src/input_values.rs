@@ -2,14 +2,15 @@
 
 use std::collections::BTreeMap;
 
-use kit_lang::Diagnostic;
+use kit_lang::{Diagnostic, Span};
 
 use crate::eval::{InputValue, ParamBinding};
-use crate::hir::{Def, DefKind, Program};
+use crate::hir::Program;
 use crate::inputs::{InputSource, Inputs, ParamInput, ParamValue};
 use crate::report::Report;
 use crate::sources::Sources;
-use crate::value::{Data, Origin, OriginKind, Value};
+use crate::types::Ty;
+use crate::value::{Origin, Value};
 use crate::{codes, convert, diagnostics};
 
 /// Hides the values of secrets in the text of diagnostics. A value for an unknown parameter may be
@@ -35,29 +36,19 @@ pub(crate) fn input_params(
 ) -> BTreeMap<u32, ParamBinding> {
     let mut parameters = BTreeMap::new();
     for (name, input) in &inputs.params {
-        let params = || {
-            (0..)
-                .zip(&program.module(0).defs)
-                .filter(|(_, def)| matches!(def.kind, DefKind::Param { .. }))
-        };
-        let found = params().find(|(_, def)| program.names.text(def.name) == name);
-        let Some((index, def)) = found else {
+        let Some((def, ty)) = program.param_named(name) else {
             if !matches!(input.value, ParamValue::Unparsed) && !program.may_be_in_secret(input.name)
             {
-                let known = params().map(|(_, def)| program.names.text(def.name));
+                let known = program
+                    .params(0)
+                    .map(|(_, def)| program.names.text(def.name));
                 if input.by != InputSource::Variable
                     && let Some(near) = report.nearest(name, known.clone())
-                    && let Some((index, _)) =
-                        params().find(|(_, def)| program.names.text(def.name) == near)
+                    && let Some((def, _)) = program.param_named(near)
                 {
                     // A parameter with a misspelt name is not missing.
-                    let origin = Origin {
-                        kind: OriginKind::Param,
-                        module: 0,
-                        index,
-                    };
-                    let value = InputValue::Known(Value::new(Data::Error, origin));
-                    parameters.entry(index).or_insert(ParamBinding {
+                    let value = InputValue::Known(Value::error(Origin::param(def)));
+                    parameters.entry(def.index).or_insert(ParamBinding {
                         value,
                         span: input.span,
                         parts: None,
@@ -67,16 +58,9 @@ pub(crate) fn input_params(
             }
             continue;
         };
-        let DefKind::Param { ty, .. } = &def.kind else {
-            continue;
-        };
-        let origin = Origin {
-            kind: OriginKind::Param,
-            module: 0,
-            index,
-        };
-        let value = if !check_source(program, def, name, input, report) {
-            InputValue::Known(Value::new(Data::Error, origin))
+        let (origin, declared) = (Origin::param(def), program.def_span(def));
+        let value = if !check_source(program, ty, declared, name, input, report) {
+            InputValue::Known(Value::error(origin))
         } else if input.value == ParamValue::InParamsFile {
             let Some((module, value)) = program.value_in_params_file(input.span.source, name)
             else {
@@ -84,18 +68,9 @@ pub(crate) fn input_params(
             };
             InputValue::Written(module, value)
         } else {
-            let value = match &input.value {
-                ParamValue::Text(text) => convert::from_text(program, text, ty, origin),
-                ParamValue::Data(value) if input.by == InputSource::Revision => {
-                    convert::from_revision(program, value, ty, origin)
-                }
-                ParamValue::Data(value) => convert::from_graph(program, value, ty, origin),
-                ParamValue::InParamsFile | ParamValue::Refused | ParamValue::Unparsed => {
-                    Ok(Value::new(Data::Error, origin))
-                }
-            };
+            let is_revision = input.by == InputSource::Revision;
+            let value = convert::from_input(program, &input.value, ty, origin, is_revision);
             InputValue::Known(value.unwrap_or_else(|problems| {
-                let declared = program.span(0, def.name_span);
                 for error in problems.into_diagnostics(
                     codes::PARAM_TYPE,
                     input.parts.as_ref(),
@@ -104,11 +79,11 @@ pub(crate) fn input_params(
                 ) {
                     report.push(|_| error.with_label(declared, "declared here"));
                 }
-                Value::new(Data::Error, origin)
+                Value::error(origin)
             }))
         };
         parameters.insert(
-            index,
+            def.index,
             ParamBinding {
                 value,
                 span: input.span,
@@ -147,15 +122,12 @@ fn unknown_parameter<'n>(
 /// declared as a secret.
 fn check_source(
     program: &Program,
-    def: &Def,
+    ty: &Ty,
+    declared: Span,
     name: &str,
     input: &ParamInput,
     report: &mut Report,
 ) -> bool {
-    let DefKind::Param { ty, .. } = &def.kind else {
-        return true;
-    };
-    let declared = program.span(0, def.name_span);
     let error = match (input.by, program.holds_secret(ty)) {
         (InputSource::Flag, true) => {
             report.push(|_| {

@@ -7,12 +7,11 @@ use crate::codes;
 use crate::disclosure::{is_local, is_sent, refused};
 use crate::eval::Evaluator;
 use crate::eval::expand::Expanded;
+use crate::examples;
 use crate::hir::MetaKind;
 use crate::inputs::{Inputs, MAX_LOOKUP_ROUNDS};
-use crate::report::Report;
-use crate::types::Ty;
+use crate::report::{DiagnosticExt as _, Report};
 use crate::value::Data;
-use crate::{convert, examples};
 
 /// A query of a data source.
 #[derive(Debug, Clone, PartialEq)]
@@ -111,16 +110,14 @@ pub(crate) fn missing_in_snapshot(inputs: &Inputs, needed: &[Lookup], report: &m
         report.push(|names| {
             let message = format!("the snapshot has no value for `{}`", lookup.key);
             let error = Diagnostic::error(codes::SNAPSHOT_LACKS, lookup.span, message);
-            let error = names.suggest(
-                error,
-                &lookup.key,
-                inputs.answers.keys().map(String::as_str),
-                "",
-            );
-            match error.help {
-                Some(_) => error,
-                None => error.with_help("`kitc metadata snapshot` updates the snapshot"),
-            }
+            names
+                .suggest(
+                    error,
+                    &lookup.key,
+                    inputs.answers.keys().map(String::as_str),
+                    "",
+                )
+                .or_help("`kitc metadata snapshot` updates the snapshot")
         });
     }
 }
@@ -141,14 +138,10 @@ pub(crate) fn needed(evaluator: &Evaluator<'_>, expanded: &Expanded) -> Vec<Look
                     Some(MetaKind::Value { ambient, ty, .. }) => {
                         // Data sources of a file do not depend on the provider.
                         let own = !program.module(lookup.path.module).is_std;
-                        let (secret, whole) = match program.strip(ty) {
-                            Ty::Secret(inner) => (true, program.strip(inner)),
-                            other => (false, other),
-                        };
                         (
                             *ambient || own,
-                            secret,
-                            matches!(whole, Ty::Opt(_)),
+                            program.is_secret(ty),
+                            program.is_optional(program.strip_secret(ty)),
                             examples::placeholder(program, ty, &path),
                         )
                     }
@@ -186,14 +179,13 @@ pub(crate) fn provider_of(evaluator: &Evaluator<'_>, expanded: &Expanded) -> Opt
     };
     if provider
         .first_unresolved()
-        .is_some_and(|open| !matches!(open.data, Data::Missing))
+        .is_some_and(|open| !open.is_missing())
     {
         return None;
     }
-    let program = evaluator.program;
-    let lowered = convert::to_graph(program, provider, &|resource| evaluator.address(resource));
+    let lowered = evaluator.to_graph(provider);
     Some(Instance {
-        kind: program.path_of(config.def),
+        kind: evaluator.program.path_of(config.def),
         properties: lowered.as_map().cloned().unwrap_or_default(),
     })
 }

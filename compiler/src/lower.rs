@@ -12,7 +12,6 @@ use kit_graph::{
 };
 
 use crate::codes;
-use crate::convert;
 use crate::eval::expand::{Expanded, MemberValue};
 use crate::eval::{Evaluator, MAX_PARTS};
 use crate::hir::{DefKind, DefRef, ExprId};
@@ -64,9 +63,8 @@ impl<'l, 'a> Lowering<'l, 'a> {
         // The modules of instances come after those of the program.
         let first = u16::try_from(program.modules.len()).unwrap_or(u16::MAX);
         for module in std::iter::once(0).chain((first..).take(self.evaluator.instances.len())) {
-            for index in 0..u32::try_from(program.module(module).defs.len()).unwrap_or(u32::MAX) {
-                let def = DefRef { module, index };
-                match &program.def(def).kind {
+            for (def, declared) in program.defs(module) {
+                match &declared.kind {
                     DefKind::Resource { .. } => self.resources(def, &mut resources),
                     DefKind::Group { role, .. } => groups.extend(self.group(def, *role)),
                     _ => {}
@@ -176,7 +174,7 @@ impl<'l, 'a> Lowering<'l, 'a> {
         match &value.data {
             Data::Record(fields) => {
                 for (name, field) in fields.iter() {
-                    if !matches!(field.data, Data::None) {
+                    if !field.is_none() {
                         self.record_origins(&join(path, program.names.text(*name)), field);
                     }
                 }
@@ -192,8 +190,7 @@ impl<'l, 'a> Lowering<'l, 'a> {
             }
             _ => self.record_origin(path, value.origin),
         }
-        let evaluator = &*self.evaluator;
-        convert::to_graph(program, value, &|resource| evaluator.address(resource))
+        self.evaluator.to_graph(value)
     }
 
     /// Replaces instances of components by their outputs. None if there are no instances.
@@ -212,49 +209,41 @@ impl<'l, 'a> Lowering<'l, 'a> {
                 }
                 return Some(self.with_outputs(&outputs).unwrap_or(outputs));
             }
-            Data::List(items) => {
-                let with_outputs: Vec<Option<Value>> =
-                    items.iter().map(|item| self.with_outputs(item)).collect();
-                if with_outputs.iter().all(Option::is_none) {
-                    return None;
-                }
-                let items = items
-                    .iter()
-                    .zip(with_outputs)
-                    .map(|(item, with_outputs)| with_outputs.unwrap_or_else(|| item.clone()));
-                Data::List(Rc::new(items.collect()))
-            }
-            Data::Map(entries) => {
-                let with_outputs: Vec<Option<Value>> = entries
-                    .values()
-                    .map(|entry| self.with_outputs(entry))
-                    .collect();
-                if with_outputs.iter().all(Option::is_none) {
-                    return None;
-                }
-                let entries = entries.iter().zip(with_outputs);
-                let entries = entries.map(|((key, entry), with_outputs)| {
-                    (key.clone(), with_outputs.unwrap_or_else(|| entry.clone()))
-                });
-                Data::Map(Rc::new(entries.collect()))
-            }
+            Data::List(items) => Data::list(self.each_with_outputs(items.iter())?),
+            Data::Map(entries) => Data::map(
+                entries
+                    .keys()
+                    .cloned()
+                    .zip(self.each_with_outputs(entries.values())?),
+            ),
             Data::Record(fields) => {
-                let with_outputs: Vec<Option<Value>> = fields
-                    .iter()
-                    .map(|(_, field)| self.with_outputs(field))
-                    .collect();
-                if with_outputs.iter().all(Option::is_none) {
-                    return None;
-                }
-                let fields = fields.iter().zip(with_outputs);
-                let fields = fields.map(|((name, field), with_outputs)| {
-                    (*name, with_outputs.unwrap_or_else(|| field.clone()))
-                });
-                Data::Record(Rc::new(fields.collect()))
+                let values = self.each_with_outputs(fields.iter().map(|(_, value)| value))?;
+                Data::Record(Rc::new(
+                    fields.iter().map(|(name, _)| *name).zip(values).collect(),
+                ))
             }
             _ => return None,
         };
         Some(Value::new(data, value.origin))
+    }
+
+    /// Like [`Self::with_outputs`], for the values in a collection.
+    fn each_with_outputs<'v>(
+        &mut self,
+        values: impl Iterator<Item = &'v Value>,
+    ) -> Option<Vec<Value>> {
+        let replaced: Vec<_> = values
+            .map(|value| (value, self.with_outputs(value)))
+            .collect();
+        if replaced.iter().all(|(_, outputs)| outputs.is_none()) {
+            return None;
+        }
+        Some(
+            replaced
+                .into_iter()
+                .map(|(value, outputs)| outputs.unwrap_or_else(|| value.clone()))
+                .collect(),
+        )
     }
 
     fn too_large(&mut self, value: &Value) {
@@ -294,15 +283,10 @@ impl<'l, 'a> Lowering<'l, 'a> {
             OriginKind::Default => GraphOrigin::Default,
             OriginKind::Param => GraphOrigin::Param(
                 program
-                    .names
-                    .text(
-                        program
-                            .def(DefRef {
-                                module: 0,
-                                index: origin.index,
-                            })
-                            .name,
-                    )
+                    .def_name(DefRef {
+                        module: 0,
+                        index: origin.index,
+                    })
                     .to_owned(),
             ),
             OriginKind::Lookup => {
@@ -376,7 +360,6 @@ impl<'l, 'a> Lowering<'l, 'a> {
             self.evaluator.expect_error(machine.origin);
             return None;
         };
-        let config = config.clone();
         let fields = self
             .evaluator
             .groups
@@ -387,7 +370,11 @@ impl<'l, 'a> Lowering<'l, 'a> {
             kind: self.evaluator.program.path_of(role),
             properties: self.properties(&name, role, &fields, &[]),
         };
-        let counted = self.evaluator.group_field_expr(def, own::COUNT).is_some();
+        let counted = self
+            .evaluator
+            .program
+            .group_field(def, own::COUNT)
+            .is_some();
         let machine_at = format!("{name}.machine");
         let (machine, population) = if counted {
             let count = self.evaluator.group_count(def);
@@ -396,7 +383,7 @@ impl<'l, 'a> Lowering<'l, 'a> {
                 self.evaluator.expect_error(count.origin);
                 return None;
             };
-            let machine = self.instance(&machine_at, &config, &[]);
+            let machine = self.instance(&machine_at, config, &[]);
             let max = u32::try_from(number).ok()?;
             match self
                 .evaluator
@@ -414,10 +401,10 @@ impl<'l, 'a> Lowering<'l, 'a> {
                 None => (machine, Population::Count(max)),
             }
         } else {
-            let machine = self.instance(&machine_at, &config, &["ip", "volume"]);
+            let machine = self.instance(&machine_at, config, &["ip", "volume"]);
             (
                 machine,
-                Population::Members(self.members(def, &name, &config)),
+                Population::Members(self.members(def, &name, config)),
             )
         };
         Some(Group {
@@ -450,12 +437,9 @@ impl<'l, 'a> Lowering<'l, 'a> {
             [] => false,
         };
         let mut pattern: Option<(Rc<MemberValue>, Member)> = None;
-        for (index, entry) in population.entries.iter().enumerate() {
-            let Some(member) = self
-                .evaluator
-                .member_value(def, u32::try_from(index).unwrap_or(u32::MAX))
-            else {
-                self.evaluator.expect_error(Evaluator::def_origin(def));
+        for (index, entry) in (0..).zip(&population.entries) {
+            let Some(member) = self.evaluator.member_value(def, index) else {
+                self.evaluator.expect_error(Origin::def(def));
                 continue;
             };
             let repeated = pattern

@@ -1,20 +1,18 @@
 //! Commands that show the data sources of a file and evaluate single constants.
 
 use kit_graph::Value as GraphValue;
-use kit_lang::{Diagnostic, SourceId};
+use kit_lang::SourceId;
 
-use crate::codes;
 use crate::compile::{Findings, load, load_with};
-use crate::convert;
+use crate::diagnostics;
 use crate::eval::expand::Expanded;
 use crate::eval::{Evaluator, Mode};
-use crate::hir::{Binding, DefRef, MetaEntry, MetaKind, Program};
+use crate::hir::{MetaEntry, MetaKind, Program};
 use crate::input_values::input_params;
 use crate::inputs::Inputs;
 use crate::lookups::{Lookup, needed, next_lookups};
 use crate::report::Report;
 use crate::sources::Sources;
-use crate::types::Ty;
 use crate::value::{Data, Unknown};
 
 /// A data source, or a group of them.
@@ -60,19 +58,8 @@ pub struct MetadataParam {
 pub fn metadata(sources: &mut Sources, root: SourceId) -> (Vec<MetadataNode>, Findings) {
     let mut report = Report::default();
     let (program, _) = load(sources, root, &mut report);
-    let mut modules = vec![0];
-    modules.extend(
-        program
-            .module(0)
-            .by_name
-            .values()
-            .filter_map(|binding| match binding {
-                Binding::Module(module, _) => *module,
-                Binding::Def(_) => None,
-            }),
-    );
-    let mut nodes: Vec<MetadataNode> = modules
-        .into_iter()
+    let mut nodes: Vec<MetadataNode> = program
+        .with_used_modules(0)
         .flat_map(|module| {
             nodes(
                 &program,
@@ -131,7 +118,7 @@ fn nodes(
                             .collect()
                     }),
                     ambient: *ambient || !program.module(module).is_std,
-                    secret: matches!(program.strip(ty), Ty::Secret(_)),
+                    secret: program.is_secret(ty),
                 },
             };
             MetadataNode {
@@ -163,8 +150,8 @@ pub fn evaluate(sources: &mut Sources, root: SourceId, inputs: &Inputs, name: &s
     let found = program
         .names
         .find(name)
-        .and_then(|name| program.module(0).by_name.get(&name).copied());
-    let (Some(Binding::Def(index)), false) = (found, report.has_errors()) else {
+        .and_then(|name| program.find_def(0, name));
+    let (Some(def), false) = (found, report.has_errors()) else {
         return Evaluation::Failed(Findings::of(report));
     };
     let mut evaluator = Evaluator::new(
@@ -175,7 +162,7 @@ pub fn evaluate(sources: &mut Sources, root: SourceId, inputs: &Inputs, name: &s
         &params,
         Some(&inputs.answers),
     );
-    let value = evaluator.def_value(DefRef { module: 0, index });
+    let value = evaluator.def_value(def);
     let lookups = evaluator.lookups.clone();
     // Without a `cluster` block, providers have their default settings.
     let has_cluster = !program.module(0).clusters.is_empty();
@@ -194,19 +181,10 @@ pub fn evaluate(sources: &mut Sources, root: SourceId, inputs: &Inputs, name: &s
             let span = evaluator.origin_span(value.origin);
             let name = program.path_of(*def);
             report.push(|_| {
-                Diagnostic::error(
-                    codes::PARAM_MISSING,
-                    span,
-                    format!("missing parameter `{name}`"),
-                )
-                .with_help(format!("use --set {name}=…"))
+                diagnostics::missing_parameter(span, &name).with_help(format!("use --set {name}=…"))
             });
         }
-        _ if needed.is_empty() => {
-            let lowered =
-                convert::to_graph(&program, &value, &|resource| evaluator.address(resource));
-            return Evaluation::Done(lowered);
-        }
+        _ if needed.is_empty() => return Evaluation::Done(evaluator.to_graph(&value)),
         _ => {
             if let Some(lookups) = next_lookups(needed, inputs, has_cluster, &mut report) {
                 return Evaluation::Need(lookups);

@@ -1,10 +1,12 @@
 //! Interned names.
 
-use std::hash::BuildHasherDefault;
 use std::rc::Rc;
 
-use indexmap::IndexSet;
-use rustc_hash::FxHasher;
+use indexmap::{IndexMap, IndexSet};
+use rustc_hash::FxBuildHasher;
+
+/// A map in the order of insertion, with a fast hasher.
+pub(crate) type FxIndexMap<K, V> = IndexMap<K, V, FxBuildHasher>;
 
 /// Names that every file has: data sources, and the value of a condition after `where`.
 pub const BUILT_IN_NAMES: [&str; 2] = ["meta", "it"];
@@ -39,7 +41,7 @@ pub(crate) mod own {
 #[derive(Debug, Default)]
 pub(crate) struct Names {
     // The hasher has a fixed seed, so results are reproducible.
-    texts: IndexSet<Rc<str>, BuildHasherDefault<FxHasher>>,
+    texts: IndexSet<Rc<str>, FxBuildHasher>,
 }
 
 impl Names {
@@ -80,4 +82,15 @@ impl Names {
             .cloned()
             .unwrap_or_else(|| Rc::from(""))
     }
+}
+
+/// True for the characters of names.
+pub(crate) fn is_word_char(c: char) -> bool {
+    c.is_ascii_alphanumeric() || c == '_'
+}
+
+/// The parts of a text that may be names.
+pub(crate) fn words_of(text: &str) -> impl Iterator<Item = &str> {
+    text.split(|c| !is_word_char(c))
+        .filter(|word| !word.is_empty())
 }

@@ -10,8 +10,9 @@ use kit_lang::{Diagnostic, SourceId, Span};
 
 use crate::diagnostics;
 use crate::error_regions::ErrorRegions;
-use crate::hir::{DefKind, ExprId, ParamsFile, Program};
+use crate::hir::{DefKind, DefRef, ExprId, ParamsFile, Program, TextSpan, Ty};
 use crate::inputs::{InputSource, Inputs, ParamInput, ParamValue};
+use crate::names::words_of;
 use crate::report::Report;
 use crate::resolve::resolve_values;
 use crate::sources::Sources;
@@ -83,16 +84,8 @@ fn items(parsed: &kit_lang::Parse, source: SourceId) -> Vec<Item> {
             .unwrap_or_default();
         let start =
             span.start + u32::try_from(written.len() - written.trim_start().len()).unwrap_or(0);
-        let is_word = |c: char| c.is_ascii_alphanumeric() || c == '_';
-        let first_word = written
-            .split(|c| !is_word(c))
-            .find(|word| !word.is_empty())
-            .unwrap_or_default();
-        let place = |length: usize| Span {
-            source,
-            start,
-            end: start + u32::try_from(length).unwrap_or(0),
-        };
+        let first_word = words_of(written).next().unwrap_or_default();
+        let place = |length: usize| TextSpan::at(start, length).in_source(source);
         let field = ast::Field::cast(node.clone());
         let begins_line = text
             .get(..start as usize)
@@ -142,9 +135,7 @@ pub(crate) fn read(
         let errors = parsed.diagnostics(*source);
         let regions = ErrorRegions::new(&errors, &parsed.syntax(), &parsed.syntax().to_string());
         let items = items(&parsed, *source);
-        let text = sources
-            .get(*source)
-            .map_or("", |source| source.text.as_str());
+        let text = sources.text(*source);
         check_items(&items, report);
         let hidden_from = report_syntax_errors(program, &items, errors, text, report);
         let mut found = Report::default();
@@ -249,11 +240,16 @@ impl Program {
     /// True if the value of a parameter is secret, or if there is no such parameter: it may be a
     /// misspelt secret.
     pub(crate) fn may_be_secret(&self, name: &str) -> bool {
-        let ty = self.module(0).defs.iter().find_map(|def| match &def.kind {
-            DefKind::Param { ty, .. } if self.names.text(def.name) == name => Some(ty),
+        self.param_named(name)
+            .is_none_or(|(_, ty)| self.holds_secret(ty))
+    }
+
+    /// The parameter of the first file with this name, and its type.
+    pub(crate) fn param_named(&self, name: &str) -> Option<(DefRef, &Ty)> {
+        self.defs(0).find_map(|(param, def)| match &def.kind {
+            DefKind::Param { ty, .. } if self.names.text(def.name) == name => Some((param, ty)),
             _ => None,
-        });
-        ty.is_none_or(|ty| self.holds_secret(ty))
+        })
     }
 
     /// True if a syntax error in a parameter file may have made a place part of a secret.

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use itertools::Itertools as _;
 use kit_lang::{Code, Diagnostic, DiagnosticSink, Label, Severity, Span};
 
 /// The maximum number of names compared for suggestions. 5,000 unknown names among 5,000 known ones
@@ -183,8 +184,7 @@ impl Report {
     /// The number of errors with their repetitions, and of dropped diagnostics.
     pub(crate) fn error_count(&self) -> usize {
         let diagnostics = self.sink.as_slice().iter().enumerate();
-        let errors =
-            diagnostics.filter(|(_, diagnostic)| diagnostic.severity == kit_lang::Severity::Error);
+        let errors = diagnostics.filter(|(_, diagnostic)| diagnostic.severity == Severity::Error);
         let repetitions = |index| self.repetitions.get(&index).map_or(0, |(_, count)| *count);
         errors
             .map(|(index, _)| 1 + repetitions(index))
@@ -323,24 +323,23 @@ impl Suggester<'_> {
 pub(crate) fn listed<'a>(names: impl IntoIterator<Item = &'a str>) -> String {
     const MAX_LISTED: usize = 12;
     let all: Vec<&str> = names.into_iter().collect();
-    let listed: Vec<String> = all
+    let listed = all
         .iter()
         .take(MAX_LISTED)
         .map(|name| format!("`{name}`"))
-        .collect();
-    let rest = all.len().saturating_sub(MAX_LISTED);
-    listed.join(", ")
-        + &if rest > 0 {
-            format!(" and {rest} more")
-        } else {
-            String::new()
-        }
+        .join(", ");
+    match all.len().saturating_sub(MAX_LISTED) {
+        0 => listed,
+        rest => format!("{listed} and {rest} more"),
+    }
 }
 
 /// Optional parts of a diagnostic.
 pub(crate) trait DiagnosticExt {
     fn maybe_help(self, help: Option<String>) -> Self;
-    fn maybe_label(self, label: Option<(Span, String)>) -> Self;
+    fn maybe_label(self, label: Option<(Span, impl Into<String>)>) -> Self;
+    /// Adds a help text unless there is one, such as a suggestion.
+    fn or_help(self, help: impl Into<String>) -> Self;
 }
 
 impl DiagnosticExt for Diagnostic {
@@ -351,10 +350,15 @@ impl DiagnosticExt for Diagnostic {
         }
     }
 
-    fn maybe_label(self, label: Option<(Span, String)>) -> Self {
+    fn maybe_label(self, label: Option<(Span, impl Into<String>)>) -> Self {
         match label {
             Some((span, message)) => self.with_label(span, message),
             None => self,
         }
+    }
+
+    fn or_help(mut self, help: impl Into<String>) -> Self {
+        self.help.get_or_insert(help.into());
+        self
     }
 }

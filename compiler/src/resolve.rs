@@ -11,26 +11,23 @@ mod strings;
 mod types;
 
 use std::cell::RefCell;
-use std::collections::BTreeSet;
-use std::hash::BuildHasherDefault;
 use std::rc::Rc;
 
-use indexmap::IndexMap;
 use kit_lang::ast::{self, AstNode};
-use kit_lang::{SourceId, Span};
+use kit_lang::{Diagnostic, SourceId, Span};
 
 use self::components::Outer;
 use crate::diagnostics;
 use crate::error_regions::ErrorRegions;
 use crate::hir::{
-    Binding, DeclKind, Def, DefKind, DefRef, Expr, ExprId, InScript, Module, NameUse, ParamsFile,
-    Program, Target, TextSpan, Ty, Unused, UnusedKind,
+    Binding, DeclKind, Def, DefKind, DefRef, Expr, ExprId, Module, ParamsFile, Program, Target,
+    TextSpan, Ty, Unused, UnusedKind,
 };
-use crate::names::Name;
+use crate::names::{FxIndexMap, Name};
 use crate::report::Report;
 
 /// Names of the top level of a module, in the order of the file.
-type Bindings = IndexMap<Name, Binding, BuildHasherDefault<rustc_hash::FxHasher>>;
+type Bindings = FxIndexMap<Name, Binding>;
 
 /// The definition or module that a name refers to.
 #[derive(Clone, Copy, Debug)]
@@ -44,36 +41,25 @@ enum Found {
 struct Resolver<'a> {
     program: &'a mut Program,
     report: &'a mut Report,
-    source: SourceId,
     module: u16,
-    /// Part of the standard library, which has declarations of its own.
-    is_std: bool,
-    exprs: Vec<Expr>,
-    spans: Vec<TextSpan>,
+    /// The module so far. The program gets it at the end.
+    built: Module,
     kinds: Vec<DeclKind>,
     name_spans: Vec<(Name, TextSpan)>,
-    by_name: Bindings,
     /// The names of `by_name` that are used, by index.
     used: RefCell<Vec<bool>>,
     /// Variables of the current body.
     scope: Vec<(Name, TextSpan)>,
     /// All variables, and true if they are used.
-    variables: IndexMap<TextSpan, (Name, bool), BuildHasherDefault<rustc_hash::FxHasher>>,
-    variable_keys: Vec<TextSpan>,
+    variables: FxIndexMap<TextSpan, (Name, bool)>,
     /// In a function or a default value, which can use only constants.
     only_constants: bool,
     /// The file of a component.
     outer: Option<Outer<'a>>,
     /// Depth of the current expression.
     depth: u32,
-    errors: Rc<ErrorRegions>,
-    /// Undefined names. Each is reported once.
-    undefined: BTreeSet<Name>,
     /// End of the last string without quotes that was reported.
     bare_string_end: u32,
-    /// Names of values in strings that are not interpolated: `"$name"`.
-    only_text: Vec<(Name, TextSpan)>,
-    in_scripts: Vec<InScript>,
 }
 
 /// A module that a file uses: its name there, the module, and the place of its path.
@@ -97,17 +83,17 @@ pub(crate) fn resolve(
     } = program.modules[module as usize];
     let built = Module {
         allowances: std::mem::take(allowances),
+        errors: errors.into(),
         ..Module::empty(source, name.clone(), is_std)
     };
     let declarations: Vec<ast::Decl> = file.declarations().collect();
-    let mut resolver = Resolver::new(program, report, source, module, is_std);
-    resolver.errors = errors.into();
+    let mut resolver = Resolver::new(program, report, module, built);
     resolver.values_in_file(file);
     for (name, module, span) in uses {
         resolver.bind(name, Binding::Module(module, span), span);
     }
     let components = resolver.program.modules.len();
-    let built = resolver.resolve(&declarations, built);
+    let built = resolver.resolve(&declarations);
     program.modules[module as usize] = built;
     // The types of a component may refer to those of the file.
     let components = components..program.modules.len();
@@ -129,11 +115,10 @@ pub(crate) fn resolve_values(
     hidden_from: Option<u32>,
 ) {
     let module = u16::try_from(program.modules.len()).unwrap_or(u16::MAX);
-    program
-        .modules
-        .push(Module::empty(source, Rc::from(""), false));
-    let mut resolver = Resolver::new(program, report, source, module, false);
-    resolver.errors = errors.into();
+    let empty = || Module::empty(source, Rc::from(""), false);
+    program.modules.push(empty());
+    let mut resolver = Resolver::new(program, report, module, empty());
+    resolver.built.errors = errors.into();
     let mut values: Vec<(Name, ExprId)> = Vec::new();
     for field in file.values() {
         let (Some(key), Some(value)) =
@@ -152,7 +137,7 @@ pub(crate) fn resolve_values(
             values.push((name, value));
         }
     }
-    let (exprs, spans) = (resolver.exprs, resolver.spans);
+    let (exprs, spans) = (resolver.built.exprs, resolver.built.spans);
     let built = &mut program.modules[module as usize];
     (built.exprs, built.spans) = (exprs, spans);
     program.params_files.push(ParamsFile {
@@ -163,108 +148,102 @@ pub(crate) fn resolve_values(
 }
 
 impl<'a> Resolver<'a> {
-    fn new(
-        program: &'a mut Program,
-        report: &'a mut Report,
-        source: SourceId,
-        module: u16,
-        is_std: bool,
-    ) -> Self {
+    fn new(program: &'a mut Program, report: &'a mut Report, module: u16, built: Module) -> Self {
         Self {
             program,
             report,
-            source,
             module,
-            is_std,
-            exprs: Vec::new(),
-            spans: Vec::new(),
+            built,
             kinds: Vec::new(),
             name_spans: Vec::new(),
-            by_name: IndexMap::default(),
             used: RefCell::default(),
             scope: Vec::new(),
-            variables: IndexMap::default(),
-            variable_keys: Vec::new(),
+            variables: FxIndexMap::default(),
             only_constants: false,
             outer: None,
             depth: 0,
-            errors: Rc::default(),
-            undefined: BTreeSet::new(),
             bare_string_end: 0,
-            only_text: Vec::new(),
-            in_scripts: Vec::new(),
         }
     }
 }
 
 impl Resolver<'_> {
     fn span(&self, span: TextSpan) -> Span {
-        Span {
-            source: self.source,
-            start: span.start,
-            end: span.end,
-        }
+        span.in_source(self.built.source)
+    }
+
+    /// Reports an error at a place of the file.
+    fn error(&mut self, span: TextSpan, error: impl FnOnce(Span) -> Diagnostic) {
+        let span = self.span(span);
+        self.report.push(|_| error(span));
+    }
+
+    /// Reports a name at `span` that conflicts with the one at `first`.
+    fn conflict(
+        &mut self,
+        name: Name,
+        span: TextSpan,
+        first: TextSpan,
+        error: fn(Span, Span, &str) -> Diagnostic,
+    ) {
+        let (span, first) = (self.span(span), self.span(first));
+        self.report
+            .push(|_| error(span, first, self.program.names.text(name)));
+    }
+
+    fn intern(&mut self, written: &ast::Name) -> Name {
+        self.program.names.intern(written.text())
+    }
+
+    fn is_variable(&self, name: Name) -> bool {
+        self.scope.iter().any(|(variable, _)| *variable == name)
     }
 
     /// Resolves the declarations of a file or a component into its module.
-    fn resolve(mut self, declarations: &[ast::Decl], mut built: Module) -> Module {
-        self.by_name.reserve(declarations.len());
+    fn resolve(mut self, declarations: &[ast::Decl]) -> Module {
+        self.built.by_name.reserve(declarations.len());
         self.program.names.reserve(declarations.len());
         let bound: Vec<Option<u32>> = declarations
             .iter()
             .map(|declaration| self.declare(declaration))
             .collect();
         self.declare_data_sources(declarations);
-        let mut defs: Vec<Option<Def>> = (0..self.kinds.len()).map(|_| None).collect();
+        self.built.defs.reserve_exact(self.kinds.len());
         for (position, (declaration, index)) in declarations.iter().zip(bound).enumerate() {
             self.scope.clear();
             self.check_allowed_here(declaration);
-            match index {
-                Some(index)
-                    if self.module == 0 && self.program.skipped.get(position) == Some(&true) =>
-                {
-                    let (name, name_span) = self.name_spans[index as usize];
-                    // It was used in the last complete check, and still is.
-                    self.find(name);
-                    defs[index as usize] = Some(Def {
-                        name,
-                        name_span,
-                        kind: DefKind::Error,
-                    });
-                }
-                Some(index) => {
-                    let kind = self.definition(declaration);
-                    let (name, name_span) = self.name_spans[index as usize];
-                    if matches!(kind, DefKind::Output { .. }) {
-                        built.outputs.push(index);
-                    }
-                    defs[index as usize] = Some(Def {
-                        name,
-                        name_span,
-                        kind,
-                    });
-                }
-                None => self.unnamed_declaration(declaration, &mut built),
+            let Some(index) = index else {
+                self.unnamed_declaration(declaration);
+                continue;
+            };
+            let (name, name_span) = self.name_spans[index as usize];
+            let kind = if self.module == 0 && self.program.skipped.get(position) == Some(&true) {
+                // It was used in the last complete check, and still is.
+                self.find(name);
+                DefKind::Error
+            } else {
+                self.definition(declaration)
+            };
+            if matches!(kind, DefKind::Output { .. }) {
+                self.built.outputs.push(index);
             }
+            self.built.defs.push(Def {
+                name,
+                name_span,
+                kind,
+            });
         }
-        built.unused = self.unused();
-        built.variable_keys = self.variable_keys;
-        built.errors = self.errors;
-        built.undefined = self.undefined;
-        built.only_text = self.only_text;
-        built.in_scripts = self.in_scripts;
-        built.defs = defs.into_iter().flatten().collect();
-        built.exprs = self.exprs;
-        built.spans = self.spans;
-        built.by_name = self.by_name;
-        built.metadata = std::mem::take(&mut self.program.modules[self.module as usize].metadata);
-        built
+        self.built.unused = self.unused();
+        self.built.metadata =
+            std::mem::take(&mut self.program.modules[self.module as usize].metadata);
+        self.built
     }
 
     /// Names that the file declares and does not use.
     fn unused(&self) -> Vec<Unused> {
         let used = self.used.borrow();
         let names = self
+            .built
             .by_name
             .iter()
             .enumerate()
@@ -311,49 +290,35 @@ impl Resolver<'_> {
     }
 
     fn text_span(node: &impl AstNode) -> TextSpan {
-        let range = node.syntax().text_range();
-        TextSpan {
-            start: range.start().into(),
-            end: range.end().into(),
-        }
+        node.syntax().text_range().into()
     }
 
     fn name_span(name: &ast::Name) -> TextSpan {
-        let range = name.token().text_range();
-        TextSpan {
-            start: range.start().into(),
-            end: range.end().into(),
-        }
+        name.token().text_range().into()
     }
 
     /// Records the target of a name for editors.
-    fn record(&self, written: &ast::Name, target: impl FnOnce() -> Target) {
+    fn record(&self, written: &ast::Name, target: Target) {
         self.program
-            .record_name(|| NameUse::new(written.span(self.source), target()));
-    }
-
-    fn record_def(&self, written: &ast::Name, def: Option<DefRef>) {
-        if let Some(def) = def {
-            self.record(written, || Target::Def(def));
-        }
+            .record_use(written.span(self.built.source), target);
     }
 
     fn record_declaration(&self, written: &ast::Name, target: Target) {
         self.program
-            .record_name(|| NameUse::new(written.span(self.source), target).declaring());
+            .record_declaration(written.span(self.built.source), target);
     }
 
     fn push(&mut self, expr: Expr, span: TextSpan) -> ExprId {
-        let id = ExprId(u32::try_from(self.exprs.len()).unwrap_or(u32::MAX));
-        self.exprs.push(expr);
-        self.spans.push(span);
+        let id = ExprId(u32::try_from(self.built.exprs.len()).unwrap_or(u32::MAX));
+        self.built.exprs.push(expr);
+        self.built.spans.push(span);
         id
     }
 
     /// Binds a name of the top level.
     fn bind(&mut self, name: Name, binding: Binding, span: TextSpan) {
-        let Some(first) = self.by_name.get(&name).copied() else {
-            self.by_name.insert(name, binding);
+        let Some(first) = self.built.by_name.get(&name).copied() else {
+            self.built.by_name.insert(name, binding);
             return;
         };
         let first_span = match first {
@@ -368,10 +333,7 @@ impl Resolver<'_> {
         if matches!(binding, Binding::Module(None, _)) {
             return;
         }
-        let (span, first) = (self.span(span), self.span(first_span));
-        let text = self.program.names.text(name);
-        self.report
-            .push(|_| diagnostics::declared_twice(span, first, text));
+        self.conflict(name, span, first_span, diagnostics::declared_twice);
     }
 
     fn expr_or_error(&mut self, expr: Option<ast::Expr>, span: TextSpan) -> ExprId {
@@ -383,7 +345,7 @@ impl Resolver<'_> {
 
     /// The value of an item, or an error if the item has a syntax error.
     fn value_of(&mut self, value: Option<ast::Expr>, item: &impl AstNode) -> ExprId {
-        let value = value.filter(|_| !self.errors.touches(item));
+        let value = value.filter(|_| !self.built.errors.touches(item));
         self.expr_or_error(value, Self::text_span(item))
     }
 

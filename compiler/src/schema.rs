@@ -47,14 +47,14 @@ pub fn parameter_schema(sources: &mut Sources, root: SourceId) -> Result<Value, 
         };
         let name = program.names.text(def.name);
         let mut schema = of_type(&program, ty);
-        let mut description: Vec<String> = docs
+        let mut description: Vec<&str> = docs
             .iter()
             .filter(|(known, _)| known == name)
-            .map(|(_, doc)| doc.clone())
+            .map(|(_, doc)| doc.as_str())
             .collect();
         if let Some(refinement) = refinement {
             refine(&program, refinement, ty, &mut schema);
-            description.extend(message(&program, refinement));
+            description.extend(program.constant_message(refinement));
         }
         if !description.is_empty() {
             schema.insert("description".to_owned(), json!(description.join("\n")));
@@ -65,7 +65,7 @@ pub fn parameter_schema(sources: &mut Sources, root: SourceId) -> Result<Value, 
                     schema.insert("default".to_owned(), value);
                 }
             }
-            None if matches!(program.strip(ty), Ty::Opt(_)) => {}
+            None if program.is_optional(ty) => {}
             // Secrets are usually not in the parameter file.
             None if program.holds_secret(ty) => {}
             None => required.push(json!(name)),
@@ -105,7 +105,7 @@ fn of_type(program: &Program, ty: &Ty) -> Map<String, Value> {
             } = &program.def(*def).kind
             {
                 refine(program, refinement, ty, &mut schema);
-                if let Some(message) = message(program, refinement) {
+                if let Some(message) = program.constant_message(refinement) {
                     schema.insert("description".to_owned(), json!(message));
                 }
             }
@@ -202,22 +202,14 @@ fn bounds(program: &Program, module: u16, condition: ExprId, schema: &mut Map<St
             bounds(program, module, *left, schema);
             bounds(program, module, *right, schema);
         }
-        (
-            BinaryOp::In,
-            Expr::Local(_),
-            Expr::Binary {
-                op: BinaryOp::Range,
-                left,
-                right,
-            },
-        ) => {
-            bound("minimum", *left);
-            bound("maximum", *right);
+        (BinaryOp::In, Expr::Local(_), range) if let Some((first, last)) = range.as_range() => {
+            bound("minimum", first);
+            bound("maximum", last);
         }
         (BinaryOp::Greater, Expr::Local(_), _) => bound("exclusiveMinimum", *right),
-        (BinaryOp::GreaterEq, Expr::Local(_), _) => bound("minimum", *right),
+        (BinaryOp::GreaterOrEqual, Expr::Local(_), _) => bound("minimum", *right),
         (BinaryOp::Less, Expr::Local(_), _) => bound("exclusiveMaximum", *right),
-        (BinaryOp::LessEq, Expr::Local(_), _) => bound("maximum", *right),
+        (BinaryOp::LessOrEqual, Expr::Local(_), _) => bound("maximum", *right),
         _ => {}
     }
 }
@@ -225,13 +217,6 @@ fn bounds(program: &Program, module: u16, condition: ExprId, schema: &mut Map<St
 fn int(expr: &Expr) -> Option<i64> {
     match expr {
         Expr::Int(number) => Some(*number),
-        _ => None,
-    }
-}
-
-fn message(program: &Program, refinement: &Refinement) -> Option<String> {
-    match program.expr(refinement.module, refinement.message?) {
-        Expr::Str(text) => Some(text.to_string()),
         _ => None,
     }
 }

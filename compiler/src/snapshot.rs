@@ -6,7 +6,7 @@ use kit_graph::Value;
 use kit_lang::{Diagnostic, SourceId, Span};
 
 use crate::codes;
-use crate::inputs::{Answer, Inputs, ParamValue};
+use crate::inputs::{Answer, Inputs};
 use crate::json_object::{Entry, entries};
 use crate::sources::Sources;
 
@@ -43,23 +43,20 @@ impl Snapshot {
         );
         format!("{{\n{}\n}}\n", lines.join(",\n"))
     }
+}
 
-    /// Reads a snapshot and its values with their places.
+impl Inputs {
+    /// Adds a snapshot of data sources. A lookup without a value in it is an error.
     ///
     /// # Errors
     /// All errors of the file.
-    pub(crate) fn read(
-        sources: &Sources,
-        source: SourceId,
-    ) -> Result<(Self, BTreeMap<String, Answer>), Vec<Diagnostic>> {
-        let by = sources.name(source);
-        let mut snapshot = Self::default();
-        let mut answers = BTreeMap::new();
+    pub fn snapshot(&mut self, sources: &Sources, source: SourceId) -> Result<(), Vec<Diagnostic>> {
         let (found, mut errors) = entries(
             sources,
             source,
             "{\"version\": 1, \"aws.region\": \"eu-west-1\"}",
         );
+        let (mut answers, mut asked_at) = (Vec::new(), None);
         for Entry {
             key,
             name,
@@ -69,49 +66,32 @@ impl Snapshot {
         } in found
         {
             let Some(value) = value else { continue };
-            if key.contains('.') {
-                snapshot.answers.insert(key.clone(), value.clone());
-                let value = ParamValue::Data(value);
-                answers.insert(
-                    key,
-                    Answer {
-                        value,
-                        by: by.to_owned(),
+            match (key.as_str(), value) {
+                (_, value) if key.contains('.') => {
+                    let answer = Answer {
+                        by: sources.name(source).to_owned(),
                         span: Some(span),
                         parts,
-                    },
-                );
-                continue;
-            }
-            match (key.as_str(), value) {
+                        ..value.into()
+                    };
+                    answers.push((key, answer));
+                }
                 ("version", Value::Int(VERSION)) => {}
                 ("version", _) => errors.push(invalid(
                     span,
                     &format!("expected version {VERSION} of the snapshot format"),
                 )),
-                ("asked_at", Value::String(text)) => snapshot.asked_at = Some(text),
+                ("asked_at", Value::String(text)) => asked_at = Some(text),
                 ("asked_at", _) => errors.push(invalid(span, "`asked_at`: expected a string")),
                 _ => errors.push(invalid(name, &format!("`{key}` is not a data source"))),
             }
         }
-        if errors.is_empty() {
-            Ok((snapshot, answers))
-        } else {
-            Err(errors)
+        if !errors.is_empty() {
+            return Err(errors);
         }
-    }
-}
-
-impl Inputs {
-    /// Adds a snapshot of data sources. A lookup without a value in it is an error.
-    ///
-    /// # Errors
-    /// All errors of the file.
-    pub fn snapshot(&mut self, sources: &Sources, source: SourceId) -> Result<(), Vec<Diagnostic>> {
-        let (snapshot, answers) = Snapshot::read(sources, source)?;
         self.answers.extend(answers);
         self.has_snapshot = true;
-        self.snapshot_time = snapshot.asked_at;
+        self.snapshot_time = asked_at;
         Ok(())
     }
 

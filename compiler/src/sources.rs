@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 
 use kit_lang::{Parse, Source, SourceId, Span};
 
+use crate::hir::TextSpan;
+
 /// Source texts: the file of the cluster, modules, flags and parameter files.
 #[derive(Debug, Default)]
 pub struct Sources {
@@ -61,14 +63,7 @@ impl Sources {
 
     /// Replaces a whole text by `*`.
     pub fn hide_all(&mut self, id: SourceId) {
-        let end = self.get(id).map_or(0, |source| {
-            u32::try_from(source.text.len()).unwrap_or(u32::MAX)
-        });
-        self.hide(Span {
-            source: id,
-            start: 0,
-            end,
-        });
+        self.hide(TextSpan::at(0, self.text(id).len()).in_source(id));
     }
 
     /// Replaces a part of a text by `*`, for secrets. Line breaks stay, so positions do not change.
@@ -160,4 +155,9 @@ impl Sources {
         self.set_parsed(id, crate::stdlib::parsed(module));
         id
     }
+}
+
+/// The start of the line with the byte `at`.
+pub(crate) fn line_start(text: &str, at: usize) -> usize {
+    text[..at].rfind('\n').map_or(0, |newline| newline + 1)
 }

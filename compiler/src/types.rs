@@ -2,6 +2,8 @@
 
 use std::rc::Rc;
 
+use itertools::Itertools as _;
+
 use crate::hir::Program;
 pub(crate) use crate::hir::{FieldTy, Lit, RecordTy, Ty};
 
@@ -21,18 +23,8 @@ impl Program {
             if *parts > MAX_TYPE_PARTS {
                 return;
             }
-            match program.strip(ty) {
-                Ty::List(inner) | Ty::Map(inner) | Ty::Opt(inner) | Ty::Secret(inner) => {
-                    count(program, inner, parts)
-                }
-                Ty::Union(alternatives) => alternatives
-                    .iter()
-                    .for_each(|one| count(program, one, parts)),
-                Ty::Record(record) => record
-                    .fields
-                    .iter()
-                    .for_each(|field| count(program, &field.ty, parts)),
-                _ => {}
+            for inner in program.strip(ty).inner_types() {
+                count(program, inner, parts);
             }
         }
         let mut parts = 0;
@@ -52,6 +44,30 @@ impl Program {
         &Ty::Error
     }
 
+    /// The type without its aliases and without `?`.
+    pub(crate) fn strip_optional<'a>(&'a self, ty: &'a Ty) -> &'a Ty {
+        match self.strip(ty) {
+            Ty::Opt(inner) => self.strip(inner),
+            other => other,
+        }
+    }
+
+    /// The type without its aliases and without `secret<…>`.
+    pub(crate) fn strip_secret<'a>(&'a self, ty: &'a Ty) -> &'a Ty {
+        match self.strip(ty) {
+            Ty::Secret(inner) => self.strip(inner),
+            other => other,
+        }
+    }
+
+    pub(crate) fn is_optional(&self, ty: &Ty) -> bool {
+        matches!(self.strip(ty), Ty::Opt(_))
+    }
+
+    pub(crate) fn is_secret(&self, ty: &Ty) -> bool {
+        matches!(self.strip(ty), Ty::Secret(_))
+    }
+
     /// True if a value of type `from` is accepted where `to` is expected.
     pub(crate) fn fits(&self, from: &Ty, to: &Ty) -> bool {
         if let (Ty::Alias(a), Ty::Alias(b)) = (from, to)
@@ -69,8 +85,9 @@ impl Program {
             (_, Ty::Union(alternatives)) => alternatives.iter().any(|one| self.fits(from, one)),
             (Ty::Lit(a), Ty::Lit(b)) => a == b,
             (Ty::Lit(Lit::Str(_)), Ty::Str) | (Ty::Lit(Lit::Int(_)), Ty::Int) => true,
-            (Ty::List(a), Ty::List(b)) | (Ty::Map(a), Ty::Map(b)) => self.fits(a, b),
-            (Ty::Secret(a), Ty::Secret(b)) => self.fits(a, b),
+            (Ty::List(a), Ty::List(b))
+            | (Ty::Map(a), Ty::Map(b))
+            | (Ty::Secret(a), Ty::Secret(b)) => self.fits(a, b),
             (Ty::Record(a), Ty::Record(b)) => {
                 a.fields.iter().all(|field| {
                     b.field(field.name)
@@ -158,11 +175,10 @@ impl Program {
                 other => alternatives.push(other.clone()),
             }
         }
-        let scalar = |ty: &Ty| self.is_scalar(ty);
         let first = widen(alternatives.first()?);
         if !alternatives
             .iter()
-            .all(|one| scalar(one) && widen(one) == first)
+            .all(|one| self.is_scalar(one) && widen(one) == first)
         {
             return None;
         }
@@ -185,11 +201,7 @@ impl Program {
                 ..field.clone()
             })
         };
-        let fields = a
-            .fields
-            .iter()
-            .map(joined)
-            .collect::<Option<Vec<FieldTy>>>()?;
+        let fields = a.fields.iter().map(joined).collect::<Option<_>>()?;
         Some(Ty::Record(Rc::new(RecordTy { fields })))
     }
 
@@ -205,13 +217,7 @@ impl Program {
     pub(crate) fn holds_secret(&self, ty: &Ty) -> bool {
         match self.strip(ty) {
             Ty::Secret(_) => true,
-            Ty::List(inner) | Ty::Map(inner) | Ty::Opt(inner) => self.holds_secret(inner),
-            Ty::Record(record) => record
-                .fields
-                .iter()
-                .any(|field| self.holds_secret(&field.ty)),
-            Ty::Union(alternatives) => alternatives.iter().any(|one| self.holds_secret(one)),
-            _ => false,
+            other => other.inner_types().any(|inner| self.holds_secret(inner)),
         }
     }
 
@@ -243,12 +249,8 @@ impl Program {
     pub(crate) fn secret_of_many(&self, ty: &Ty) -> bool {
         match self.strip(ty) {
             Ty::Secret(inner) => !matches!(self.strip(inner), Ty::Error) && !self.is_scalar(inner),
-            Ty::List(inner) | Ty::Map(inner) | Ty::Opt(inner) => self.secret_of_many(inner),
-            Ty::Record(record) => record
-                .fields
-                .iter()
-                .any(|field| self.secret_of_many(&field.ty)),
-            _ => false,
+            Ty::Union(_) => false,
+            other => other.inner_types().any(|inner| self.secret_of_many(inner)),
         }
     }
 
@@ -264,10 +266,7 @@ impl Program {
                 alternatives.iter().any(|one| self.comparable(one, other))
             }
             // Different literals can be compared, too.
-            (Ty::Lit(_), _) | (_, Ty::Lit(_)) => {
-                let (a, b) = (base(a), base(b));
-                a == b
-            }
+            (Ty::Lit(_), _) | (_, Ty::Lit(_)) => base(a) == base(b),
             (Ty::List(x), Ty::List(y)) | (Ty::Map(x), Ty::Map(y)) => self.comparable(x, y),
             (Ty::Record(x), Ty::Record(y)) if x.fields.len() == y.fields.len() => {
                 let same = |field: &FieldTy| {
@@ -297,89 +296,40 @@ impl Program {
 
     /// The source text of a type.
     pub(crate) fn show(&self, ty: &Ty) -> String {
-        let mut text = String::new();
-        self.write_type(ty, &mut text);
-        text
-    }
-
-    fn write_type(&self, ty: &Ty, out: &mut String) {
         match ty {
-            Ty::Error => out.push('?'),
-            Ty::Any => out.push_str("any"),
-            Ty::Never => out.push_str("nothing"),
-            Ty::None => out.push_str("none"),
-            Ty::Bool => out.push_str("bool"),
-            Ty::Int => out.push_str("int"),
-            Ty::Str => out.push_str("string"),
-            Ty::Ip => out.push_str("ip"),
-            Ty::Cidr => out.push_str("cidr"),
-            Ty::Bytes => out.push_str("bytes"),
-            Ty::Duration => out.push_str("duration"),
-            Ty::Percent => out.push_str("percent"),
-            Ty::Script => out.push_str("script"),
-            Ty::Lit(Lit::Str(text)) => {
-                out.push('"');
-                out.push_str(text);
-                out.push('"');
-            }
-            Ty::Lit(Lit::Int(number)) => out.push_str(&number.to_string()),
-            Ty::List(inner) => self.write_generic("list", inner, out),
-            Ty::Map(inner) => self.write_generic("map", inner, out),
-            Ty::Secret(inner) => self.write_generic("secret", inner, out),
-            Ty::Opt(inner) => {
-                let union = matches!(**inner, Ty::Union(_));
-                if union {
-                    out.push('(');
-                }
-                self.write_type(inner, out);
-                out.push_str(if union { ")?" } else { "?" });
-            }
-            Ty::Union(alternatives) => {
-                for (index, one) in alternatives.iter().enumerate() {
-                    if index > 0 {
-                        out.push_str(" | ");
-                    }
-                    self.write_type(one, out);
-                }
-            }
+            Ty::Error => "?".into(),
+            Ty::Any => "any".into(),
+            Ty::Never => "nothing".into(),
+            Ty::None => "none".into(),
+            Ty::Bool => "bool".into(),
+            Ty::Int => "int".into(),
+            Ty::Str => "string".into(),
+            Ty::Ip => "ip".into(),
+            Ty::Cidr => "cidr".into(),
+            Ty::Bytes => "bytes".into(),
+            Ty::Duration => "duration".into(),
+            Ty::Percent => "percent".into(),
+            Ty::Script => "script".into(),
+            Ty::Lit(Lit::Str(text)) => format!("\"{text}\""),
+            Ty::Lit(Lit::Int(number)) => number.to_string(),
+            Ty::List(inner) => format!("list<{}>", self.show(inner)),
+            Ty::Map(inner) => format!("map<{}>", self.show(inner)),
+            Ty::Secret(inner) => format!("secret<{}>", self.show(inner)),
+            Ty::Opt(inner) if matches!(**inner, Ty::Union(_)) => format!("({})?", self.show(inner)),
+            Ty::Opt(inner) => format!("{}?", self.show(inner)),
+            Ty::Union(alternatives) => alternatives.iter().map(|one| self.show(one)).join(" | "),
             Ty::Record(record) => {
-                out.push_str("{ ");
-                for (index, field) in record.fields.iter().enumerate() {
-                    if index > 0 {
-                        out.push_str(", ");
-                    }
-                    out.push_str(self.names.text(field.name));
-                    out.push_str(": ");
-                    self.write_type(&field.ty, out);
-                }
-                out.push_str(" }");
+                let show = |field: &FieldTy| {
+                    format!("{}: {}", self.names.text(field.name), self.show(&field.ty))
+                };
+                format!("{{ {} }}", record.fields.iter().map(show).join(", "))
             }
-            Ty::Alias(def) | Ty::Config(def) => out.push_str(&self.path_of(*def)),
-            Ty::Ref(def) => {
-                out.push_str("ref<");
-                out.push_str(&self.path_of(*def));
-                out.push('>');
-            }
-            Ty::Group(def) => {
-                out.push_str("group ");
-                out.push_str(&self.path_of(*def));
-            }
-            Ty::Members(def) => {
-                out.push_str("the members of ");
-                out.push_str(&self.path_of(*def));
-            }
-            Ty::Member(def) => {
-                out.push_str("a member of ");
-                out.push_str(&self.path_of(*def));
-            }
+            Ty::Alias(def) | Ty::Config(def) => self.path_of(*def),
+            Ty::Ref(def) => format!("ref<{}>", self.path_of(*def)),
+            Ty::Group(def) => format!("group {}", self.path_of(*def)),
+            Ty::Members(def) => format!("the members of {}", self.path_of(*def)),
+            Ty::Member(def) => format!("a member of {}", self.path_of(*def)),
         }
-    }
-
-    fn write_generic(&self, name: &str, inner: &Ty, out: &mut String) {
-        out.push_str(name);
-        out.push('<');
-        self.write_type(inner, out);
-        out.push('>');
     }
 }
 

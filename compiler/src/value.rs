@@ -5,16 +5,14 @@ mod text;
 use std::net::IpAddr;
 use std::rc::Rc;
 
-use indexmap::IndexMap;
 use ipnet::IpNet;
 pub(crate) use text::{show_value, write_scalar};
 
 use crate::hir::{DefKind, DefRef, Expr, ExprId, Program};
-use crate::names::Name;
+use crate::names::{FxIndexMap, Name};
 
 /// A map in source order.
-pub(crate) type ValueMap =
-    IndexMap<Rc<str>, Value, std::hash::BuildHasherDefault<rustc_hash::FxHasher>>;
+pub(crate) type ValueMap = FxIndexMap<Rc<str>, Value>;
 
 /// A value and its origin.
 #[derive(Clone, Debug)]
@@ -56,6 +54,27 @@ impl Origin {
             index: expr.0,
         }
     }
+
+    pub(crate) fn def(DefRef { module, index }: DefRef) -> Self {
+        Self {
+            kind: OriginKind::Def,
+            module,
+            index,
+        }
+    }
+
+    /// The value that is given for the parameter `def`.
+    pub(crate) fn param(def: DefRef) -> Self {
+        Self {
+            kind: OriginKind::Param,
+            ..Self::def(def)
+        }
+    }
+
+    /// The module and the expression, if the origin is an expression.
+    pub(crate) fn as_expr(self) -> Option<(u16, ExprId)> {
+        (self.kind == OriginKind::Expr).then_some((self.module, ExprId(self.index)))
+    }
 }
 
 /// The reason why a value is not yet known.
@@ -68,6 +87,17 @@ pub(crate) enum Unknown {
 }
 
 impl Unknown {
+    /// The parameter or data source, for messages.
+    pub(crate) fn describe(self, program: &Program) -> String {
+        match self {
+            Self::Param(def) => format!("the parameter `{}`", program.path_of(def)),
+            Self::Lookup(module, expr) => match program.expr(module, expr) {
+                Expr::Meta(path, _) => format!("`meta.{}`", program.meta_name(path)),
+                _ => "a data source".to_owned(),
+            },
+        }
+    }
+
     /// True if the value will be secret or contain a secret.
     fn is_secret(self, program: &Program) -> bool {
         match self {
@@ -88,6 +118,17 @@ pub(crate) struct Resource {
     pub(crate) def: DefRef,
     /// The entry of a map of resources, or the member of a group.
     pub(crate) index: u32,
+}
+
+impl Resource {
+    pub(crate) fn new(kind: ResourceKind, def: DefRef, index: u32) -> Self {
+        Self { kind, def, index }
+    }
+
+    /// True for a group and its parts, false for the values of a `resource` declaration.
+    pub(crate) fn is_of_group(self) -> bool {
+        !matches!(self.kind, ResourceKind::Resource | ResourceKind::Entry)
+    }
 }
 
 /// The kind of a [`Resource`].
@@ -156,6 +197,30 @@ pub(crate) enum Data {
     Runtime(Rc<RuntimeValue>),
 }
 
+impl Data {
+    pub(crate) fn list(items: impl IntoIterator<Item = Value>) -> Self {
+        Self::List(Rc::new(items.into_iter().collect()))
+    }
+
+    pub(crate) fn map(entries: impl IntoIterator<Item = (Rc<str>, Value)>) -> Self {
+        Self::Map(Rc::new(entries.into_iter().collect()))
+    }
+
+    pub(crate) fn config(def: DefRef, fields: Vec<Value>) -> Self {
+        Self::Config(Rc::new(ResourceConfig { def, fields }))
+    }
+
+    /// The secret with this name.
+    pub(crate) fn secret(name: impl Into<Rc<str>>) -> Self {
+        Self::Runtime(Rc::new(RuntimeValue::Secret(name.into())))
+    }
+
+    /// The number of some elements.
+    pub(crate) fn count(count: usize) -> Self {
+        Self::Int(i64::try_from(count).unwrap_or(i64::MAX))
+    }
+}
+
 impl PartialEq for Value {
     fn eq(&self, other: &Self) -> bool {
         self.data == other.data
@@ -210,9 +275,50 @@ impl Value {
         Self { data, origin }
     }
 
+    pub(crate) fn error(origin: Origin) -> Self {
+        Self::new(Data::Error, origin)
+    }
+
     /// True for values that are not yet known or have an error.
     pub(crate) fn is_unresolved(&self) -> bool {
         matches!(self.data, Data::Error | Data::Unknown(_) | Data::Missing)
+    }
+
+    pub(crate) fn is_error(&self) -> bool {
+        matches!(self.data, Data::Error)
+    }
+
+    pub(crate) fn is_missing(&self) -> bool {
+        matches!(self.data, Data::Missing)
+    }
+
+    pub(crate) fn is_none(&self) -> bool {
+        matches!(self.data, Data::None)
+    }
+
+    /// True for values that no calculation can use: unresolved ones, and runtime values.
+    pub(crate) fn is_opaque(&self) -> bool {
+        self.is_unresolved() || matches!(self.data, Data::Runtime(_))
+    }
+
+    /// Returns the first result of `find` for the values that a collection, a script or a
+    /// configuration contains directly.
+    #[inline]
+    fn find_inside<'v, T>(&'v self, mut find: impl FnMut(&'v Value) -> Option<T>) -> Option<T> {
+        match &self.data {
+            Data::List(items) => items.iter().find_map(find),
+            Data::Map(entries) => entries.values().find_map(find),
+            Data::Script(script) => script.variables.values().find_map(find),
+            Data::Record(fields) => fields.iter().find_map(|(_, value)| find(value)),
+            Data::Config(config) => config.fields.iter().find_map(find),
+            _ => None,
+        }
+    }
+
+    #[inline]
+    fn any_inside(&self, is_wanted: impl Fn(&Value) -> bool) -> bool {
+        self.find_inside(|value| is_wanted(value).then_some(()))
+            .is_some()
     }
 
     /// The number of values in this value, including itself, up to a limit.
@@ -251,26 +357,17 @@ impl Value {
     pub(crate) fn first_unresolved(&self) -> Option<&Value> {
         match &self.data {
             Data::Error | Data::Unknown(_) | Data::Missing => Some(self),
-            Data::List(items) => items.iter().find_map(Value::first_unresolved),
-            Data::Map(entries) => entries.values().find_map(Value::first_unresolved),
-            Data::Script(script) => script.variables.values().find_map(Value::first_unresolved),
-            Data::Record(fields) => fields
-                .iter()
-                .find_map(|(_, value)| value.first_unresolved()),
             // Missing fields of a configuration are checked when the resource is created. Runtime
             // fields are always missing.
             Data::Config(config) => {
-                let set_fields = config
-                    .fields
-                    .iter()
-                    .filter(|field| !matches!(field.data, Data::Missing));
+                let set_fields = config.fields.iter().filter(|field| !field.is_missing());
                 set_fields.filter_map(Value::first_unresolved).next()
             }
             Data::Runtime(runtime) => match &**runtime {
                 RuntimeValue::Concat(parts) => parts.iter().find_map(Value::first_unresolved),
                 _ => None,
             },
-            _ => None,
+            _ => self.find_inside(Value::first_unresolved),
         }
     }
 
@@ -282,10 +379,8 @@ impl Value {
                 RuntimeValue::Concat(parts) => parts.iter().any(Value::has_runtime_field),
                 RuntimeValue::Secret(_) => false,
             },
-            Data::List(items) => items.iter().any(Value::has_runtime_field),
-            Data::Map(entries) => entries.values().any(Value::has_runtime_field),
-            Data::Record(fields) => fields.iter().any(|(_, value)| value.has_runtime_field()),
-            _ => false,
+            Data::Script(_) | Data::Config(_) => false,
+            _ => self.any_inside(Value::has_runtime_field),
         }
     }
 
@@ -299,24 +394,13 @@ impl Value {
                 RuntimeValue::Concat(parts) => parts.iter().any(has),
                 RuntimeValue::Field(..) => false,
             },
-            Data::List(items) => items.iter().any(has),
-            Data::Map(entries) => entries.values().any(has),
-            Data::Script(script) => script.variables.values().any(has),
-            Data::Record(fields) => fields.iter().any(|(_, value)| has(value)),
-            _ => false,
+            Data::Config(_) => false,
+            _ => self.any_inside(has),
         }
     }
 
     /// The first runtime value inside.
     pub(crate) fn has_runtime_value(&self) -> bool {
-        match &self.data {
-            Data::Runtime(_) => true,
-            Data::List(items) => items.iter().any(Value::has_runtime_value),
-            Data::Map(entries) => entries.values().any(Value::has_runtime_value),
-            Data::Script(script) => script.variables.values().any(Value::has_runtime_value),
-            Data::Record(fields) => fields.iter().any(|(_, value)| value.has_runtime_value()),
-            Data::Config(config) => config.fields.iter().any(Value::has_runtime_value),
-            _ => false,
-        }
+        matches!(self.data, Data::Runtime(_)) || self.any_inside(Value::has_runtime_value)
     }
 }

@@ -1,6 +1,6 @@
 //! Canonical serialization and content hash.
 
-use std::fmt::Write as _;
+use std::collections::BTreeMap;
 
 use serde::Serialize;
 use sha2::{Digest, Sha256};
@@ -15,14 +15,7 @@ pub const MAX_GRAPH_BYTES: usize = 64 << 20;
 /// Returns the SHA-256 digest as `sha256:` and 64 hexadecimal digits.
 #[must_use]
 pub fn sha256_hex(bytes: &[u8]) -> String {
-    let digest = Sha256::digest(bytes);
-    let mut text = String::with_capacity(7 + 64);
-    text.push_str("sha256:");
-    for byte in digest {
-        // Writing to a String cannot fail.
-        let _ = write!(text, "{byte:02x}");
-    }
-    text
+    format!("sha256:{:x}", Sha256::digest(bytes))
 }
 
 /// A graph without `hash` and `provenance`. The field order must be the same as in [`Graph`].
@@ -33,23 +26,10 @@ struct Content<'a> {
     resources: &'a [crate::Resource],
     groups: &'a [crate::Group],
     outputs: &'a crate::Properties,
-    #[serde(skip_serializing_if = "std::collections::BTreeMap::is_empty")]
-    lookups: &'a std::collections::BTreeMap<String, crate::Value>,
-    #[serde(skip_serializing_if = "std::collections::BTreeMap::is_empty")]
-    fingerprints: &'a std::collections::BTreeMap<String, String>,
-}
-
-struct HashWriter(Sha256);
-
-impl std::io::Write for HashWriter {
-    fn write(&mut self, bytes: &[u8]) -> std::io::Result<usize> {
-        self.0.update(bytes);
-        Ok(bytes.len())
-    }
-
-    fn flush(&mut self) -> std::io::Result<()> {
-        Ok(())
-    }
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    lookups: &'a BTreeMap<String, crate::Value>,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    fingerprints: &'a BTreeMap<String, String>,
 }
 
 fn to_json(value: &impl Serialize) -> Vec<u8> {
@@ -61,17 +41,13 @@ impl Graph {
     /// Returns the hash of everything except `hash` and `provenance`.
     #[must_use]
     pub fn content_hash(&self) -> String {
-        let mut writer = std::io::BufWriter::new(HashWriter(Sha256::new()));
+        let mut writer = std::io::BufWriter::new(Sha256::new());
         // Cannot fail: values contain no floats, and all map keys are strings.
         let _ = serde_json::to_writer(&mut writer, &self.content());
-        let Ok(HashWriter(hasher)) = writer.into_inner() else {
+        let Ok(hasher) = writer.into_inner() else {
             return String::new();
         };
-        let mut text = String::from("sha256:");
-        for byte in hasher.finalize() {
-            let _ = write!(text, "{byte:02x}");
-        }
-        text
+        format!("sha256:{:x}", hasher.finalize())
     }
 
     /// Sets [`Graph::hash`] to the content hash.

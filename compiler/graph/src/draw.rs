@@ -1,6 +1,6 @@
 //! Diagrams of a graph for Graphviz and Mermaid.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 use crate::graph::{Graph, Group, Population};
@@ -15,12 +15,6 @@ struct Node {
     lines: Vec<String>,
 }
 
-/// An arrow from a dependent to its dependency.
-struct Edge {
-    from: String,
-    to: String,
-}
-
 /// A group, drawn as a frame around its members.
 struct Frame {
     address: String,
@@ -32,39 +26,37 @@ struct Drawing {
     title: String,
     nodes: Vec<Node>,
     frames: Vec<Frame>,
-    edges: Vec<Edge>,
 }
 
 fn drawing(graph: &Graph) -> Drawing {
-    let mut nodes = Vec::new();
-    let mut edges = Vec::new();
-    for resource in &graph.resources {
-        nodes.push(Node {
-            address: resource.address.clone(),
-            lines: vec![resource.address.clone(), resource.kind.clone()],
-        });
-        edges.extend(resource.depends_on.iter().map(|to| Edge {
-            from: resource.address.clone(),
-            to: to.clone(),
-        }));
-    }
+    let nodes = graph.resources.iter().map(|resource| Node {
+        address: resource.address.clone(),
+        lines: vec![resource.address.clone(), resource.kind.clone()],
+    });
     let frames = graph
         .groups
         .iter()
-        .map(|group| frame(group, graph.cluster.leader.as_deref()))
-        .collect();
-    for group in &graph.groups {
-        edges.extend(group.depends_on.iter().map(|to| Edge {
-            from: group.name.clone(),
-            to: to.clone(),
-        }));
-    }
+        .map(|group| frame(group, graph.cluster.leader.as_deref()));
     Drawing {
         title: graph.cluster.name.clone(),
-        nodes,
-        frames,
-        edges,
+        nodes: nodes.collect(),
+        frames: frames.collect(),
     }
+}
+
+/// The arrows, each from a dependent to its dependency.
+fn edges(graph: &Graph) -> impl Iterator<Item = (&String, &String)> {
+    let resources = graph
+        .resources
+        .iter()
+        .map(|resource| (&resource.address, &resource.depends_on));
+    let groups = graph
+        .groups
+        .iter()
+        .map(|group| (&group.name, &group.depends_on));
+    resources
+        .chain(groups)
+        .flat_map(|(from, dependencies)| dependencies.iter().map(move |to| (from, to)))
 }
 
 /// The component instance that contains a resource or group: the address without its last part.
@@ -96,51 +88,31 @@ fn frame(group: &Group, leader: Option<&str>) -> Frame {
         ""
     };
     let mut nodes = Vec::new();
+    let mut add = |name: &str, lines| {
+        let address = format!("{}.{name}", group.name);
+        nodes.push(Node { address, lines });
+    };
     match &group.population {
         Population::Members(members) => {
             for member in members.iter().take(MAX_DRAWN_MEMBERS) {
                 let mut lines = vec![member.id.clone()];
                 lines.extend(member.ip.map(|ip| ip.to_string()));
-                let size = member
-                    .volume
-                    .as_ref()
-                    .and_then(|volume| volume.get("size"))
-                    .and_then(Value::as_str);
-                if member.volume.is_some() {
+                if let Some(volume) = &member.volume {
+                    let size = volume.get("size").and_then(Value::as_str);
                     lines.push(
                         size.map_or_else(|| "volume".to_owned(), |size| format!("volume {size}")),
                     );
                 }
-                nodes.push(Node {
-                    address: format!("{}.{}", group.name, member.id),
-                    lines,
-                });
+                add(&member.id, lines);
             }
             if members.len() > MAX_DRAWN_MEMBERS {
                 let rest = members.len() - MAX_DRAWN_MEMBERS;
-                nodes.push(Node {
-                    address: format!("{}.…", group.name),
-                    lines: vec![format!("and {rest} more")],
-                });
+                add("…", vec![format!("and {rest} more")]);
             }
         }
-        Population::Count(count) => {
-            nodes.push(Node {
-                address: format!("{}.count", group.name),
-                lines: vec![if *count == 1 {
-                    "1 machine".to_owned()
-                } else {
-                    format!("{count} machines")
-                }],
-            });
-        }
-        Population::Range { min, max } => {
-            let lines = vec![format!("{min} to {max} machines")];
-            nodes.push(Node {
-                address: format!("{}.count", group.name),
-                lines,
-            });
-        }
+        Population::Count(1) => add("count", vec!["1 machine".to_owned()]),
+        Population::Count(count) => add("count", vec![format!("{count} machines")]),
+        Population::Range { min, max } => add("count", vec![format!("{min} to {max} machines")]),
     }
     Frame {
         address: group.name.clone(),
@@ -153,22 +125,15 @@ fn frame(group: &Group, leader: Option<&str>) -> Frame {
 #[must_use]
 pub fn dot(graph: &Graph) -> String {
     let drawing = drawing(graph);
-    let quoted = |text: &str| format!("\"{}\"", text.replace('\\', "\\\\").replace('"', "\\\""));
-    let frames: BTreeSet<&str> = drawing
-        .frames
-        .iter()
-        .map(|frame| frame.address.as_str())
-        .collect();
+    let escaped = |text: &str| text.replace('\\', "\\\\").replace('"', "\\\"");
+    let quoted = |text: &str| format!("\"{}\"", escaped(text));
+    let cluster = |address: &str| quoted(&format!("cluster_{address}"));
     let mut out = String::new();
     // Writing to a String cannot fail.
     let _ = writeln!(out, "digraph {} {{", quoted(&drawing.title));
     out.push_str("  compound=true;\n  rankdir=LR;\n  node [shape=box, fontname=\"sans-serif\"];\n");
     let node = |out: &mut String, indent: &str, node: &Node| {
-        let label = node
-            .lines
-            .iter()
-            .map(|line| line.replace('\\', "\\\\").replace('"', "\\\""))
-            .collect::<Vec<_>>();
+        let label: Vec<String> = node.lines.iter().map(|line| escaped(line)).collect();
         let _ = writeln!(
             out,
             "{indent}{} [label=\"{}\"];",
@@ -179,22 +144,14 @@ pub fn dot(graph: &Graph) -> String {
     for (instance, (nodes, frames)) in by_instance(&drawing) {
         let indent = if instance.is_empty() { "  " } else { "    " };
         if !instance.is_empty() {
-            let _ = writeln!(
-                out,
-                "  subgraph {} {{",
-                quoted(&format!("cluster_{instance}"))
-            );
+            let _ = writeln!(out, "  subgraph {} {{", cluster(instance));
             let _ = writeln!(out, "    label={};\n    style=dashed;", quoted(instance));
         }
         for one in nodes {
             node(&mut out, indent, one);
         }
         for frame in frames {
-            let _ = writeln!(
-                out,
-                "{indent}subgraph {} {{",
-                quoted(&format!("cluster_{}", frame.address))
-            );
+            let _ = writeln!(out, "{indent}subgraph {} {{", cluster(&frame.address));
             let _ = writeln!(out, "{indent}  label={};", quoted(&frame.title));
             if !instance.is_empty() {
                 let _ = writeln!(out, "{indent}  style=solid;");
@@ -210,24 +167,14 @@ pub fn dot(graph: &Graph) -> String {
     }
     // Graphviz edges connect nodes, not clusters. The edge of a group starts at its first node and
     // is clipped at the frame.
-    let first = |address: &str| -> Option<&str> {
-        let frame = drawing
-            .frames
-            .iter()
-            .find(|frame| frame.address == address)?;
-        frame.nodes.first().map(|node| node.address.as_str())
-    };
-    for Edge { from, to } in &drawing.edges {
+    for (from, to) in edges(graph) {
         let mut attributes = Vec::new();
         let mut end = |address: &str, attribute: &str| -> Option<String> {
-            if !frames.contains(address) {
+            let Some(frame) = drawing.frames.iter().find(|frame| frame.address == address) else {
                 return Some(quoted(address));
-            }
-            attributes.push(format!(
-                "{attribute}={}",
-                quoted(&format!("cluster_{address}"))
-            ));
-            first(address).map(quoted)
+            };
+            attributes.push(format!("{attribute}={}", cluster(address)));
+            frame.nodes.first().map(|node| quoted(&node.address))
         };
         let (Some(tail), Some(head)) = (end(from, "ltail"), end(to, "lhead")) else {
             continue;
@@ -302,7 +249,7 @@ pub fn mermaid(graph: &Graph) -> String {
             out.push_str("  end\n");
         }
     }
-    for Edge { from, to } in &drawing.edges {
+    for (from, to) in edges(graph) {
         let _ = writeln!(out, "  {} --> {}", id(from), id(to));
     }
     out

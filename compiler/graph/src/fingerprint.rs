@@ -1,13 +1,13 @@
 //! Fingerprints of secrets. They make a changed secret change the graph without revealing it.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt::{self, Write as _};
+use std::fmt;
 
 use hmac::{Hmac, Mac as _};
 use sha2::Sha256;
 use zeroize::Zeroizing;
 
-use crate::graph::Graph;
+use crate::graph::{Graph, Group};
 use crate::secret::SecretText;
 use crate::value::{Properties, Value};
 
@@ -46,15 +46,9 @@ impl ClusterKey {
         mac.update(&(name.len() as u64).to_be_bytes());
         mac.update(name.as_bytes());
         mac.update(secret.expose().as_bytes());
-        let digest = mac.finalize().into_bytes();
-        digest.iter().take(FINGERPRINT_BYTES).fold(
-            String::with_capacity(2 * FINGERPRINT_BYTES),
-            |mut text, byte| {
-                // Writing to a String cannot fail.
-                let _ = write!(text, "{byte:02x}");
-                text
-            },
-        )
+        let mut digits = format!("{:x}", mac.finalize().into_bytes());
+        digits.truncate(2 * FINGERPRINT_BYTES);
+        digits
     }
 }
 
@@ -69,27 +63,13 @@ impl Graph {
     #[must_use]
     pub fn secrets(&self) -> BTreeSet<&str> {
         let mut names = BTreeSet::new();
-        let groups = self.groups.iter().flat_map(|group| {
-            let members = group.members().iter().flat_map(|member| {
-                member
-                    .volume
-                    .as_deref()
-                    .into_iter()
-                    .chain(std::iter::once(&member.machine))
-            });
-            [&group.role.properties, &group.machine.properties]
-                .into_iter()
-                .chain(members)
-        });
-        let resources = self.resources.iter().map(|resource| &resource.properties);
-        for properties in std::iter::once(&self.cluster.provider.properties)
-            .chain(resources)
-            .chain(groups)
-        {
-            secrets_in(properties, &mut names);
+        secrets_in(&self.cluster.provider.properties, &mut names);
+        secrets_in(&self.outputs, &mut names);
+        for resource in &self.resources {
+            secrets_in(&resource.properties, &mut names);
         }
-        for value in self.outputs.values() {
-            value.secrets(&mut names);
+        for properties in self.groups.iter().flat_map(Group::all_properties) {
+            secrets_in(properties, &mut names);
         }
         names
     }
@@ -131,10 +111,7 @@ impl Value {
                 items.iter().for_each(|item| item.secrets(names))
             }
             Self::Map(entries) => secrets_in(entries, names),
-            Self::Script(script) => script
-                .variables
-                .values()
-                .for_each(|value| value.secrets(names)),
+            Self::Script(script) => secrets_in(&script.variables, names),
         }
     }
 }

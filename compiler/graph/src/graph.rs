@@ -206,6 +206,20 @@ impl Group {
         }
     }
 
+    /// Iterates over the fields of the role, the machine, and the machines and volumes of members.
+    pub fn all_properties(&self) -> impl Iterator<Item = &Properties> {
+        let of_members = self.members().iter().flat_map(|member| {
+            member
+                .volume
+                .as_deref()
+                .into_iter()
+                .chain([&member.machine])
+        });
+        [&self.role.properties, &self.machine.properties]
+            .into_iter()
+            .chain(of_members)
+    }
+
     /// Returns the number of machines, or the maximum of a range.
     #[must_use]
     pub fn count(&self) -> usize {

@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
-const BYTE_UNITS: [(&str, u64); 4] = [
+const BYTE_UNITS: [(&str, u64); 5] = [
     ("TiB", 1 << 40),
     ("GiB", 1 << 30),
     ("MiB", 1 << 20),
     ("KiB", 1 << 10),
+    ("B", 1),
 ];
 const DURATION_UNITS: [(&str, u64); 5] = [
     ("d", 86_400_000),
@@ -74,17 +75,7 @@ pub fn format_duration(duration: Duration) -> String {
 /// # Errors
 /// If the text is not an integer with one of the units B, KiB, MiB, GiB and TiB.
 pub fn parse_bytes(text: &str) -> Result<u64, QuantityError> {
-    let expected = "size, such as 20GiB";
-    if let Some(number) = text
-        .strip_suffix('B')
-        .filter(|number| number.bytes().all(|b| b.is_ascii_digit()))
-    {
-        return number.parse().map_err(|_| QuantityError {
-            text: text.to_owned(),
-            expected,
-        });
-    }
-    parse_in(text, &BYTE_UNITS, expected)
+    parse_in(text, &BYTE_UNITS, "size, such as 20GiB")
 }
 
 /// Parses a duration.

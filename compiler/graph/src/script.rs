@@ -10,11 +10,12 @@ use crate::secret::{SecretText, Secrets};
 use crate::value::{Properties, Value};
 
 /// A script with its variables.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, serde::Serialize)]
 pub struct Script {
     /// Shell code, exactly as in the source file.
     pub text: String,
     /// Variables by name: scalars, `$ref`, `$concat` and `$secret`.
+    #[serde(skip_serializing_if = "Properties::is_empty")]
     pub variables: Properties,
 }
 

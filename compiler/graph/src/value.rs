@@ -266,17 +266,6 @@ impl<'de> Visitor<'de> for ValueVisitor {
     }
 }
 
-impl Serialize for Script {
-    fn serialize<S: Serializer>(&self, out: S) -> Result<S::Ok, S::Error> {
-        let mut map = out.serialize_map(None)?;
-        map.serialize_entry("text", &self.text)?;
-        if !self.variables.is_empty() {
-            map.serialize_entry("variables", &self.variables)?;
-        }
-        map.end()
-    }
-}
-
 /// Converts the fields of a `$script` object to a script.
 fn script<E: de::Error>(mut fields: Properties) -> Result<Value, E> {
     let text = match fields.remove("text") {

@@ -116,7 +116,7 @@ impl<'a> Loader<'a> {
                     .unwrap_or_else(|_| directory.to_owned())
             }
         };
-        let bytes = sources.get(root).map_or(0, |source| source.text.len());
+        let bytes = sources.text(root).len();
         let open = VecDeque::from([Open {
             source: root,
             base: Base::Directory(real.clone()),
@@ -125,7 +125,6 @@ impl<'a> Loader<'a> {
             .map(|identity| (Identity::File(identity), Some(root)))
             .into_iter()
             .collect();
-        let (reported_files, found) = (Vec::new(), DiagnosticSink::new());
         Self {
             sources,
             files,
@@ -134,8 +133,8 @@ impl<'a> Loader<'a> {
             known,
             open,
             bytes,
-            reported_files,
-            found,
+            reported_files: Vec::new(),
+            found: DiagnosticSink::new(),
         }
     }
 
@@ -261,11 +260,8 @@ impl<'a> Loader<'a> {
             Some(placed) => {
                 let source = self.sources.add(placed.name.as_str(), &*placed.text);
                 self.reported_files.push(placed.clone());
-                let mut at = placed.at.min(placed.text.len());
-                while !placed.text.is_char_boundary(at) {
-                    at -= 1;
-                }
-                let at = u32::try_from(at).unwrap_or(u32::MAX);
+                let at =
+                    u32::try_from(placed.text.floor_char_boundary(placed.at)).unwrap_or(u32::MAX);
                 Span {
                     source,
                     start: at,
@@ -273,10 +269,9 @@ impl<'a> Loader<'a> {
                 }
             }
         };
-        let diagnostic = Diagnostic::error(refused.code, span, refused.message);
-        boxed(match refused.help {
-            Some(help) => diagnostic.with_help(help),
-            None => diagnostic,
+        boxed(Diagnostic {
+            help: refused.help,
+            ..Diagnostic::error(refused.code, span, refused.message)
         })
     }
 

@@ -5,7 +5,7 @@ use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
-use kit_lang::MAX_SOURCE_BYTES;
+use kit_lang::{Code, MAX_SOURCE_BYTES};
 use url::Url;
 
 use crate::codes;
@@ -63,7 +63,7 @@ impl Remotes for Locked {
             Ok(None) => {
                 let missing = format!(
                     "the copy of {url} is missing: {}",
-                    display_path(&copy(directory, pin))
+                    copy(directory, pin).display()
                 );
                 Err(Refusal::new(codes::NOT_LOCKED, missing).with_help(command))
             }
@@ -75,50 +75,30 @@ impl Remotes for Locked {
 /// Reads the lock file in a directory. A missing file counts as empty.
 pub(crate) fn read_lock(directory: &Path) -> Result<Lock, Refusal> {
     let path = directory.join(LOCK_NAME);
-    let bytes = match read(&path, MAX_LOCK_BYTES) {
-        Ok(bytes) => bytes,
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Lock::default()),
-        Err(error) => {
-            return Err(Refusal::new(
-                codes::INVALID_LOCK,
-                format!("{} cannot be read: {error}", display_path(&path)),
-            ));
-        }
+    let Some(bytes) = read_if_exists(&path, MAX_LOCK_BYTES, codes::INVALID_LOCK)? else {
+        return Ok(Lock::default());
     };
     Lock::parse(&bytes).map_err(|no_lock| {
-        let refusal = Refusal::new(codes::INVALID_LOCK, format!("{} is {}", display_path(&path), no_lock.reason))
-            .with_help(
-                "restore it from version control, or delete it and run `kitc lock` to lock the current versions",
-            );
+        let message = format!("{} is {}", path.display(), no_lock.reason);
+let help = "restore it from version control, or delete it and run `kitc lock` to lock the current versions";
+let refusal = Refusal::new(codes::INVALID_LOCK, message).with_help(help);
         // Show the position only if the file is valid UTF-8.
-        match String::from_utf8(bytes) {
-            Ok(text) => {
-                let placed = Placed { name: display_path(&path), text: Rc::from(text), at: no_lock.at };
-                Refusal { placed: Some(placed), ..refusal }
-            }
-            Err(_) => refusal,
-        }
+        let placed = String::from_utf8(bytes).ok().map(|text| Placed { name: path.display().to_string(), text: Rc::from(text), at: no_lock.at });
+Refusal { placed, ..refusal }
     })
 }
 
 /// Reads the copy of a module and checks its hash. Returns `None` if the copy does not exist.
 pub(crate) fn read_copy(directory: &Path, pin: &Pin) -> Result<Option<Vec<u8>>, Refusal> {
     let path = copy(directory, pin);
-    let bytes = match read(&path, MAX_SOURCE_BYTES) {
-        Ok(bytes) => bytes,
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-        Err(error) => {
-            return Err(Refusal::new(
-                codes::UNREADABLE,
-                format!("{} cannot be read: {error}", display_path(&path)),
-            ));
-        }
+    let Some(bytes) = read_if_exists(&path, MAX_SOURCE_BYTES, codes::UNREADABLE)? else {
+        return Ok(None);
     };
     let found = Pin::of(&bytes);
     if found != *pin {
         let message = format!(
             "{} was modified: {LOCK_NAME} has {pin}, the file has {found}",
-            display_path(&path)
+            path.display()
         );
         return Err(Refusal::new(codes::LOCK_MISMATCH, message));
     }
@@ -132,6 +112,18 @@ pub(crate) fn copy(directory: &Path, pin: &Pin) -> PathBuf {
         .join(format!("{}.kit", pin.digits()))
 }
 
+/// Like [`read`], but returns `None` for a missing file. Other errors get `code`.
+fn read_if_exists(path: &Path, limit: usize, code: Code) -> Result<Option<Vec<u8>>, Refusal> {
+    match read(path, limit) {
+        Ok(bytes) => Ok(Some(bytes)),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(Refusal::new(
+            code,
+            format!("{} cannot be read: {error}", path.display()),
+        )),
+    }
+}
+
 /// Reads at most one byte more than `limit`.
 fn read(path: &Path, limit: usize) -> io::Result<Vec<u8>> {
     let metadata = std::fs::metadata(path)?;
@@ -143,8 +135,4 @@ fn read(path: &Path, limit: usize) -> io::Result<Vec<u8>> {
         .take(limit as u64 + 1)
         .read_to_end(&mut bytes)?;
     Ok(bytes)
-}
-
-fn display_path(path: &Path) -> String {
-    path.to_string_lossy().into_owned()
 }

@@ -69,16 +69,14 @@ impl Locking {
     pub fn for_root(root: &Path, fetcher: Option<Fetcher>) -> Result<Locking, Refusal> {
         let directory = root.parent().unwrap_or(Path::new("")).to_owned();
         let lock = read_lock(&directory)?;
-        let before = lock.clone();
-        let (update, copies, changes) = (Update::Missing, BTreeMap::new(), BTreeMap::new());
         Ok(Locking {
             directory,
+            before: lock.clone(),
             lock,
-            before,
             fetcher,
-            update,
-            copies,
-            changes,
+            update: Update::Missing,
+            copies: BTreeMap::new(),
+            changes: BTreeMap::new(),
         })
     }
 

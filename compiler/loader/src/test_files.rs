@@ -80,10 +80,7 @@ impl Joined {
             skipped,
         };
 
-        let mut found = Findings {
-            diagnostics: Vec::new(),
-            omitted: 0,
-        };
+        let mut found = Findings::default();
         let tests_only = kit_lang::parse(tests);
         for (source, parsed) in [(file, sources.parse(file)), (root, tests_only.clone())] {
             let diagnostics = parsed.diagnostics(source);

@@ -2,42 +2,31 @@
 
 use std::rc::Rc;
 
+use kit_lang::Span;
+
 use super::secrets::COMPUTED;
 use super::{Checker, MemberInfo, ValueContext};
 use crate::diagnostics;
 use crate::hir::{BuiltIn, DefRef, Expr, ExprId, Target};
 use crate::names::{Name, own};
-use crate::types::{Lit, Ty, base as base_of, general, widen};
+use crate::types::{Ty, base as base_of, general, widen};
 
 /// Fields of every member.
 const MEMBER_FIELDS: [&str; 4] = ["id", "ip", "machine", "volume"];
 
 impl Checker<'_> {
     /// The type of a field of a value.
-    pub(super) fn field_of(
-        &mut self,
-        module: u16,
-        base: ExprId,
-        base_ty: &Ty,
-        name: Name,
-        name_start: u32,
-    ) -> Ty {
+    pub(super) fn field_of(&mut self, base: ExprId, base_ty: &Ty, name: Name, span: Span) -> Ty {
         let program = self.program;
         let text = program.names.text(name);
-        let span = self.name_span(module, name, name_start);
-        let (fields, owner) = match program.strip(base_ty) {
+
+        let (record, owner) = match program.strip(base_ty) {
             Ty::Error => return Ty::Error,
             Ty::Config(def) | Ty::Ref(def) if let Some(inside) = program.component(*def) => {
                 let is_instance = matches!(program.strip(base_ty), Ty::Ref(_));
-                return self.component_field(
-                    module,
-                    base,
-                    (*def, inside),
-                    is_instance,
-                    (name, name_start),
-                );
+                return self.component_field(base, (*def, inside), is_instance, (name, span));
             }
-            Ty::Record(record) => (&record.fields, "the record".to_owned()),
+            Ty::Record(record) => (&**record, "the record".to_owned()),
             Ty::Config(def) => {
                 let schema = program.schema(*def);
                 if schema.field(name).is_some_and(|field| field.is_runtime) {
@@ -46,33 +35,19 @@ impl Checker<'_> {
                         .push(|_| diagnostics::runtime_field_of_config(span, text, &kind));
                     return Ty::Error;
                 }
-                (&schema.fields, format!("`{}`", program.path_of(*def)))
+                (schema, format!("`{}`", program.path_of(*def)))
             }
-            Ty::Ref(def) => (
-                &program.schema(*def).fields,
-                format!("`{}`", program.path_of(*def)),
-            ),
-            Ty::Group(def) => return self.group_field(module, *def, name, name_start),
+            Ty::Ref(def) => (program.schema(*def), format!("`{}`", program.path_of(*def))),
+            Ty::Group(def) => return self.group_field(*def, name, span),
             Ty::Member(def) => {
-                let exact = self.named_member(module, *def, base);
-                return self.member_field(module, *def, exact, name, name_start);
+                let exact = self.named_member(*def, base);
+                return self.member_field(*def, exact, name, span);
             }
-            Ty::Secret(_) => return self.secret_used(module, base, span, COMPUTED),
-            Ty::Opt(_) | Ty::None => {
-                let written = program.quoted(module, base);
-                let span = program.expr_span(module, base);
-                self.report
-                    .push(|_| diagnostics::field_of_none(span, text, written));
-                return Ty::Error;
-            }
+            Ty::Secret(_) => return self.secret_used(base, span, COMPUTED),
+            Ty::Opt(_) | Ty::None => return self.field_of_none(base, text),
             other => {
                 if let Some(ty) = attribute(&base_of(other), text) {
-                    self.record_access(
-                        module,
-                        name,
-                        name_start,
-                        Target::BuiltIn(BuiltIn::Attribute),
-                    );
+                    self.record_built_in(span, BuiltIn::Attribute);
                     return ty;
                 }
                 let (owner, known) = (
@@ -86,21 +61,16 @@ impl Checker<'_> {
                 return Ty::Error;
             }
         };
-        match fields.iter().find(|field| field.name == name) {
+        match record.field(name) {
             Some(field) => {
-                self.record_access(
-                    module,
-                    name,
-                    name_start,
-                    Target::Field {
-                        module: field.home,
-                        span: field.span,
-                    },
-                );
+                self.record_field(span, field);
                 field.ty.clone()
             }
             None => {
-                let known = fields.iter().map(|field| program.names.text(field.name));
+                let known = record
+                    .fields
+                    .iter()
+                    .map(|field| program.names.text(field.name));
                 self.report.push(|names| {
                     diagnostics::unknown_field(names, span, &owner, text, known, None)
                 });
@@ -109,21 +79,29 @@ impl Checker<'_> {
         }
     }
 
+    /// Reports a field or a method of a value that may be `none`, and returns the error type.
+    pub(super) fn field_of_none(&mut self, base: ExprId, name: &str) -> Ty {
+        let (span, written) = (self.expr_span(base), self.quoted(base));
+        self.report
+            .push(|_| diagnostics::field_of_none(span, name, written));
+        Ty::Error
+    }
+
     /// Facts about the member in `g.m1` or `g.members["m1"]`.
-    fn named_member(&mut self, module: u16, group: DefRef, member: ExprId) -> Option<MemberInfo> {
-        let (base, name) = match self.expr(module, member) {
+    fn named_member(&mut self, group: DefRef, member: ExprId) -> Option<MemberInfo> {
+        let (base, name) = match self.expr(member) {
             Expr::Field { base, name, .. } => (*base, *name),
-            Expr::Index { base, index } => match self.expr(module, *index) {
+            Expr::Index { base, index } => match self.expr(*index) {
                 Expr::Str(id) => (*base, self.program.names.find(id)?),
                 _ => return None,
             },
             _ => return None,
         };
-        if !self.is_path(module, base) {
+        if !self.is_path(base) {
             return None;
         }
         // Another value can have a field with the name of a member.
-        let ty = self.infer(module, base);
+        let ty = self.infer(base);
         let is_group = matches!(self.program.strip(&ty), Ty::Group(_) | Ty::Members(_));
         self.group_info(group)
             .members
@@ -132,13 +110,7 @@ impl Checker<'_> {
             .filter(|_| is_group)
     }
 
-    pub(super) fn group_field(
-        &mut self,
-        module: u16,
-        def: DefRef,
-        name: Name,
-        name_start: u32,
-    ) -> Ty {
+    pub(super) fn group_field(&mut self, def: DefRef, name: Name, span: Span) -> Ty {
         let program = self.program;
         let text = program.names.text(name);
         let built_in = match text {
@@ -148,21 +120,15 @@ impl Checker<'_> {
             _ => None,
         };
         if let Some(ty) = built_in {
-            self.record_access(module, name, name_start, Target::BuiltIn(BuiltIn::OfGroup));
+            self.record_built_in(span, BuiltIn::OfGroup);
             return ty;
         }
         let info = self.group_info(def);
         if info.members.contains_key(&name) {
-            self.record_access(
-                module,
-                name,
-                name_start,
-                Target::Member { group: def, name },
-            );
+            program.record_use(span, Target::Member { group: def, name });
             return Ty::Member(def);
         }
         if !info.has_errors {
-            let span = self.name_span(module, name, name_start);
             let group = program.path_of(def);
             let members = info
                 .members
@@ -179,15 +145,13 @@ impl Checker<'_> {
 
     fn member_field(
         &mut self,
-        module: u16,
         def: DefRef,
         exact: Option<MemberInfo>,
         name: Name,
-        name_start: u32,
+        span: Span,
     ) -> Ty {
         let program = self.program;
         let text = program.names.text(name);
-        let span = self.name_span(module, name, name_start);
         if !MEMBER_FIELDS.contains(&text) {
             let is_of_machine = self.group_with_machine(def).machine;
             let is_of_machine =
@@ -202,12 +166,7 @@ impl Checker<'_> {
         let own = self.group_info(def).own.or(exact.unwrap_or_default());
         // The ID and the written IP of a member do not depend on its machine.
         if text == "id" || name == own::IP && own.has_ip {
-            self.record_access(
-                module,
-                name,
-                name_start,
-                Target::BuiltIn(BuiltIn::MemberVolume),
-            );
+            self.record_built_in(span, BuiltIn::MemberVolume);
             return if text == "id" { Ty::Str } else { Ty::Ip };
         }
         if self.open_groups.contains(&def) {
@@ -216,12 +175,7 @@ impl Checker<'_> {
                 .push(|_| diagnostics::machine_uses_members(span, &group));
             return Ty::Error;
         }
-        self.record_access(
-            module,
-            name,
-            name_start,
-            Target::BuiltIn(BuiltIn::MemberVolume),
-        );
+        self.record_built_in(span, BuiltIn::MemberVolume);
         let info = self.group_with_machine(def);
         let Some(machine) = info.machine else {
             return Ty::Error;
@@ -231,12 +185,10 @@ impl Checker<'_> {
             "machine" => (Ty::Ref(machine), true),
             "ip" => (Ty::Ip, has.has_ip),
             _ => {
-                let volume = program.schema(machine).field(name).map(|field| {
-                    match program.strip(&field.ty) {
-                        Ty::Opt(inner) => program.strip(inner),
-                        other => other,
-                    }
-                });
+                let volume = program
+                    .schema(machine)
+                    .field(name)
+                    .map(|field| program.strip_optional(&field.ty));
                 let Some(Ty::Config(volume)) = volume else {
                     return Ty::Error;
                 };
@@ -246,46 +198,42 @@ impl Checker<'_> {
         if is_present { ty } else { Ty::Opt(Rc::new(ty)) }
     }
 
-    pub(super) fn index(&mut self, module: u16, base: ExprId, index: ExprId) -> Ty {
-        let base_ty = self.infer(module, base);
+    pub(super) fn index(&mut self, base: ExprId, index: ExprId) -> Ty {
+        let base_ty = self.infer(base);
         let (key, element) = match self.program.strip(&base_ty).clone() {
             Ty::List(element) => (Ty::Int, (*element).clone()),
             Ty::Map(value) => (Ty::Str, (*value).clone()),
             Ty::Members(def) => {
-                self.member_id(module, def, index);
+                self.member_id(def, index);
                 return Ty::Member(def);
             }
             Ty::Error => (Ty::Error, Ty::Error),
             Ty::Secret(_) => {
-                let span = self.program.expr_span(module, base);
-                (Ty::Error, self.secret_used(module, base, span, COMPUTED))
+                let span = self.expr_span(base);
+                (Ty::Error, self.secret_used(base, span, COMPUTED))
             }
             other => {
                 let type_name = self.program.show(&widen(&other));
-                let span = self.program.expr_span(module, base);
-                self.mark_error(module, base);
-                self.report
-                    .push(|_| diagnostics::not_indexable(span, &type_name));
+                self.reject(base, |span| diagnostics::not_indexable(span, &type_name));
                 (Ty::Error, Ty::Error)
             }
         };
-        self.check(module, index, &key, ValueContext::Unnamed);
+        self.check(index, &key, ValueContext::Unnamed);
         element
     }
 
     /// Checks the index of `members`. A number is a position, which quotes would not correct.
-    fn member_id(&mut self, module: u16, group: DefRef, index: ExprId) {
-        let (program, found) = (self.program, self.infer(module, index));
+    fn member_id(&mut self, group: DefRef, index: ExprId) {
+        let (program, found) = (self.program, self.infer(index));
         if program.fits(&found, &Ty::Str) {
             return;
         }
         if !program.fits(&found, &Ty::Int) {
-            return self.mismatch(module, index, &Ty::Str, &found, ValueContext::Unnamed);
+            return self.mismatch(index, &Ty::Str, &found, ValueContext::Unnamed);
         }
-        self.mark_error(module, index);
-        let span = program.expr_span(module, index);
-        self.report
-            .push(|_| diagnostics::member_by_position(span, &program.path_of(group)));
+        self.reject(index, |span| {
+            diagnostics::member_by_position(span, &program.path_of(group))
+        });
     }
 }
 
@@ -295,7 +243,7 @@ pub(crate) fn attributes_of(ty: &Ty) -> &'static [&'static str] {
         Ty::Cidr => &["first", "last", "prefix"],
         Ty::List(_) => &["count", "first", "last"],
         Ty::Map(_) => &["count", "keys", "values"],
-        Ty::Str | Ty::Lit(Lit::Str(_)) => &["length"],
+        Ty::Str => &["length"],
         Ty::Script => &["length", "compressed_length"],
         Ty::Members(_) => &["count"],
         _ => &[],
@@ -312,8 +260,7 @@ pub(crate) fn attribute(ty: &Ty, name: &str) -> Option<Ty> {
         (Ty::List(element), "first" | "last") => Ty::Opt(element.clone()),
         (Ty::Map(_), "keys") => Ty::List(Rc::new(Ty::Str)),
         (Ty::Map(value), "values") => Ty::List(value.clone()),
-        (Ty::Str | Ty::Lit(Lit::Str(_)), "length")
-        | (Ty::Script, "length" | "compressed_length") => Ty::Int,
+        (Ty::Str, "length") | (Ty::Script, "length" | "compressed_length") => Ty::Int,
         _ => return None,
     })
 }

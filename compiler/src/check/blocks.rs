@@ -4,13 +4,13 @@ use std::rc::Rc;
 
 use super::{Checker, ValueContext};
 use crate::diagnostics;
-use crate::hir::{DefRef, Expr, ExprId, ForItem, Item, NameUse, Target, TextSpan};
+use crate::hir::{DefRef, Expr, ExprId, ForItem, Item, Target, TextSpan};
 use crate::names::{Name, own};
 use crate::types::{FieldTy, MAX_TYPE_PARTS, RecordTy, Ty, general, widen};
 
 /// The common type of elements or entries.
 #[derive(Debug)]
-pub(super) struct CommonType {
+struct CommonType {
     ty: Ty,
     /// An element must be converted to the common type.
     is_less: bool,
@@ -41,19 +41,13 @@ pub(super) enum Owner {
 impl Checker<'_> {
     /// Checks the fields of a resource configuration. Missing fields are reported later, because a
     /// member can add them.
-    pub(super) fn config_fields(&mut self, module: u16, items: &[Item], def: DefRef) {
-        self.fields(module, items, self.program.schema(def), Owner::Config(def));
+    pub(super) fn config_fields(&mut self, items: &[Item], def: DefRef) {
+        self.fields(items, self.program.schema(def), Owner::Config(def));
     }
 
     /// Checks the fields of a complete record.
-    pub(super) fn record_fields(
-        &mut self,
-        module: u16,
-        expr: ExprId,
-        items: &[Item],
-        record: &RecordTy,
-    ) {
-        self.fields(module, items, record, Owner::Record);
+    pub(super) fn record_fields(&mut self, expr: ExprId, items: &[Item], record: &RecordTy) {
+        self.fields(items, record, Owner::Record);
         let program = self.program;
         let is_unknown = |item: &Item| match item {
             Item::Field { name, .. } => record.field(*name).is_none(),
@@ -67,20 +61,20 @@ impl Checker<'_> {
         if missing.is_empty() {
             return;
         }
-        self.mark_error(module, expr);
+        self.mark_error(expr);
         // An unknown field is probably a missing one with a wrong name.
         if !items.iter().any(is_unknown) {
-            let span = program.expr_span(module, expr);
+            let span = self.expr_span(expr);
             self.report
                 .push(|_| diagnostics::missing_fields(program, span, "", missing));
         }
     }
 
     /// Reports fields that are set twice if the condition of an `if` is true.
-    fn set_twice(&mut self, module: u16, items: &[Item], plain: &[Item]) {
+    fn set_twice(&mut self, items: &[Item], plain: &[Item]) {
         for item in items {
             match item {
-                Item::If(conditional) => self.set_twice(module, &conditional.items, plain),
+                Item::If(conditional) => self.set_twice(&conditional.items, plain),
                 Item::Field { name, span, .. } => {
                     let first = plain.iter().find_map(|item| match item {
                         Item::Field {
@@ -91,10 +85,7 @@ impl Checker<'_> {
                     let Some(first) = first.filter(|first| first != span) else {
                         continue;
                     };
-                    let (span, first) = (
-                        self.program.span(module, *span),
-                        self.program.span(module, first),
-                    );
+                    let (span, first) = (self.span(*span), self.span(first));
                     let name = self.program.names.text(*name);
                     self.report
                         .push(|_| diagnostics::field_twice(span, first, name));
@@ -104,50 +95,43 @@ impl Checker<'_> {
         }
     }
 
-    pub(super) fn fields(&mut self, module: u16, items: &[Item], record: &RecordTy, owner: Owner) {
+    pub(super) fn fields(&mut self, items: &[Item], record: &RecordTy, owner: Owner) {
         for item in items {
             match item {
                 Item::Field { name, span, value } => {
-                    self.field(module, (*name, *span, *value), record, owner)
+                    self.field((*name, *span, *value), record, owner)
                 }
                 Item::If(conditional) => {
-                    self.set_twice(module, &conditional.items, items);
-                    self.check(
-                        module,
-                        conditional.condition,
-                        &Ty::Bool,
-                        ValueContext::Computed,
-                    );
-                    self.assuming(module, conditional.condition, true, |checker| {
-                        checker.fields(module, &conditional.items, record, owner);
+                    self.set_twice(&conditional.items, items);
+                    self.under_condition(conditional.condition, |checker| {
+                        checker.fields(&conditional.items, record, owner);
                     });
                 }
-                other => self.misplaced(module, other, "in a record"),
+                other => self.misplaced(other, "in a record"),
             }
         }
     }
 
     pub(super) fn field(
         &mut self,
-        module: u16,
         (name, span, value): (Name, TextSpan, ExprId),
         record: &RecordTy,
         owner: Owner,
     ) {
         let program = self.program;
         let text = program.names.text(name);
-        let at = program.span(module, span);
+        let at = self.span(span);
         match record.field(name) {
             Some(field) => {
-                self.record_field(module, span, field);
-                self.check(module, value, &field.ty, ValueContext::Named(name));
+                self.record_field(at, field);
+                self.check(value, &field.ty, ValueContext::Named(name));
                 if field.is_runtime {
                     self.report
                         .push(|_| diagnostics::runtime_field_set(at, text));
                 }
             }
             None => {
-                self.infer(module, value);
+                self.infer(value);
                 if let Owner::Config(def) = owner
                     && program
                         .component(def)
@@ -220,18 +204,24 @@ impl Checker<'_> {
         }
     }
 
-    pub(super) fn map_entries(&mut self, module: u16, items: &[Item], value_ty: &Ty) {
-        self.each_item(module, items, "in a map", &mut |checker, item| match item {
-            Item::Field { value, .. } => {
-                checker.check(module, *value, value_ty, ValueContext::Unnamed);
-                true
+    pub(super) fn map_entries(&mut self, items: &[Item], value_ty: &Ty) {
+        self.each_map_value(items, |checker, value| {
+            checker.check(value, value_ty, ValueContext::Unnamed)
+        });
+    }
+
+    /// Checks the keys of a map, and calls `check` with each value.
+    fn each_map_value(&mut self, items: &[Item], mut check: impl FnMut(&mut Self, ExprId)) {
+        self.each_item(items, "in a map", &mut |checker, item| {
+            match item {
+                Item::Field { value, .. } => check(checker, *value),
+                Item::Entry { key, value } => {
+                    checker.check(*key, &Ty::Str, ValueContext::Unnamed);
+                    check(checker, *value);
+                }
+                _ => return false,
             }
-            Item::Entry { key, value } => {
-                checker.check(module, *key, &Ty::Str, ValueContext::Unnamed);
-                checker.check(module, *value, value_ty, ValueContext::Unnamed);
-                true
-            }
-            _ => false,
+            true
         });
     }
 
@@ -239,7 +229,6 @@ impl Checker<'_> {
     /// are not allowed.
     pub(super) fn each_item(
         &mut self,
-        module: u16,
         items: &[Item],
         place: &str,
         check: &mut dyn FnMut(&mut Self, &Item) -> bool,
@@ -247,24 +236,18 @@ impl Checker<'_> {
         for item in items {
             match item {
                 Item::For(repeated) => {
-                    self.repeated(module, repeated, |checker| {
-                        checker.each_item(module, &repeated.items, place, check)
+                    self.repeated(repeated, |checker| {
+                        checker.each_item(&repeated.items, place, check)
                     });
                 }
                 Item::If(conditional) => {
-                    self.check(
-                        module,
-                        conditional.condition,
-                        &Ty::Bool,
-                        ValueContext::Computed,
-                    );
-                    self.assuming(module, conditional.condition, true, |checker| {
-                        checker.each_item(module, &conditional.items, place, check);
+                    self.under_condition(conditional.condition, |checker| {
+                        checker.each_item(&conditional.items, place, check);
                     });
                 }
                 other => {
                     if !check(self, other) {
-                        self.misplaced(module, other, place);
+                        self.misplaced(other, place);
                     }
                 }
             }
@@ -272,55 +255,33 @@ impl Checker<'_> {
     }
 
     /// Infers the type of `{ … }`: a record, or a map if it has keys or a `for`.
-    pub(super) fn infer_braces(&mut self, module: u16, expr: ExprId, items: &[Item]) -> Ty {
+    pub(super) fn infer_braces(&mut self, expr: ExprId, items: &[Item]) -> Ty {
         if items.iter().any(|item| matches!(item, Item::Error)) {
             return Ty::Error;
         }
         if !items.iter().all(|item| matches!(item, Item::Field { .. })) {
             let mut values = CommonType::default();
-            self.each_item(module, items, "in a map", &mut |checker, item| match item {
-                Item::Field { value, .. } => {
-                    checker.join_into(module, *value, &mut values);
-                    true
-                }
-                Item::Entry { key, value } => {
-                    checker.check(module, *key, &Ty::Str, ValueContext::Unnamed);
-                    checker.join_into(module, *value, &mut values);
-                    true
-                }
-                _ => false,
+            self.each_map_value(items, |checker, value| {
+                checker.join_into(value, &mut values)
             });
-            return self.collection(module, expr, values, Ty::Map);
+            return self.collection(expr, values, Ty::Map);
         }
         let mut fields = Vec::with_capacity(items.len());
         for item in items {
             let Item::Field { name, span, value } = item else {
                 continue;
             };
-            let (place, target) = (
-                self.program.span(module, *span),
-                Target::Field {
-                    module,
-                    span: *span,
-                },
-            );
-            self.program
-                .record_name(|| NameUse::new(place, target).declaring());
-            let ty = self.infer(module, *value);
-            let (name, span) = (*name, *span);
-            fields.push(FieldTy {
-                name,
-                ty,
-                default: None,
-                refinement: None,
-                is_runtime: false,
-                span,
-                home: module,
-            });
+            let target = Target::Field {
+                module: self.module,
+                span: *span,
+            };
+            self.program.record_declaration(self.span(*span), target);
+            let ty = self.infer(*value);
+            fields.push(FieldTy::plain(*name, ty, *span, self.module));
         }
         let ty = Ty::Record(Rc::new(RecordTy { fields }));
         if self.program.parts_of(&ty) > MAX_TYPE_PARTS {
-            let span = self.program.expr_span(module, expr);
+            let span = self.expr_span(expr);
             self.report
                 .push(|_| diagnostics::record_too_large(span, MAX_TYPE_PARTS));
             return Ty::Error;
@@ -329,23 +290,19 @@ impl Checker<'_> {
     }
 
     /// The type of a list or a map with this common type.
-    pub(super) fn collection(
-        &mut self,
-        module: u16,
-        expr: ExprId,
-        values: CommonType,
-        of: fn(Rc<Ty>) -> Ty,
-    ) -> Ty {
+    fn collection(&mut self, expr: ExprId, values: CommonType, of: fn(Rc<Ty>) -> Ty) -> Ty {
         let ty = of(Rc::new(values.ty));
         if values.is_less {
-            self.checked.completed.insert((module, expr), ty.clone());
+            self.checked
+                .completed
+                .insert((self.module, expr), ty.clone());
         }
         ty
     }
 
-    fn join_into(&mut self, module: u16, value: ExprId, common: &mut CommonType) {
+    fn join_into(&mut self, value: ExprId, common: &mut CommonType) {
         let program = self.program;
-        let ty = self.infer(module, value);
+        let ty = self.infer(value);
         match program.join(&common.ty, &ty) {
             Some(joined) => {
                 common.is_less |=
@@ -353,82 +310,54 @@ impl Checker<'_> {
                 common.ty = joined;
             }
             None => {
-                let span = program.expr_span(module, value);
                 let (expected, found) = (
                     program.show(&general(&common.ty)),
                     program.show(&general(&ty)),
                 );
-                self.mark_error(module, value);
-                self.report
-                    .push(|_| diagnostics::mismatch(span, "", &expected, &found));
+                self.reject(value, |span| {
+                    diagnostics::mismatch(span, "", &expected, &found)
+                });
             }
         }
     }
 
-    pub(super) fn infer_elements(
+    pub(super) fn infer_list(&mut self, expr: ExprId, items: &[Item]) -> Ty {
+        let mut elements = CommonType::default();
+        self.each_element(items, |checker, value| {
+            checker.join_into(value, &mut elements)
+        });
+        self.collection(expr, elements, Ty::List)
+    }
+
+    /// Calls `check` with each element of a list.
+    pub(super) fn each_element(
         &mut self,
-        module: u16,
         items: &[Item],
-        elements: &mut CommonType,
+        mut check: impl FnMut(&mut Self, ExprId),
     ) {
-        self.each_item(
-            module,
-            items,
-            "in a list",
-            &mut |checker, item| match item {
-                Item::Element(value) => {
-                    checker.join_into(module, *value, elements);
-                    true
-                }
-                _ => false,
-            },
-        );
+        self.each_item(items, "in a list", &mut |checker, item| match item {
+            Item::Element(value) => {
+                check(checker, *value);
+                true
+            }
+            _ => false,
+        });
     }
 
-    pub(super) fn list_elements(&mut self, module: u16, items: &[Item], element: &Ty) {
-        self.each_item(
-            module,
-            items,
-            "in a list",
-            &mut |checker, item| match item {
-                Item::Element(value) => {
-                    checker.check(module, *value, element, ValueContext::Unnamed);
-                    true
-                }
-                _ => false,
-            },
-        );
-    }
-
-    pub(super) fn requires(&mut self, module: u16, items: &[Item]) {
-        self.each_item(
-            module,
-            items,
-            "in a condition",
-            &mut |checker, item| match item {
-                Item::Require(require) => {
-                    checker.check(module, require.condition, &Ty::Bool, ValueContext::Computed);
-                    if let Some(message) = require.message {
-                        checker.assuming(module, require.condition, false, |checker| {
-                            checker.check(module, message, &Ty::Str, ValueContext::Unnamed);
-                        });
-                    }
-                    true
-                }
-                _ => false,
-            },
-        );
+    pub(super) fn requires(&mut self, items: &[Item]) {
+        self.each_item(items, "in a condition", &mut |checker, item| match item {
+            Item::Require(require) => {
+                checker.rule(require.condition, require.message);
+                true
+            }
+            _ => false,
+        });
     }
 
     /// Checks a `for`: its values, its condition and, by `check`, its items.
-    pub(super) fn repeated(
-        &mut self,
-        module: u16,
-        repeated: &ForItem,
-        check: impl FnOnce(&mut Self),
-    ) {
+    pub(super) fn repeated(&mut self, repeated: &ForItem, check: impl FnOnce(&mut Self)) {
         let program = self.program;
-        let ty = self.infer(module, repeated.iterated);
+        let ty = self.infer(repeated.iterated);
         let error = (Ty::Error, repeated.pair.then_some(Ty::Error));
         let (first, second) = match program.strip(&ty) {
             Ty::List(element) if !repeated.pair => ((**element).clone(), None),
@@ -438,21 +367,20 @@ impl Checker<'_> {
                 if repeated.pair
                     && let Some(value) = self.common_type(record) =>
             {
-                self.checked
-                    .iterated
-                    .insert((module, repeated.iterated), Ty::Map(Rc::new(value.clone())));
+                self.checked.iterated.insert(
+                    (self.module, repeated.iterated),
+                    Ty::Map(Rc::new(value.clone())),
+                );
                 (Ty::Str, Some(value))
             }
             Ty::Members(def) if repeated.pair => (Ty::Str, Some(Ty::Member(*def))),
             Ty::Members(def) => (Ty::Member(*def), None),
             Ty::Error => error,
             other => {
-                let span = program.expr_span(module, repeated.iterated);
-                self.mark_error(module, repeated.iterated);
+                let span = self.expr_span(repeated.iterated);
+                self.mark_error(repeated.iterated);
                 match other {
-                    Ty::Secret(_) => {
-                        drop(self.secret_used(module, repeated.iterated, span, "be iterated"))
-                    }
+                    Ty::Secret(_) => drop(self.secret_used(repeated.iterated, span, "be iterated")),
                     other => {
                         let found = program.show(&widen(other));
                         self.report
@@ -467,8 +395,7 @@ impl Checker<'_> {
         self.locals.extend(second);
         self.loop_variables.extend(before..self.locals.len());
         if let Some(condition) = repeated.condition {
-            self.check(module, condition, &Ty::Bool, ValueContext::Computed);
-            self.assuming(module, condition, true, check);
+            self.under_condition(condition, check);
         } else {
             check(self);
         }
@@ -484,7 +411,7 @@ impl Checker<'_> {
     }
 
     /// Reports an item that is not allowed in a place.
-    pub(super) fn misplaced(&mut self, module: u16, item: &Item, place: &str) {
+    pub(super) fn misplaced(&mut self, item: &Item, place: &str) {
         let program = self.program;
         let (expr, what) = match item {
             Item::Error => return,
@@ -492,7 +419,7 @@ impl Checker<'_> {
             Item::Entry { key, .. } => (*key, "an entry with a computed key"),
             Item::Element(value) => (*value, "a value without a name"),
             Item::Member(member) => {
-                let span = program.span(module, member.span);
+                let span = self.span(member.span);
                 self.report
                     .push(|_| diagnostics::misplaced(span, "a member", place));
                 return;
@@ -501,13 +428,13 @@ impl Checker<'_> {
             Item::For(repeated) => (repeated.iterated, "`for`"),
             Item::If(conditional) => (conditional.condition, "`if`"),
         };
-        self.mark_error(module, expr);
+        self.mark_error(expr);
         let span = match item {
-            Item::Field { span, .. } => program.span(module, *span),
-            _ => program.expr_span(module, expr),
+            Item::Field { span, .. } => self.span(*span),
+            _ => self.expr_span(expr),
         };
         self.report
-            .push(|_| match (item, self.program.expr(module, expr)) {
+            .push(|_| match (item, program.expr(self.module, expr)) {
                 (Item::Entry { .. }, Expr::Str(name)) => diagnostics::quoted_field(span, name),
                 _ => diagnostics::misplaced(span, what, place),
             });

@@ -2,40 +2,27 @@
 
 use super::{Checker, ValueContext};
 use crate::diagnostics;
-use crate::hir::{DefKind, DefRef, ExprId, FnParam, MetaKind, MetaPath};
+use crate::hir::{DefKind, DefRef, ExprId, FnParam, MetaPath};
 use crate::types::Ty;
 
 impl Checker<'_> {
-    pub(super) fn call(
-        &mut self,
-        module: u16,
-        expr: ExprId,
-        function: DefRef,
-        args: &[ExprId],
-    ) -> Ty {
+    pub(super) fn call(&mut self, expr: ExprId, function: DefRef, args: &[ExprId]) -> Ty {
         let program = self.program;
         let DefKind::Fn { params, ret, .. } = &program.def(function).kind else {
             return Ty::Error;
         };
         // Checks the body, to find cycles of calls.
-        let inferred = self.def_type(function, Some((module, expr)));
-        self.arguments(module, expr, &program.path_of(function), params, args);
+        let inferred = self.def_type(function, Some(self.expr_span(expr)));
+        self.arguments(expr, &program.path_of(function), params, args);
         ret.clone().unwrap_or(inferred)
     }
 
-    fn arguments(
-        &mut self,
-        module: u16,
-        expr: ExprId,
-        name: &str,
-        params: &[FnParam],
-        args: &[ExprId],
-    ) {
+    fn arguments(&mut self, expr: ExprId, name: &str, params: &[FnParam], args: &[ExprId]) {
         for (param, arg) in params.iter().zip(args) {
-            self.check(module, *arg, &param.ty, ValueContext::Named(param.name));
+            self.check(*arg, &param.ty, ValueContext::Named(param.name));
         }
         for extra in args.iter().skip(params.len()) {
-            self.infer(module, *extra);
+            self.infer(*extra);
         }
         // Parameters before a required one are required, too.
         let required = params
@@ -43,48 +30,51 @@ impl Checker<'_> {
             .rposition(|param| param.default.is_none())
             .map_or(0, |last| last + 1);
         if args.len() < required || args.len() > params.len() {
-            let span = self.program.expr_span(module, expr);
-            let names = params
-                .iter()
-                .map(|param| self.program.names.text(param.name));
-            self.report
-                .push(|_| diagnostics::argument_count(span, name, names, args.len()));
-            self.mark_error(module, expr);
+            self.argument_count(expr, name, params, args.len());
+            self.mark_error(expr);
+        }
+    }
+
+    fn argument_count(&mut self, call: ExprId, name: &str, params: &[FnParam], found: usize) {
+        let span = self.expr_span(call);
+        let names = params
+            .iter()
+            .map(|param| self.program.names.text(param.name));
+        self.report
+            .push(|_| diagnostics::argument_count(span, name, names, found));
+    }
+
+    /// Checks the default values of the parameters of a function or a data source.
+    pub(super) fn param_defaults(&mut self, params: &[FnParam]) {
+        for param in params {
+            if let Some(default) = param.default {
+                self.check(default, &param.ty, ValueContext::Named(param.name));
+            }
         }
     }
 
     pub(super) fn data_source(
         &mut self,
-        module: u16,
         expr: ExprId,
         path: &MetaPath,
         args: Option<&[ExprId]>,
     ) -> Ty {
         let program = self.program;
-        let Some(MetaKind::Value { params, ty, .. }) =
-            program.meta_entry(path).map(|entry| &entry.kind)
-        else {
+        let Some((params, ty)) = program.meta_signature(path) else {
             return Ty::Error;
         };
         let name = format!("meta.{}", program.meta_name(path));
         match (params, args) {
             (None, None) => {}
             (None, Some(_)) => {
-                let span = program.expr_span(module, expr);
+                let span = self.expr_span(expr);
                 self.report
                     .push(|_| diagnostics::data_source_called(span, &name));
                 return Ty::Error;
             }
-            (Some(params), Some(args)) => self.arguments(module, expr, &name, params, args),
-            (params, args) => {
-                let names = params
-                    .iter()
-                    .flatten()
-                    .map(|param| program.names.text(param.name));
-                let span = program.expr_span(module, expr);
-                self.report.push(|_| {
-                    diagnostics::argument_count(span, &name, names, args.map_or(0, <[_]>::len))
-                });
+            (Some(params), Some(args)) => self.arguments(expr, &name, params, args),
+            (Some(params), None) => {
+                self.argument_count(expr, &name, params, 0);
                 return Ty::Error;
             }
         }

@@ -1,9 +1,11 @@
 //! Components and outputs.
 
+use kit_lang::Span;
+
 use super::{Checker, State, ValueContext};
 use crate::cycles::{self, Step};
 use crate::diagnostics;
-use crate::hir::{Binding, DefRef, ExprId, Target};
+use crate::hir::{DefRef, ExprId, Target};
 use crate::names::Name;
 use crate::types::Ty;
 
@@ -16,18 +18,17 @@ impl Checker<'_> {
     }
 
     /// The type of `Zone { … }`. The component is checked first, to find cycles.
-    pub(super) fn component_used(&mut self, module: u16, expr: ExprId, def: DefRef) -> Ty {
+    pub(super) fn component_used(&mut self, expr: ExprId, def: DefRef) -> Ty {
         if self.program.component(def).is_none() {
             return Ty::Config(def);
         }
         let is_cycle = self.open_components.contains(&def);
-        self.def_type(def, Some((module, expr)));
+        self.def_type(def, Some(self.expr_span(expr)));
         if is_cycle { Ty::Error } else { Ty::Config(def) }
     }
 
-    pub(super) fn component_cycle(&mut self, def: DefRef, from: Option<(u16, ExprId)>) -> Ty {
+    pub(super) fn component_cycle(&mut self, def: DefRef, used: Option<Span>) -> Ty {
         let program = self.program;
-        let used = from.map(|(module, expr)| program.expr_span(module, expr));
         let open = self.open_components.iter().skip_while(|open| **open != def);
         let mut steps: Vec<Step> = open
             .map(|open| Step {
@@ -48,25 +49,11 @@ impl Checker<'_> {
     /// An output of a file is data. An output of a component can also be a resource or a group.
     pub(super) fn output(&mut self, def: DefRef, declared: Option<&Ty>, value: ExprId) -> Ty {
         let program = self.program;
-        let module = def.module;
-        let ty = match declared {
-            Some(ty) => {
-                self.check(
-                    module,
-                    value,
-                    ty,
-                    ValueContext::Named(program.def(def).name),
-                );
-                ty.clone()
-            }
-            None => self.infer(module, value),
-        };
-        let is_component = program.module(module).is_component;
-        let span = program.expr_span(module, value);
+        let place = ValueContext::Named(program.def(def).name);
+        let ty = self.declared_or_inferred(declared, value, place);
+        let is_component = program.module(self.module).is_component;
         if !is_component && program.holds_secret(&ty) {
-            self.mark_error(module, value);
-            self.report
-                .push(|_| diagnostics::secret_shown(span, "an output"));
+            self.reject(value, |span| diagnostics::secret_shown(span, "an output"));
             return Ty::Error;
         }
         let is_data = match program.strip(&ty) {
@@ -78,32 +65,30 @@ impl Checker<'_> {
         if is_data {
             return ty;
         }
-        self.mark_error(module, value);
-        self.report
-            .push(|_| diagnostics::invalid_output(span, &program.show(&ty)));
+        self.reject(value, |span| {
+            diagnostics::invalid_output(span, &program.show(&ty))
+        });
         Ty::Error
     }
 
     /// A parameter or an output of a component, read from an instance or from its configuration.
     pub(super) fn component_field(
         &mut self,
-        module: u16,
         base: ExprId,
         (component, inside): (DefRef, u16),
         is_instance: bool,
-        (name, name_start): (Name, u32),
+        (name, span): (Name, Span),
     ) -> Ty {
         let program = self.program;
         let text = program.names.text(name);
         let kind = program.path_of(component);
-        let span = self.name_span(module, name, name_start);
         if let Some(found) = program.offered(inside, name) {
-            self.record_access(module, name, name_start, Target::Def(found));
+            program.record_use(span, Target::Def(found));
             if let Some(field) = program.schema(component).field(name) {
                 return field.ty.clone();
             }
             if is_instance {
-                return self.def_type(found, Some((module, base)));
+                return self.def_type(found, Some(self.expr_span(base)));
             }
             self.report
                 .push(|_| diagnostics::runtime_field_of_config(span, text, &kind));
@@ -116,12 +101,11 @@ impl Checker<'_> {
                 .fields
                 .iter()
                 .map(|field| field.name);
-            let outputs = within
-                .outputs
-                .iter()
-                .map(|index| within.defs[*index as usize].name);
+            let outputs = program
+                .outputs(inside)
+                .map(|output| program.def(output).name);
             let known = fields.chain(outputs).map(|name| program.names.text(name));
-            let is_inside = matches!(within.by_name.get(&name), Some(Binding::Def(_)));
+            let is_inside = program.find_def(inside, name).is_some();
             let help =
                 is_inside.then(|| format!("add an output to the component: `output … = {text}`"));
             let owner = format!("`{kind}`");

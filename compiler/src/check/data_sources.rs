@@ -2,7 +2,7 @@
 
 use kit_lang::Span;
 
-use super::{Checker, ValueContext};
+use super::Checker;
 use crate::diagnostics;
 use crate::hir::{FnParam, MetaEntry, MetaKind, Program};
 use crate::types::Ty;
@@ -21,52 +21,44 @@ enum Form {
 }
 
 impl Checker<'_> {
-    pub(super) fn data_sources(&mut self, module: u16) {
+    pub(super) fn data_sources(&mut self) {
         let program = self.program;
-        for root in &program.module(module).metadata {
+        for root in &program.module(self.module).metadata {
             let MetaKind::Group(entries) = &root.kind else {
                 continue;
             };
             let source = program.names.text(root.name);
             let form = match source {
-                _ if program.module(module).is_std => Form::Any,
+                _ if program.module(self.module).is_std => Form::Any,
                 "env" => Form::Flat,
                 "vars" => Form::Named,
                 "file" | "terraform" => Form::By("path"),
                 "http" => Form::By("url"),
                 _ => Form::Any,
             };
-            self.data_source_entries(module, source, entries, form);
+            self.data_source_entries(source, entries, form);
         }
     }
 
-    fn data_source_entries(
-        &mut self,
-        module: u16,
-        source: &str,
-        entries: &[MetaEntry],
-        form: Form,
-    ) {
+    fn data_source_entries(&mut self, source: &str, entries: &[MetaEntry], form: Form) {
         let program = self.program;
         for entry in entries {
-            let span = program.span(module, entry.span);
+            let span = self.span(entry.span);
             let name = program.names.text(entry.name);
             let problem = match &entry.kind {
                 MetaKind::Group(_) if form == Form::Flat => Some("nested entries"),
                 MetaKind::Group(inner) => {
-                    self.data_source_entries(module, source, inner, form);
+                    self.data_source_entries(source, inner, form);
                     None
                 }
                 MetaKind::Value { ambient: true, .. } if form != Form::Any => {
                     Some("`ambient` entries")
                 }
-                MetaKind::Value { ty, .. }
-                    if form == Form::Named && matches!(program.strip(ty), Ty::Secret(_)) =>
-                {
+                MetaKind::Value { ty, .. } if form == Form::Named && program.is_secret(ty) => {
                     Some("secrets")
                 }
                 MetaKind::Value { params, ty, .. } => {
-                    self.data_source_params(module, span, name, params.as_deref(), form);
+                    self.data_source_params(span, name, params.as_deref(), form);
                     self.data_source_type(span, name, ty);
                     None
                 }
@@ -81,18 +73,13 @@ impl Checker<'_> {
 
     fn data_source_params(
         &mut self,
-        module: u16,
         span: Span,
         name: &str,
         params: Option<&[FnParam]>,
         form: Form,
     ) {
         let program = self.program;
-        for param in params.unwrap_or_default() {
-            if let Some(default) = param.default {
-                self.check(module, default, &param.ty, ValueContext::Named(param.name));
-            }
-        }
+        self.param_defaults(params.unwrap_or_default());
         let expected = match (form, params) {
             (Form::Any, _) | (Form::Flat | Form::Named, None) => return,
             (Form::By(word), Some([only]))
@@ -111,11 +98,7 @@ impl Checker<'_> {
     fn data_source_type(&mut self, span: Span, name: &str, ty: &Ty) {
         let program = self.program;
         self.secret_type(span, ty);
-        let whole = match program.strip(ty) {
-            Ty::Secret(inner) => inner,
-            other => other,
-        };
-        if let Some(other) = not_data(program, whole) {
+        if let Some(other) = not_data(program, program.strip_secret(ty)) {
             let message = format!("`{name}` cannot have the type {}", program.show(other));
             self.report
                 .push(|_| diagnostics::data_source_form(span, message));
@@ -127,12 +110,9 @@ impl Checker<'_> {
 fn not_data<'t>(program: &'t Program, ty: &'t Ty) -> Option<&'t Ty> {
     match program.strip(ty) {
         Ty::Error | Ty::Script => None,
-        Ty::List(inner) | Ty::Map(inner) | Ty::Opt(inner) => not_data(program, inner),
-        Ty::Union(alternatives) => alternatives.iter().find_map(|one| not_data(program, one)),
-        Ty::Record(record) => record
-            .fields
-            .iter()
-            .find_map(|field| not_data(program, &field.ty)),
+        outer @ (Ty::List(_) | Ty::Map(_) | Ty::Opt(_) | Ty::Union(_) | Ty::Record(_)) => outer
+            .inner_types()
+            .find_map(|inner| not_data(program, inner)),
         other => (!other.is_scalar()).then_some(other),
     }
 }

@@ -6,8 +6,8 @@ use super::mismatch::declaration;
 use super::{Checker, ValueContext};
 use crate::diagnostics;
 use crate::hir::{
-    BuiltIn, Cluster, DefKind, DefRef, Expr, ExprId, FnParam, Item, NameUse, Program,
-    ROLE_VARIABLES, Refinement, Target, TextSpan,
+    BuiltIn, Cluster, DefKind, DefRef, Expr, ExprId, FnParam, Item, Program, ROLE_VARIABLES,
+    Refinement, TextSpan,
 };
 use crate::report::DiagnosticExt as _;
 use crate::types::{FieldTy, RecordTy, Ty, widen};
@@ -19,7 +19,6 @@ impl Checker<'_> {
     /// Checks a definition and returns the type of its value.
     pub(super) fn definition(&mut self, def: DefRef) -> Ty {
         let program = self.program;
-        let module = def.module;
         let name = program.def(def).name;
         match &program.def(def).kind {
             DefKind::Param {
@@ -30,7 +29,7 @@ impl Checker<'_> {
                 self.secret_type(program.def_span(def), ty);
                 self.type_defaults(ty);
                 if let Some(default) = default {
-                    self.check(module, *default, ty, ValueContext::Named(name));
+                    self.check(*default, ty, ValueContext::Named(name));
                 }
                 self.refinement(refinement.as_ref(), ty);
                 ty.clone()
@@ -40,17 +39,17 @@ impl Checker<'_> {
                 value,
             } => {
                 self.type_defaults(ty);
-                self.check(module, *value, ty, ValueContext::Named(name));
+                self.check(*value, ty, ValueContext::Named(name));
                 ty.clone()
             }
-            DefKind::Let { ty: None, value } => self.infer(module, *value),
+            DefKind::Let { ty: None, value } => self.infer(*value),
             DefKind::Type { ty, refinement } => {
                 self.secret_type(program.def_span(def), ty);
                 self.type_defaults(ty);
                 self.refinement(refinement.as_ref(), ty);
                 Ty::Error
             }
-            DefKind::Fn { params, ret, body } => self.function(module, params, ret.as_ref(), *body),
+            DefKind::Fn { params, ret, body } => self.function(params, ret.as_ref(), *body),
             DefKind::Resource { value } => self.resource(def, *value),
             DefKind::Group { role, items, .. } => {
                 self.group(def, *role, items);
@@ -64,7 +63,7 @@ impl Checker<'_> {
                 self.schema_defaults(schema);
                 self.locals
                     .extend(schema.fields.iter().map(|field| field.ty.clone()));
-                self.requires(module, requires);
+                self.requires(requires);
                 Ty::Error
             }
             DefKind::Component { module, .. } => {
@@ -79,15 +78,14 @@ impl Checker<'_> {
     /// A declared resource, or a map of them.
     fn resource(&mut self, def: DefRef, value: ExprId) -> Ty {
         let program = self.program;
-        let module = def.module;
-        let mut ty = self.infer(module, value);
+        let mut ty = self.infer(value);
         // A record of configurations is a map.
         if let Ty::Record(record) = program.strip(&ty)
             && let Some(common) = self.common_type(record)
             && matches!(program.strip(&common), Ty::Config(_))
         {
             let map = Ty::Map(Rc::new(common));
-            self.complete(module, value, &ty, &map);
+            self.complete(value, &ty, &map);
             ty = map;
         }
         let (one, is_map) = match program.strip(&ty) {
@@ -96,7 +94,6 @@ impl Checker<'_> {
             Ty::Opt(inner) => (program.strip(inner), false),
             one => (one, false),
         };
-        let span = program.expr_span(module, value);
         match one {
             Ty::Error => Ty::Error,
             Ty::Config(of) if program.schema(*of).is_machine() => {
@@ -105,15 +102,14 @@ impl Checker<'_> {
                 Ty::Error
             }
             Ty::Config(of) if is_map => Ty::Map(Rc::new(Ty::Ref(*of))),
-            Ty::Config(of) if matches!(program.strip(&ty), Ty::Opt(_)) => {
+            Ty::Config(of) if program.is_optional(&ty) => {
                 self.checked.optional_resources.insert(def);
                 Ty::Opt(Rc::new(Ty::Ref(*of)))
             }
             Ty::Config(of) => Ty::Ref(*of),
             _ => {
-                self.mark_error(module, value);
                 let found = program.show(&widen(program.strip(&ty)));
-                self.report.push(|_| {
+                self.reject(value, |span| {
                     diagnostics::mismatch(
                         span,
                         "",
@@ -126,24 +122,14 @@ impl Checker<'_> {
         }
     }
 
-    fn function(&mut self, module: u16, params: &[FnParam], ret: Option<&Ty>, body: ExprId) -> Ty {
+    fn function(&mut self, params: &[FnParam], ret: Option<&Ty>, body: ExprId) -> Ty {
         for ty in params.iter().map(|param| &param.ty).chain(ret) {
             self.type_defaults(ty);
         }
-        for param in params {
-            if let Some(default) = param.default {
-                self.check(module, default, &param.ty, ValueContext::Named(param.name));
-            }
-        }
+        self.param_defaults(params);
         self.locals
             .extend(params.iter().map(|param| param.ty.clone()));
-        match ret {
-            Some(ret) => {
-                self.check(module, body, ret, ValueContext::Unnamed);
-                ret.clone()
-            }
-            None => self.infer(module, body),
-        }
+        self.declared_or_inferred(ret, body, ValueContext::Unnamed)
     }
 
     /// Checks default values and conditions in a type.
@@ -160,12 +146,7 @@ impl Checker<'_> {
     fn schema_defaults(&mut self, schema: &RecordTy) {
         for field in &schema.fields {
             if let Some(default) = field.default {
-                self.check(
-                    default.module,
-                    default.expr,
-                    &field.ty,
-                    ValueContext::Named(field.name),
-                );
+                self.check(default.expr, &field.ty, ValueContext::Named(field.name));
             }
             self.refinement(field.refinement.as_ref(), &field.ty);
             self.type_defaults(&field.ty);
@@ -176,43 +157,29 @@ impl Checker<'_> {
         let Some(refinement) = refinement else { return };
         let outer = std::mem::replace(&mut self.base, self.locals.len());
         self.locals.push(ty.clone());
-        self.check(
-            refinement.module,
-            refinement.condition,
-            &Ty::Bool,
-            ValueContext::Computed,
-        );
-        if let Some(message) = refinement.message {
-            self.assuming(refinement.module, refinement.condition, false, |checker| {
-                checker.check(refinement.module, message, &Ty::Str, ValueContext::Unnamed);
-            });
-        }
+        self.rule(refinement.condition, refinement.message);
         self.locals.truncate(self.base);
         self.base = outer;
     }
 
-    pub(super) fn cluster(&mut self, module: u16, cluster: &Cluster) {
+    pub(super) fn cluster(&mut self, cluster: &Cluster) {
         let program = self.program;
         for item in &cluster.items {
             let Item::Field { name, span, value } = item else {
-                self.misplaced(module, item, "in a cluster");
+                self.misplaced(item, "in a cluster");
                 continue;
             };
-            let at = program.span(module, *span);
-            program.record_name(|| NameUse::new(at, Target::BuiltIn(BuiltIn::FieldOfCluster)));
+            let at = self.span(*span);
+            self.record_built_in(at, BuiltIn::FieldOfCluster);
             let text = program.names.text(*name);
             if text == "name" {
-                self.check(module, *value, &Ty::Str, ValueContext::Named(*name));
+                self.check(*value, &Ty::Str, ValueContext::Named(*name));
                 continue;
             }
-            let ty = self.infer(module, *value);
+            let ty = self.infer(*value);
             let (is_right, expected) = match (text, program.strip(&ty)) {
                 (_, Ty::Error) => (true, ""),
-                ("provider", Ty::Config(of))
-                    if program.names.text(program.def(*of).name) == "Provider" =>
-                {
-                    (true, "")
-                }
+                ("provider", Ty::Config(of)) if program.def_name(*of) == "Provider" => (true, ""),
                 ("provider", _) => (false, "a provider such as `aws.Provider { … }`"),
                 ("leader", Ty::Group(_)) => (true, ""),
                 ("leader", _) => (false, "a group"),
@@ -225,12 +192,10 @@ impl Checker<'_> {
                 }
             };
             if !is_right {
-                self.mark_error(module, *value);
                 let found = program.show(&widen(program.strip(&ty)));
-                let span = program.expr_span(module, *value);
-                let label = declaration(program, self.expr(module, *value));
-                let expr = self.expr(module, *value);
-                self.report.push(|_| match expr {
+                let (module, expr) = (self.module, self.expr(*value));
+                let label = declaration(program, expr);
+                self.reject(*value, |span| match expr {
                     Expr::Str(name)
                         if text == "leader" && program.group_named(module, name).is_some() =>
                     {
@@ -250,16 +215,7 @@ impl Checker<'_> {
 fn role_variables(program: &Program) -> [Ty; ROLE_VARIABLES.len()] {
     let field = |(text, ty): (&str, Ty)| {
         let name = program.names.find(text)?;
-        let span = TextSpan::default();
-        Some(FieldTy {
-            name,
-            ty,
-            default: None,
-            refinement: None,
-            is_runtime: false,
-            span,
-            home: 0,
-        })
+        Some(FieldTy::plain(name, ty, TextSpan::default(), 0))
     };
     let record = |fields: [(&str, Ty); 3]| {
         Ty::Record(Rc::new(RecordTy {

@@ -5,9 +5,9 @@ use std::rc::Rc;
 use super::secrets::COMPUTED;
 use super::{Checker, ValueContext};
 use crate::diagnostics;
-use crate::hir::{BuiltIn, ExprId, Program, Target};
+use crate::hir::{BuiltIn, ExprId, Program};
 use crate::names::Name;
-use crate::types::{Lit, Ty, base, general};
+use crate::types::{Ty, base, general};
 
 /// The signature of a method.
 pub(crate) struct Method {
@@ -15,14 +15,13 @@ pub(crate) struct Method {
     pub(crate) result: Ty,
 }
 
-/// The names of the methods of a type.
+/// The names of the methods of a [`base`] type.
 pub(crate) fn method_names(ty: &Ty) -> &'static [&'static str] {
     match ty {
-        Ty::Int | Ty::Lit(Lit::Int(_)) => &["div", "max", "min", "mod"],
-        Ty::Bytes | Ty::Duration => &["div", "max", "min", "mod"],
+        Ty::Int | Ty::Bytes | Ty::Duration => &["div", "max", "min", "mod"],
         Ty::Percent => &["of"],
         Ty::Cidr => &["contains", "host", "overlaps", "subnet"],
-        Ty::Str | Ty::Lit(Lit::Str(_)) => &[
+        Ty::Str => &[
             "contains",
             "ends_with",
             "lower",
@@ -38,25 +37,22 @@ pub(crate) fn method_names(ty: &Ty) -> &'static [&'static str] {
     }
 }
 
-/// The signature of a method.
+/// The signature of a method of a [`base`] type.
 pub(crate) fn method_of(program: &Program, ty: &Ty, name: &str) -> Option<Method> {
     let (params, result) = match (ty, name) {
-        (Ty::Int | Ty::Lit(Lit::Int(_)), "div" | "mod" | "min" | "max") => (vec![Ty::Int], Ty::Int),
-        (Ty::Bytes, "div") => (vec![Ty::Int], Ty::Bytes),
-        (Ty::Bytes, "mod" | "min" | "max") => (vec![Ty::Bytes], Ty::Bytes),
-        (Ty::Duration, "div") => (vec![Ty::Int], Ty::Duration),
-        (Ty::Duration, "mod" | "min" | "max") => (vec![Ty::Duration], Ty::Duration),
+        (Ty::Int | Ty::Bytes | Ty::Duration, "div") => (vec![Ty::Int], ty.clone()),
+        (Ty::Int | Ty::Bytes | Ty::Duration, "mod" | "min" | "max") => {
+            (vec![ty.clone()], ty.clone())
+        }
         (Ty::Percent, "of") => (vec![Ty::Int], Ty::Int),
         (Ty::Cidr, "contains") => (vec![Ty::Union([Ty::Ip, Ty::Cidr].into())], Ty::Bool),
         (Ty::Cidr, "overlaps") => (vec![Ty::Cidr], Ty::Bool),
         (Ty::Cidr, "host") => (vec![Ty::Int], Ty::Ip),
         (Ty::Cidr, "subnet") => (vec![Ty::Int, Ty::Int], Ty::Cidr),
-        (Ty::Str | Ty::Lit(Lit::Str(_)), "contains" | "starts_with" | "ends_with") => {
-            (vec![Ty::Str], Ty::Bool)
-        }
-        (Ty::Str | Ty::Lit(Lit::Str(_)), "lower" | "upper" | "trim") => (vec![], Ty::Str),
-        (Ty::Str | Ty::Lit(Lit::Str(_)), "replace") => (vec![Ty::Str, Ty::Str], Ty::Str),
-        (Ty::Str | Ty::Lit(Lit::Str(_)), "split") => (vec![Ty::Str], Ty::List(Rc::new(Ty::Str))),
+        (Ty::Str, "contains" | "starts_with" | "ends_with") => (vec![Ty::Str], Ty::Bool),
+        (Ty::Str, "lower" | "upper" | "trim") => (vec![], Ty::Str),
+        (Ty::Str, "replace") => (vec![Ty::Str, Ty::Str], Ty::Str),
+        (Ty::Str, "split") => (vec![Ty::Str], Ty::List(Rc::new(Ty::Str))),
         (Ty::List(element), "distinct") if !program.comparable(element, element) => return None,
         (Ty::List(_), "distinct" | "reverse") => (vec![], ty.clone()),
         (Ty::List(element), "join")
@@ -73,7 +69,6 @@ pub(crate) fn method_of(program: &Program, ty: &Ty, name: &str) -> Option<Method
 impl Checker<'_> {
     pub(super) fn method(
         &mut self,
-        module: u16,
         expr: ExprId,
         receiver: ExprId,
         name: Name,
@@ -82,8 +77,8 @@ impl Checker<'_> {
     ) -> Ty {
         let program = self.program;
         let text = program.names.text(name);
-        let span = self.name_span(module, name, name_start);
-        let receiver_ty = self.infer(module, receiver);
+        let span = self.name_span(name, name_start);
+        let receiver_ty = self.infer(receiver);
         let receiver_ty = base(program.strip(&receiver_ty));
         let uses_secrets = match &receiver_ty {
             Ty::Secret(_) => true,
@@ -95,17 +90,12 @@ impl Checker<'_> {
         let method = method_of(program, &receiver_ty, text).filter(|_| !uses_secrets);
         let Some(method) = method else {
             for arg in args {
-                self.infer(module, *arg);
+                self.infer(*arg);
             }
             match &receiver_ty {
                 Ty::Error => {}
-                _ if uses_secrets => drop(self.secret_used(module, expr, span, COMPUTED)),
-                Ty::Opt(_) | Ty::None => {
-                    let written = program.quoted(module, receiver);
-                    let span = program.expr_span(module, receiver);
-                    self.report
-                        .push(|_| diagnostics::field_of_none(span, text, written));
-                }
+                _ if uses_secrets => drop(self.secret_used(expr, span, COMPUTED)),
+                Ty::Opt(_) | Ty::None => return self.field_of_none(receiver, text),
                 other => {
                     let (owner, methods) = (program.show(&general(other)), method_names(other));
                     let attributes = super::attributes_of(other);
@@ -116,15 +106,15 @@ impl Checker<'_> {
             }
             return Ty::Error;
         };
-        self.record_access(module, name, name_start, Target::BuiltIn(BuiltIn::Method));
+        self.record_built_in(span, BuiltIn::Method);
         for (index, arg) in args.iter().enumerate() {
             match method.params.get(index) {
-                Some(param) => self.check(module, *arg, param, ValueContext::Named(name)),
-                None => drop(self.infer(module, *arg)),
+                Some(param) => self.check(*arg, param, ValueContext::Named(name)),
+                None => drop(self.infer(*arg)),
             }
         }
         if method.params.len() != args.len() {
-            let span = program.expr_span(module, expr);
+            let span = self.expr_span(expr);
             let (expected, found) = (method.params.len(), args.len());
             self.report
                 .push(|_| diagnostics::method_argument_count(span, text, expected, found));

@@ -5,24 +5,23 @@ use kit_lang::Span;
 use super::literals::literal_hint;
 use super::{Checker, ValueContext};
 use crate::diagnostics;
-use crate::hir::{Binding, Expr, ExprId, Program};
+use crate::hir::{Expr, ExprId, Program};
 use crate::report::DiagnosticExt as _;
 use crate::types::{Lit, Ty, general, widen};
 
-impl Checker<'_> {
+impl<'a> Checker<'a> {
     /// Reports a value of type `found` where `expected` is needed.
     pub(super) fn mismatch(
         &mut self,
-        module: u16,
         expr: ExprId,
         expected: &Ty,
         found: &Ty,
         place: ValueContext,
     ) {
-        self.mark_error(module, expr);
+        self.mark_error(expr);
         let program = self.program;
-        let span = program.expr_span(module, expr);
-        if let Some(error) = self.secret_mismatch(module, expr, expected, found, place) {
+        let span = self.expr_span(expr);
+        if let Some(error) = self.secret_mismatch(expr, expected, found, place) {
             self.report.push(|_| error);
             return;
         }
@@ -30,17 +29,14 @@ impl Checker<'_> {
             ValueContext::Named(name) => program.names.text(name),
             ValueContext::Unnamed | ValueContext::Computed => "",
         };
-        let value = self.expr(module, expr);
-        let expected = match program.strip(expected) {
-            Ty::Opt(inner) => program.strip(inner),
-            other => other,
-        };
+        let value = self.expr(expr);
+        let expected = program.strip_optional(expected);
         let found = program.strip(found);
         let (expected_shown, found_shown) = (
             program.show(&widen(expected)),
             program.show(&general(found)),
         );
-        let written = program.quoted(module, expr);
+        let (written, quoted_name) = (self.quoted(expr), self.quoted_name(expr));
         self.report.push(|names| match (expected, found) {
             (_, Ty::None) => diagnostics::may_be_none(span, subject, &expected_shown, None),
             (_, Ty::Opt(inner)) if program.fits(inner, expected) => {
@@ -54,12 +50,10 @@ impl Checker<'_> {
                 diagnostics::resource_for_config(span, subject, &program.path_of(*def))
                     .maybe_label(declaration(program, value))
             }
-            (Ty::Ref(_), _) if let Some(name) = quoted_name(program, module, expr) => {
-                diagnostics::quoted_name(
-                    diagnostics::mismatch(span, subject, &expected_shown, &found_shown),
-                    name,
-                )
-            }
+            (Ty::Ref(_), _) if let Some(name) = quoted_name => diagnostics::quoted_name(
+                diagnostics::mismatch(span, subject, &expected_shown, &found_shown),
+                name,
+            ),
             (Ty::Lit(_) | Ty::Union(_), Ty::Lit(_) | Ty::Union(_))
                 if only_literals(program, expected) =>
             {
@@ -85,6 +79,16 @@ impl Checker<'_> {
             }
         });
     }
+
+    /// The text of a string that is a declared name, such as `"net"`.
+    pub(super) fn quoted_name(&self, expr: ExprId) -> Option<&'a str> {
+        let Expr::Str(text) = self.expr(expr) else {
+            return None;
+        };
+        self.program
+            .find_def(self.module, self.program.names.find(text)?)?;
+        Some(text)
+    }
 }
 
 /// Label at the declaration of a named value.
@@ -94,21 +98,6 @@ pub(super) fn declaration(program: &Program, value: &Expr) -> Option<(Span, Stri
         program.def_span(*def),
         format!("`{}` is declared here", program.path_of(*def)),
     ))
-}
-
-/// The text of a string that is a declared name, such as `"net"`.
-pub(super) fn quoted_name(program: &Program, module: u16, expr: ExprId) -> Option<&str> {
-    let Expr::Str(text) = program.expr(module, expr) else {
-        return None;
-    };
-    matches!(
-        program
-            .module(module)
-            .by_name
-            .get(&program.names.find(text)?)?,
-        Binding::Def(_)
-    )
-    .then_some(text)
 }
 
 fn only_literals(program: &Program, ty: &Ty) -> bool {

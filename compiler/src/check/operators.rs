@@ -5,65 +5,52 @@ use std::rc::Rc;
 use super::secrets::COMPUTED;
 use super::{Checker, ValueContext};
 use crate::diagnostics;
-use crate::hir::{BinaryOp, DefKind, Expr, ExprId, Item};
+use crate::hir::{BinaryOp, DefKind, Expr, ExprId, Item, is_comparison, symbol_of};
 use crate::names::own;
 use crate::types::{Lit, Ty, base, general, widen};
 
 impl Checker<'_> {
     /// True for a name with fields. Only the type of such an expression may be inferred twice: the
     /// time would double with each nesting level.
-    pub(super) fn is_path(&self, module: u16, expr: ExprId) -> bool {
-        match self.expr(module, expr) {
+    pub(super) fn is_path(&self, expr: ExprId) -> bool {
+        match self.expr(expr) {
             Expr::Def(_) | Expr::Local(_) | Expr::Meta(_, None) => true,
-            Expr::Field { base, .. } => self.is_path(module, *base),
+            Expr::Field { base, .. } => self.is_path(*base),
             Expr::Index { base, index } => {
-                self.is_path(module, *base)
-                    && (self.is_path(module, *index)
-                        || matches!(self.expr(module, *index), Expr::Int(_) | Expr::Str(_)))
+                self.is_path(*base)
+                    && (self.is_path(*index)
+                        || matches!(self.expr(*index), Expr::Int(_) | Expr::Str(_)))
             }
             _ => false,
         }
     }
 
-    pub(super) fn binary(
-        &mut self,
-        module: u16,
-        expr: ExprId,
-        op: BinaryOp,
-        left: ExprId,
-        right: ExprId,
-    ) -> Ty {
+    pub(super) fn binary(&mut self, expr: ExprId, op: BinaryOp, left: ExprId, right: ExprId) -> Ty {
         let program = self.program;
         match op {
-            BinaryOp::And | BinaryOp::Or => return self.logical(module, expr, op, left, right),
+            BinaryOp::And | BinaryOp::Or => return self.logical(expr, op, left, right),
             BinaryOp::Range => {
                 let before = self.report.error_count();
-                self.check(module, left, &Ty::Int, ValueContext::Computed);
+                self.check(left, &Ty::Int, ValueContext::Computed);
                 if self.report.error_count() == before {
-                    self.check(module, right, &Ty::Int, ValueContext::Computed);
+                    self.check(right, &Ty::Int, ValueContext::Computed);
                 }
                 return Ty::List(Rc::new(Ty::Int));
             }
             _ => {}
         }
-        let left_ty = self.infer(module, left);
+        let left_ty = self.infer(left);
         // Ranges of other types than int are allowed only after `in`: `disk in 10GiB..=1TiB`.
-        if let (
-            BinaryOp::In,
-            Expr::Binary {
-                op: BinaryOp::Range,
-                left: first,
-                right: last,
-            },
-        ) = (op, self.expr(module, right))
+        if op == BinaryOp::In
+            && let Some((first, last)) = self.expr(right).as_range()
             && let ty @ (Ty::Bytes | Ty::Duration | Ty::Percent | Ty::Ip) =
                 base(program.strip(&left_ty))
         {
-            self.check(module, *first, &ty, ValueContext::Computed);
-            self.check(module, *last, &ty, ValueContext::Computed);
+            self.check(first, &ty, ValueContext::Computed);
+            self.check(last, &ty, ValueContext::Computed);
             return Ty::Bool;
         }
-        let right_ty = self.infer(module, right);
+        let right_ty = self.infer(right);
         let (a, b) = (
             base(program.strip(&left_ty)),
             base(program.strip(&right_ty)),
@@ -72,50 +59,43 @@ impl Checker<'_> {
             return Ty::Error;
         }
         if self.uses_secret(op, &left_ty, &right_ty) {
-            let action = if op.compares() || op == BinaryOp::In {
+            let action = if is_comparison(op) || op == BinaryOp::In {
                 "be compared"
             } else {
                 COMPUTED
             };
-            return self.secret_used(module, expr, program.expr_span(module, expr), action);
+            return self.secret_used(expr, self.expr_span(expr), action);
         }
         if op == BinaryOp::Coalesce {
-            return self.coalesce(module, expr, (left, &left_ty), (right, &right_ty));
+            return self.coalesce(expr, (left, &left_ty), (right, &right_ty));
         }
-        let result = self.result_type(module, op, (left, &left_ty), (right, &right_ty));
+        let result = self.result_type(op, (left, &left_ty), (right, &right_ty));
         let Some(result) = result else {
-            let span = program.expr_span(module, expr);
+            let span = self.expr_span(expr);
             let (left_name, right_name) = (program.show(&general(&a)), program.show(&general(&b)));
-            let hint = super::literal_hint(self.expr(module, right), &a)
-                .or_else(|| super::literal_hint(self.expr(module, left), &b));
+            let hint = super::literal_hint(self.expr(right), &a)
+                .or_else(|| super::literal_hint(self.expr(left), &b));
             self.report.push(|_| {
                 let hint = hint.map(|(help, _)| help);
-                diagnostics::operands(span, op.symbol(), &left_name, &right_name, hint)
+                diagnostics::operands(span, symbol_of(op), &left_name, &right_name, hint)
             });
             return Ty::Error;
         };
-        if matches!(op, BinaryOp::Eq | BinaryOp::NotEq | BinaryOp::In) {
-            self.never_equal(module, (left, &left_ty), (right, &right_ty));
-            self.complete_compared(module, op, (left, &left_ty), (right, &right_ty));
+        if matches!(op, BinaryOp::Equal | BinaryOp::NotEqual | BinaryOp::In) {
+            self.never_equal((left, &left_ty), (right, &right_ty));
+            self.complete_compared(op, (left, &left_ty), (right, &right_ty));
         }
         result
     }
 
     /// Checks `&&` and `||`.
-    fn logical(
-        &mut self,
-        module: u16,
-        expr: ExprId,
-        op: BinaryOp,
-        left: ExprId,
-        right: ExprId,
-    ) -> Ty {
+    fn logical(&mut self, expr: ExprId, op: BinaryOp, left: ExprId, right: ExprId) -> Ty {
         let program = self.program;
-        if op == BinaryOp::Or && self.is_path(module, left) {
-            let found = self.infer(module, left);
+        if op == BinaryOp::Or && self.is_path(left) {
+            let found = self.infer(left);
             if let Ty::Opt(_) = program.strip(&found) {
-                let (left, right) = (program.show(&found), self.infer(module, right));
-                let span = program.expr_span(module, expr);
+                let (left, right) = (program.show(&found), self.infer(right));
+                let span = self.expr_span(expr);
                 let hint = Some("use `??` for a default value".to_owned());
                 let right = program.show(&general(&right));
                 self.report
@@ -123,9 +103,9 @@ impl Checker<'_> {
                 return Ty::Error;
             }
         }
-        self.check(module, left, &Ty::Bool, ValueContext::Computed);
-        self.assuming(module, left, op == BinaryOp::And, |checker| {
-            checker.check(module, right, &Ty::Bool, ValueContext::Computed);
+        self.check(left, &Ty::Bool, ValueContext::Computed);
+        self.assuming(left, op == BinaryOp::And, |checker| {
+            checker.check(right, &Ty::Bool, ValueContext::Computed);
         });
         Ty::Bool
     }
@@ -133,7 +113,6 @@ impl Checker<'_> {
     /// Returns the type of arithmetic or a comparison, or none if the operands do not fit.
     fn result_type(
         &mut self,
-        module: u16,
         op: BinaryOp,
         (left, left_ty): (ExprId, &Ty),
         (right, right_ty): (ExprId, &Ty),
@@ -141,25 +120,27 @@ impl Checker<'_> {
         let program = self.program;
         let (a, b) = (base(program.strip(left_ty)), base(program.strip(right_ty)));
         match op {
-            BinaryOp::Add | BinaryOp::Sub => (a == b
+            BinaryOp::Add | BinaryOp::Subtract => (a == b
                 && matches!(a, Ty::Int | Ty::Bytes | Ty::Duration | Ty::Percent))
             .then(|| a.clone()),
-            BinaryOp::Mul => match (&a, &b) {
+            BinaryOp::Multiply => match (&a, &b) {
                 (Ty::Int, ty @ (Ty::Int | Ty::Bytes | Ty::Duration | Ty::Percent))
                 | (ty @ (Ty::Bytes | Ty::Duration | Ty::Percent), Ty::Int) => Some(ty.clone()),
                 _ => None,
             },
-            BinaryOp::Less | BinaryOp::LessEq | BinaryOp::Greater | BinaryOp::GreaterEq => {
+            BinaryOp::Less
+            | BinaryOp::LessOrEqual
+            | BinaryOp::Greater
+            | BinaryOp::GreaterOrEqual => {
                 let is_ordered = matches!(
                     a,
                     Ty::Int | Ty::Bytes | Ty::Duration | Ty::Percent | Ty::Str | Ty::Ip
                 );
                 (is_ordered && a == b).then_some(Ty::Bool)
             }
-            BinaryOp::Eq | BinaryOp::NotEq => {
-                let is_presence = (matches!(a, Ty::None)
-                    && self.is_optional_identity(module, right))
-                    || (matches!(b, Ty::None) && self.is_optional_identity(module, left));
+            BinaryOp::Equal | BinaryOp::NotEqual => {
+                let is_presence = (matches!(a, Ty::None) && self.is_optional_identity(right))
+                    || (matches!(b, Ty::None) && self.is_optional_identity(left));
                 (is_presence || program.comparable(left_ty, right_ty)).then_some(Ty::Bool)
             }
             BinaryOp::In => {
@@ -177,13 +158,7 @@ impl Checker<'_> {
     }
 
     /// Compared values are converted to their common type: in `labels == {}`, `{}` is a map.
-    fn complete_compared(
-        &mut self,
-        module: u16,
-        op: BinaryOp,
-        left: (ExprId, &Ty),
-        right: (ExprId, &Ty),
-    ) {
+    fn complete_compared(&mut self, op: BinaryOp, left: (ExprId, &Ty), right: (ExprId, &Ty)) {
         let program = self.program;
         let whole = |ty: &Ty| match program.strip(ty) {
             Ty::Opt(inner) => (**inner).clone(),
@@ -197,20 +172,20 @@ impl Checker<'_> {
         };
         if op != BinaryOp::In {
             if let Some(common) = common(&a, &b) {
-                self.complete(module, left.0, &a, &common);
-                self.complete(module, right.0, &b, &common);
+                self.complete(left.0, &a, &common);
+                self.complete(right.0, &b, &common);
             }
         } else if let Ty::List(of) = program.strip(&b)
             && let Some(common) = common(&a, &whole(of))
         {
-            self.complete(module, left.0, &a, &common);
-            self.complete(module, right.0, &b, &Ty::List(Rc::new(common)));
+            self.complete(left.0, &a, &common);
+            self.complete(right.0, &b, &Ty::List(Rc::new(common)));
         }
     }
 
     /// True if the type of a path is declared, not inferred from the current value of a constant.
-    fn is_declared(&mut self, module: u16, expr: ExprId) -> bool {
-        match self.expr(module, expr) {
+    fn is_declared(&mut self, expr: ExprId) -> bool {
+        match self.expr(expr) {
             Expr::Def(def) => {
                 matches!(
                     self.program.def(*def).kind,
@@ -218,8 +193,8 @@ impl Checker<'_> {
                 )
             }
             Expr::Local(slot) => !self.loop_variables.contains(&(self.base + *slot as usize)),
-            Expr::Field { base, .. } if self.is_path(module, *base) => {
-                let owner = self.infer(module, *base);
+            Expr::Field { base, .. } if self.is_path(*base) => {
+                let owner = self.infer(*base);
                 matches!(owner, Ty::Alias(_))
                     || matches!(self.program.strip(&owner), Ty::Config(_) | Ty::Ref(_))
             }
@@ -228,7 +203,7 @@ impl Checker<'_> {
     }
 
     /// Reports a comparison with a literal that the other side can never be: `kind == "smal"`.
-    fn never_equal(&mut self, module: u16, left: (ExprId, &Ty), right: (ExprId, &Ty)) {
+    fn never_equal(&mut self, left: (ExprId, &Ty), right: (ExprId, &Ty)) {
         let program = self.program;
         for (literal, (path, of)) in [(left.0, right), (right.0, left)] {
             let of = match program.strip(of) {
@@ -236,10 +211,10 @@ impl Checker<'_> {
                 other => other,
             };
             let is_choice = matches!(of, Ty::Union(all) if all.iter().all(|one| matches!(program.strip(one), Ty::Lit(_))));
-            if !is_choice || !self.is_declared(module, path) {
+            if !is_choice || !self.is_declared(path) {
                 continue;
             }
-            let literals: Vec<ExprId> = match self.expr(module, literal) {
+            let literals: Vec<ExprId> = match self.expr(literal) {
                 Expr::List(items) => items
                     .iter()
                     .filter_map(|item| match item {
@@ -249,38 +224,32 @@ impl Checker<'_> {
                     .collect(),
                 _ => vec![literal],
             };
-            let place = match self.expr(module, path) {
+            let place = match self.expr(path) {
                 Expr::Def(def) => ValueContext::Named(program.def(*def).name),
                 _ => ValueContext::Unnamed,
             };
             for expr in literals {
-                let literal = match self.expr(module, expr) {
+                let literal = match self.expr(expr) {
                     Expr::Str(text) => Ty::Lit(Lit::Str(text.clone())),
                     Expr::Int(number) => Ty::Lit(Lit::Int(*number)),
                     _ => continue,
                 };
                 if !program.fits(&literal, of) {
-                    self.mismatch(module, expr, of, &literal, place);
+                    self.mismatch(expr, of, &literal, place);
                 }
             }
         }
     }
 
-    fn coalesce(
-        &mut self,
-        module: u16,
-        expr: ExprId,
-        left: (ExprId, &Ty),
-        right: (ExprId, &Ty),
-    ) -> Ty {
+    fn coalesce(&mut self, expr: ExprId, left: (ExprId, &Ty), right: (ExprId, &Ty)) -> Ty {
         let program = self.program;
         let inner = match program.strip(left.1) {
             Ty::Opt(inner) => (**inner).clone(),
             Ty::None => return right.1.clone(),
-            other if self.is_optional_identity(module, left.0) => other.clone(),
+            other if self.is_optional_identity(left.0) => other.clone(),
             _ => {
-                let span = program.expr_span(module, left.0);
-                let is_index = matches!(self.expr(module, left.0), Expr::Index { .. });
+                let span = self.expr_span(left.0);
+                let is_index = matches!(self.expr(left.0), Expr::Index { .. });
                 self.report
                     .push(|_| diagnostics::never_none(span, is_index));
                 return left.1.clone();
@@ -292,17 +261,19 @@ impl Checker<'_> {
             (Ty::Alias(_), Ty::Record(_))
         ) && program.fits(right.1, &inner)
         {
-            self.checked.completed.insert((module, expr), inner.clone());
+            self.checked
+                .completed
+                .insert((self.module, expr), inner.clone());
             return inner;
         }
         match program.join(&inner, right.1) {
             Some(ty) => {
-                self.complete(module, expr, &inner, &ty);
-                self.complete(module, expr, right.1, &ty);
+                self.complete(expr, &inner, &ty);
+                self.complete(expr, right.1, &ty);
                 ty
             }
             None => {
-                let span = program.expr_span(module, right.0);
+                let span = self.expr_span(right.0);
                 let (expected, found) = (program.show(&inner), program.show(&widen(right.1)));
                 self.report
                     .push(|_| diagnostics::mismatch(span, "", &expected, &found));
@@ -313,14 +284,14 @@ impl Checker<'_> {
 
     /// True for the IP or volume of a member. Conditions may compare it with `none`, also if all
     /// current members have one.
-    fn is_optional_identity(&mut self, module: u16, expr: ExprId) -> bool {
-        let Expr::Field { base, name, .. } = self.expr(module, expr) else {
+    fn is_optional_identity(&mut self, expr: ExprId) -> bool {
+        let Expr::Field { base, name, .. } = self.expr(expr) else {
             return false;
         };
-        if !matches!(*name, own::IP | own::VOLUME) || !self.is_path(module, *base) {
+        if !matches!(*name, own::IP | own::VOLUME) || !self.is_path(*base) {
             return false;
         }
-        let owner = self.infer(module, *base);
+        let owner = self.infer(*base);
         matches!(self.program.strip(&owner), Ty::Member(_))
     }
 }

@@ -9,16 +9,16 @@ impl Checker<'_> {
     pub(crate) fn params_files(&mut self) {
         let program = self.program;
         for file in &program.params_files {
+            self.module = file.module;
             for (name, value) in &file.values {
                 let param = program.module(0).defs.iter().find(|def| def.name == *name);
                 let Some(DefKind::Param { ty, .. }) = param.map(|param| &param.kind) else {
                     // Unknown parameters are reported when the values are read.
-                    self.infer(file.module, *value);
+                    self.infer(*value);
                     continue;
                 };
                 let outer = std::mem::take(self.report);
                 self.check(
-                    file.module,
                     *value,
                     &program.without_secrets(ty),
                     ValueContext::Named(*name),

@@ -33,7 +33,6 @@ impl Numbers {
 impl<'a> Checker<'a> {
     pub(super) fn infer_match(
         &mut self,
-        module: u16,
         expr: ExprId,
         value: ExprId,
         arms: &'a [Arm],
@@ -42,43 +41,37 @@ impl<'a> Checker<'a> {
         let program = self.program;
         // In the arm of one value, a nested `match` of the same path is not an error.
         let is_one = self
-            .matched_type(module, value)
+            .matched_type(value)
             .is_some_and(|ty| matches!(ty, Ty::Lit(_)));
         let outer = if is_one {
             std::mem::take(&mut self.matched)
         } else {
             Vec::new()
         };
-        let mut ty = self.infer(module, value);
+        let mut ty = self.infer(value);
         if is_one {
             self.matched = outer;
         }
         if program.holds_secret(&ty) {
-            ty = self.secret_used(
-                module,
-                value,
-                program.expr_span(module, value),
-                "be matched",
-            );
+            ty = self.secret_used(value, self.expr_span(value), "be matched");
         }
         // A constant may be changed: `let kind = "prod"` is any string.
         if let Ty::Lit(_) = program.strip(&ty) {
             ty = widen(program.strip(&ty));
         }
-        let narrowed = self.patterns(module, expr, &ty, arms);
+        let narrowed = self.patterns(expr, &ty, arms);
         let mut result: Option<(Ty, ExprId)> = None;
         for (arm, narrowed) in arms.iter().zip(narrowed) {
-            self.matched.push((module, value, narrowed));
+            self.matched.push((self.module, value, narrowed));
             match wanted {
-                Some((wanted, place)) => self.check(module, arm.value, wanted, place),
+                Some((wanted, place)) => self.check(arm.value, wanted, place),
                 None => {
-                    let ty = self.infer(module, arm.value);
+                    let ty = self.infer(arm.value);
                     result = Some(match result {
                         None => (ty, arm.value),
-                        Some((before, first)) => (
-                            self.joined(module, expr, (&before, first), (&ty, arm.value)),
-                            first,
-                        ),
+                        Some((before, first)) => {
+                            (self.joined(expr, (&before, first), (&ty, arm.value)), first)
+                        }
                     });
                 }
             }
@@ -92,7 +85,7 @@ impl<'a> Checker<'a> {
     }
 
     /// Checks the patterns, and returns the type of the matched value in each arm.
-    fn patterns(&mut self, module: u16, expr: ExprId, value: &Ty, arms: &'a [Arm]) -> Vec<Ty> {
+    fn patterns(&mut self, expr: ExprId, value: &Ty, arms: &'a [Arm]) -> Vec<Ty> {
         let program = self.program;
         let mut matched: Vec<Matched<'a>> = Vec::new();
         let mut has_rest = false;
@@ -102,7 +95,7 @@ impl<'a> Checker<'a> {
             let is_unreachable =
                 has_rest || (arm.patterns.is_empty() && self.missing(value, &matched).is_empty());
             if is_unreachable && !has_error {
-                let span = program.span(module, arm.span);
+                let span = self.span(arm.span);
                 self.report.push(|_| {
                     diagnostics::unreachable_arm(span, "the arms above match all values")
                 });
@@ -119,11 +112,9 @@ impl<'a> Checker<'a> {
             let mut types: Vec<Ty> = Vec::new();
             for pattern in &arm.patterns {
                 let ty = match pattern {
-                    Pattern::Value(pattern) => {
-                        self.value_pattern(module, *pattern, value, &mut matched)
-                    }
+                    Pattern::Value(pattern) => self.value_pattern(*pattern, value, &mut matched),
                     Pattern::Type(ty, span) => {
-                        self.type_pattern(ty, program.span(module, *span), value, &mut matched)
+                        self.type_pattern(ty, self.span(*span), value, &mut matched)
                     }
                 };
                 has_error |= matches!(ty, Ty::Error);
@@ -135,27 +126,18 @@ impl<'a> Checker<'a> {
         if !has_rest && !has_error {
             let missing = self.missing(value, &matched);
             if !missing.is_empty() {
-                let span = program.expr_span(module, expr);
-                self.mark_error(module, expr);
-                self.report
-                    .push(|_| diagnostics::missing_arms(span, &missing));
+                self.reject(expr, |span| diagnostics::missing_arms(span, &missing));
             }
         }
         narrowed
     }
 
     /// The type of the values that a literal or a range matches, or the error type.
-    fn value_pattern(
-        &mut self,
-        module: u16,
-        pattern: ExprId,
-        value: &Ty,
-        matched: &mut Vec<Matched<'a>>,
-    ) -> Ty {
+    fn value_pattern(&mut self, pattern: ExprId, value: &Ty, matched: &mut Vec<Matched<'a>>) -> Ty {
         let program = self.program;
-        let span = program.expr_span(module, pattern);
-        let described = self.expr(module, pattern);
-        let ty = match (described, self.infer(module, pattern)) {
+        let span = self.expr_span(pattern);
+        let described = self.expr(pattern);
+        let ty = match (described, self.infer(pattern)) {
             (_, Ty::Error) => return Ty::Error,
             (
                 Expr::Binary {
@@ -166,7 +148,7 @@ impl<'a> Checker<'a> {
             ) => (*element).clone(),
             (_, ty) => ty,
         };
-        let numbers = self.numbers(module, described);
+        let numbers = self.numbers(described);
         let is_matched = |lit: &Lit| match (numbers, &ty) {
             (Some(numbers), _) => numbers.contains(lit),
             (None, Ty::Lit(pattern)) => pattern == lit,
@@ -218,37 +200,31 @@ impl<'a> Checker<'a> {
                 _ => ty,
             };
         }
-        self.mark_error(module, pattern);
+        self.mark_error(pattern);
         Ty::Error
     }
 
     /// The numbers of a pattern that is a number or a range.
-    fn numbers(&self, module: u16, pattern: &Expr) -> Option<Numbers> {
+    fn numbers(&self, pattern: &Expr) -> Option<Numbers> {
         let number = |expr: &Expr| match expr {
             Expr::Int(number) => Some(*number),
             Expr::Unary {
                 op: UnaryOp::Negate,
                 operand,
-            } => match self.expr(module, *operand) {
+            } => match self.expr(*operand) {
                 Expr::Int(number) => number.checked_neg(),
                 _ => None,
             },
             _ => None,
         };
-        match pattern {
-            Expr::Binary {
-                op: BinaryOp::Range,
-                left,
-                right,
-            } => Some(Numbers {
-                first: number(self.expr(module, *left))?,
-                last: number(self.expr(module, *right))?,
-            }),
-            other => number(other).map(|number| Numbers {
-                first: number,
-                last: number,
-            }),
-        }
+        let (first, last) = match pattern.as_range() {
+            Some((first, last)) => (self.expr(first), self.expr(last)),
+            None => (pattern, pattern),
+        };
+        Some(Numbers {
+            first: number(first)?,
+            last: number(last)?,
+        })
     }
 
     fn type_pattern(
@@ -309,7 +285,6 @@ impl<'a> Checker<'a> {
                 .iter()
                 .flat_map(|one| self.missing(one, matched))
                 .collect(),
-            other @ Ty::Lit(_) => vec![self.program.show(other)],
             other => vec![self.program.show(other)],
         }
     }
@@ -413,11 +388,8 @@ fn literals_of(program: &Program, ty: &Ty) -> Option<Vec<Lit>> {
         Ty::Lit(lit) => Some(vec![lit.clone()]),
         Ty::Opt(inner) => literals_of(program, inner),
         Ty::Union(alternatives) => {
-            let literals: Option<Vec<Vec<Lit>>> = alternatives
-                .iter()
-                .map(|one| literals_of(program, one))
-                .collect();
-            Some(literals?.concat())
+            let literals = alternatives.iter().map(|one| literals_of(program, one));
+            Some(literals.collect::<Option<Vec<_>>>()?.concat())
         }
         _ => None,
     }

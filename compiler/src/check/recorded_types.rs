@@ -27,11 +27,11 @@ impl RecordedTypes {
     }
 
     pub(crate) fn found(&mut self, module: u16, expr: ExprId, ty: &Ty) {
-        set(&mut self.found, module, expr, ty);
+        self.found[module as usize][expr.0 as usize] = Some(ty.clone());
     }
 
     pub(crate) fn wanted(&mut self, module: u16, expr: ExprId, ty: &Ty) {
-        set(&mut self.wanted, module, expr, ty);
+        self.wanted[module as usize][expr.0 as usize] = Some(ty.clone());
     }
 
     /// The type of an expression, or the expected type.
@@ -42,15 +42,6 @@ impl RecordedTypes {
     /// The expected type of an expression.
     pub(crate) fn wanted_of(&self, module: u16, expr: ExprId) -> Option<&Ty> {
         get(&self.wanted, module, expr)
-    }
-}
-
-fn set(all: &mut [Vec<Option<Ty>>], module: u16, expr: ExprId, ty: &Ty) {
-    if let Some(place) = all
-        .get_mut(usize::from(module))
-        .and_then(|all| all.get_mut(expr.0 as usize))
-    {
-        *place = Some(ty.clone());
     }
 }
 

@@ -21,7 +21,7 @@ impl Checker<'_> {
                 .entry(constant.module)
                 .or_insert_with(|| of_cluster(program, constant.module));
             if !of_cluster.contains_key(&constant.index) {
-                let name = program.names.text(program.def(*constant).name);
+                let name = program.def_name(*constant);
                 self.report
                     .push(|_| diagnostics::shadowed(*span, program.def_span(*constant), name));
             }
@@ -30,6 +30,7 @@ impl Checker<'_> {
             .zip(&program.modules)
             .filter(|(_, module)| !module.is_std)
         {
+            self.module = index;
             for def in &module.defs {
                 let roots = match &def.kind {
                     DefKind::Fn { params, body, .. } => params
@@ -43,7 +44,7 @@ impl Checker<'_> {
                     _ => continue,
                 };
                 for (expr, constant) in constants_in(program, index, roots) {
-                    self.check_constant(&mut known, index, expr, constant, false);
+                    self.check_constant(&mut known, expr, constant, false);
                 }
             }
             if module.is_component {
@@ -51,7 +52,7 @@ impl Checker<'_> {
                     if let Expr::Def(constant) = node
                         && constant.module != index
                     {
-                        self.check_constant(&mut known, index, expr, *constant, true);
+                        self.check_constant(&mut known, expr, *constant, true);
                     }
                 }
             }
@@ -61,7 +62,6 @@ impl Checker<'_> {
     fn check_constant(
         &mut self,
         known: &mut BTreeMap<u16, ClusterDependent>,
-        module: u16,
         expr: ExprId,
         constant: DefRef,
         in_component: bool,
@@ -73,42 +73,36 @@ impl Checker<'_> {
         let Some(source) = of_cluster.get(&constant.index).copied() else {
             return;
         };
-        if self.checked.has_error(module, expr) {
+        if self.checked.has_error(self.module, expr) {
             return;
         }
-        self.mark_error(module, expr);
         let (constant, path, kind) = (
             program.path_of(constant),
             program.path_of(source),
             program.def(source).kind.kind(),
         );
-        let span = program.expr_span(module, expr);
-        self.report
-            .push(|_| diagnostics::not_visible(span, in_component, (kind, &path), Some(&constant)));
+        self.reject(expr, |span| {
+            diagnostics::not_visible(span, in_component, (kind, &path), Some(&constant))
+        });
     }
 }
 
 /// Default values of fields in a type.
 fn defaults_in(ty: &Ty, module: u16) -> Vec<ExprId> {
-    match ty {
-        Ty::Record(record) => {
-            let own = record.fields.iter().filter_map(|field| field.default);
-            let own = own
+    let mut found = Vec::new();
+    if let Ty::Record(record) = ty {
+        let defaults = record.fields.iter().filter_map(|field| field.default);
+        found.extend(
+            defaults
                 .filter(|default| default.module == module)
-                .map(|default| default.expr);
-            own.chain(
-                record
-                    .fields
-                    .iter()
-                    .flat_map(|field| defaults_in(&field.ty, module)),
-            )
-            .collect()
-        }
-        Ty::List(inner) | Ty::Map(inner) | Ty::Opt(inner) | Ty::Secret(inner) => {
-            defaults_in(inner, module)
-        }
-        _ => Vec::new(),
+                .map(|default| default.expr),
+        );
     }
+    found.extend(
+        ty.inner_types()
+            .flat_map(|inner| defaults_in(inner, module)),
+    );
+    found
 }
 
 /// Constants that some expressions use, and the expressions that use them.

@@ -7,35 +7,32 @@ use crate::types::{Ty, general};
 
 impl Checker<'_> {
     /// Checks the items after the `with` of a script.
-    pub(super) fn script_variables(&mut self, module: u16, items: &[Item]) {
+    pub(super) fn script_variables(&mut self, items: &[Item]) {
         let program = self.program;
         self.each_item(
-            module,
             items,
             "among the variables of a script",
             &mut |checker, item| {
                 let (name, span, value) = match item {
-                    Item::Field { name, span, value } => (
-                        Some(program.names.text(*name)),
-                        program.span(module, *span),
-                        *value,
-                    ),
+                    Item::Field { name, span, value } => {
+                        (Some(program.names.text(*name)), checker.span(*span), *value)
+                    }
                     Item::Entry { key, value } => {
-                        checker.check(module, *key, &Ty::Str, ValueContext::Unnamed);
-                        let name = match checker.expr(module, *key) {
+                        checker.check(*key, &Ty::Str, ValueContext::Unnamed);
+                        let name = match checker.expr(*key) {
                             Expr::Str(text) => Some(&**text),
                             _ => None,
                         };
-                        (name, program.expr_span(module, *key), *value)
+                        (name, checker.expr_span(*key), *value)
                     }
                     _ => return false,
                 };
-                checker.script_variable(module, value);
+                checker.script_variable(value);
                 if let Some(error) =
                     name.and_then(|name| diagnostics::script_variable_name(name, span))
                 {
                     checker.report.push(|_| error);
-                    checker.mark_error(module, value);
+                    checker.mark_error(value);
                 }
                 true
             },
@@ -43,27 +40,17 @@ impl Checker<'_> {
     }
 
     /// Checks that a value is scalar, or a scalar secret.
-    fn script_variable(&mut self, module: u16, value: ExprId) {
+    fn script_variable(&mut self, value: ExprId) {
         let program = self.program;
-        let ty = self.infer(module, value);
-        let plain = match program.strip(&ty) {
-            Ty::Secret(inner) => program.strip(inner),
-            other => other,
-        };
+        let ty = self.infer(value);
+        let plain = program.strip_secret(&ty);
         if matches!(plain, Ty::Error) || program.is_scalar(plain) {
             return;
         }
-        let span = program.expr_span(module, value);
-        self.mark_error(module, value);
-        self.report.push(|_| match plain {
-            Ty::None | Ty::Opt(_) => {
-                diagnostics::may_be_none(span, "", "a scalar value", program.quoted(module, value))
-            }
-            _ => diagnostics::script_variable_value(
-                span,
-                &program.show(&general(plain)),
-                program.quoted(module, value),
-            ),
+        let written = self.quoted(value);
+        self.reject(value, |span| match plain {
+            Ty::None | Ty::Opt(_) => diagnostics::may_be_none(span, "", "a scalar value", written),
+            _ => diagnostics::script_variable_value(span, &program.show(&general(plain)), written),
         });
     }
 }

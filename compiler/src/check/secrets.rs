@@ -17,7 +17,7 @@ impl Checker<'_> {
         let is_none = |ty: &Ty| matches!(program.strip(ty), Ty::None);
         let is_allowed = match op {
             BinaryOp::Coalesce => true,
-            BinaryOp::Eq | BinaryOp::NotEq => is_none(left) || is_none(right),
+            BinaryOp::Equal | BinaryOp::NotEqual => is_none(left) || is_none(right),
             // The keys of a map are not secret.
             BinaryOp::In => {
                 !program.holds_secret(left) && matches!(program.strip(right), Ty::Map(_))
@@ -28,14 +28,8 @@ impl Checker<'_> {
     }
 
     /// Reports that a secret cannot `action`, and returns the error type.
-    pub(super) fn secret_used(
-        &mut self,
-        module: u16,
-        expr: ExprId,
-        span: Span,
-        action: &str,
-    ) -> Ty {
-        self.mark_error(module, expr);
+    pub(super) fn secret_used(&mut self, expr: ExprId, span: Span, action: &str) -> Ty {
+        self.mark_error(expr);
         self.report.push(|_| diagnostics::secret_used(span, action));
         Ty::Error
     }
@@ -44,14 +38,13 @@ impl Checker<'_> {
     /// expected.
     pub(super) fn secret_mismatch(
         &self,
-        module: u16,
         expr: ExprId,
         expected: &Ty,
         found: &Ty,
         place: ValueContext,
     ) -> Option<Diagnostic> {
         let program = self.program;
-        let span = program.expr_span(module, expr);
+        let span = self.expr_span(expr);
         if program.holds_secret(found) && !program.holds_secret(expected) {
             return Some(match place {
                 ValueContext::Computed => diagnostics::secret_used(span, COMPUTED),
@@ -61,14 +54,10 @@ impl Checker<'_> {
                 }
             });
         }
-        let expected = match program.strip(expected) {
-            Ty::Opt(inner) => program.strip(inner),
-            other => other,
-        };
-        let Ty::Secret(inner) = expected else {
+        let Ty::Secret(inner) = program.strip_optional(expected) else {
             return None;
         };
-        let literal = self.expr(module, expr);
+        let literal = self.expr(expr);
         let is_literal = literal.is_literal() && !matches!(literal, Expr::None);
         (is_literal && program.fits(found, inner)).then(|| diagnostics::secret_in_file(span))
     }

@@ -4,14 +4,11 @@ use std::rc::Rc;
 
 use kit_lang::Diagnostic;
 
-use super::{ErrorSite, Evaluator};
+use super::Evaluator;
 use crate::codes;
 use crate::hir::{DefKind, DefRef, Expr, ExprId, Item, Program};
 use crate::names::Name;
-use crate::types::Ty;
-use crate::value::{
-    Data, Origin, Resource, ResourceConfig, ResourceKind, RuntimeValue, Value, ValueMap,
-};
+use crate::value::{Data, Origin, Resource, ResourceConfig, ResourceKind, RuntimeValue, Value};
 
 impl<'a> Evaluator<'a> {
     /// The value of a name. A declared resource is a reference, not its configuration.
@@ -23,17 +20,14 @@ impl<'a> Evaluator<'a> {
             DefKind::Resource { .. } => match self.def_value(def).data {
                 Data::Map(entries) => {
                     let entry = |(index, (key, value)): (u32, (&Rc<str>, &Value))| {
-                        let is_unresolved = value.is_unresolved();
-                        let data = if is_unresolved {
+                        let data = if value.is_unresolved() {
                             value.data.clone()
                         } else {
                             reference(ResourceKind::Entry, index)
                         };
                         (key.clone(), Value::new(data, value.origin))
                     };
-                    Data::Map(Rc::new(
-                        (0..).zip(entries.iter()).map(entry).collect::<ValueMap>(),
-                    ))
+                    Data::map((0..).zip(entries.iter()).map(entry))
                 }
                 Data::None => Data::None,
                 Data::Unknown(unknown)
@@ -65,7 +59,7 @@ impl<'a> Evaluator<'a> {
         self.is_presence_test = is_presence_test;
         self.at = Some((module, expr));
         let program = self.program;
-        let error = Value::new(Data::Error, origin);
+        let error = Value::error(origin);
         match &value.data {
             Data::Record(fields) => fields
                 .iter()
@@ -76,25 +70,20 @@ impl<'a> Evaluator<'a> {
                     return error;
                 };
                 match &config.fields[position] {
-                    value if matches!(value.data, Data::Missing) => {
-                        let config = config.clone();
-                        self.unset_field(module, expr, &config, name)
-                    }
+                    value if value.is_missing() => self.unset_field(module, expr, config, name),
                     // The fields of an instance are converted when it is created.
                     value if program.component(config.def).is_some() => {
                         let ty = &program.schema(config.def).fields[position].ty;
-                        self.coerce(value.clone(), ty, &ErrorSite::default())
+                        self.convert(value.clone(), ty)
                     }
                     value => value.clone(),
                 }
             }
             Data::Resource(resource) => self.resource_field(*resource, name, origin),
-            Data::Unknown(unknown) => Value::new(Data::Unknown(*unknown), origin),
-            Data::Runtime(_) => self.runtime_value_used(module, expr),
+            Data::Unknown(_) | Data::Runtime(_) => self.undecided(module, expr, value, origin),
             data => {
                 if let Data::Map(entries) = data {
-                    self.steps +=
-                        u64::try_from(entries.len()).unwrap_or(u64::MAX) / super::PARTS_OF_A_STEP;
+                    self.count_parts(entries.len());
                 }
                 match self.attribute(data, name, origin, value.origin) {
                     Some(value) => value,
@@ -114,13 +103,12 @@ impl<'a> Evaluator<'a> {
         name: Name,
     ) -> Value {
         let program = self.program;
-        let field = program.schema(config.def).field(name);
-        if let Some(field) = field {
+        if let Some(field) = program.schema(config.def).field(name) {
             match field.default {
                 Some(default) if is_constant(program, default.module, default.expr) => {
                     return self.field_default(default, field);
                 }
-                None if matches!(program.strip(&field.ty), Ty::Opt(_)) => {
+                None if program.is_optional(&field.ty) => {
                     return Value::new(Data::None, Origin::expr(module, expr));
                 }
                 _ => {}
@@ -140,8 +128,8 @@ impl<'a> Evaluator<'a> {
         origin: Origin,
     ) -> Value {
         let program = self.program;
-        let error = Value::new(Data::Error, origin);
-        if !matches!(resource.kind, ResourceKind::Resource | ResourceKind::Entry) {
+        let error = Value::error(origin);
+        if resource.is_of_group() {
             return self.group_resource_field(resource, name, origin);
         }
         let value = self.config_of(resource);
@@ -157,7 +145,7 @@ impl<'a> Evaluator<'a> {
                     Some(position) if schema.fields[position].is_runtime => {
                         self.runtime_field(resource, name, origin)
                     }
-                    Some(position) if !matches!(config.fields[position].data, Data::Missing) => {
+                    Some(position) if !config.fields[position].is_missing() => {
                         config.fields[position].clone()
                     }
                     _ => error,
@@ -190,8 +178,7 @@ impl<'a> Evaluator<'a> {
             self.address(resource),
             self.program.names.text(name)
         );
-        self.uses_runtime_field_of_group |=
-            !matches!(resource.kind, ResourceKind::Resource | ResourceKind::Entry);
+        self.uses_runtime_field_of_group |= resource.is_of_group();
         Value::new(
             Data::Runtime(Rc::new(RuntimeValue::Field(resource, address))),
             origin,
@@ -210,7 +197,7 @@ impl<'a> Evaluator<'a> {
         let key = self.eval(module, index);
         self.at = Some((module, expr));
         for side in [&value, &key] {
-            if side.is_unresolved() || matches!(side.data, Data::Runtime(_)) {
+            if side.is_opaque() {
                 return self.undecided(module, expr, side.clone(), origin);
             }
         }
@@ -279,7 +266,7 @@ impl<'a> Evaluator<'a> {
             {
                 self.member_by_id(module, index, resource.def, wanted, origin)
             }
-            _ => Value::new(Data::Error, origin),
+            _ => Value::error(origin),
         }
     }
 
@@ -298,7 +285,7 @@ impl<'a> Evaluator<'a> {
                     Diagnostic::error(codes::NO_ENTRY, span, format!("{message} \"{wanted}\""));
                 names.suggest(error, wanted, keys, "keys")
             });
-        Value::new(Data::Error, Origin::expr(module, key))
+        Value::error(Origin::expr(module, key))
     }
 }
 

@@ -7,11 +7,11 @@ use std::rc::Rc;
 use kit_lang::{Code, Diagnostic, Span};
 
 use super::Evaluator;
-use crate::hir::{DefKind, DefRef, Program};
+use crate::hir::{DefKind, DefRef, ExprId, Program};
 use crate::json_spans::{self, JsonSpans};
 use crate::report::DiagnosticExt as _;
 use crate::types::{FieldTy, Lit, RecordTy, Ty};
-use crate::value::{Data, Origin, OriginKind, ResourceConfig, Value, ValueMap, show_value};
+use crate::value::{Data, Origin, OriginKind, Value, ValueMap, show_value};
 use crate::{codes, diagnostics};
 
 /// Codes and place of errors in a converted value.
@@ -29,17 +29,22 @@ pub(crate) struct ErrorSite {
 
 impl Default for ErrorSite {
     fn default() -> Self {
-        Self {
-            mismatch: codes::MISMATCH,
-            refinement: codes::REFINEMENT,
-            span: None,
-            parts: None,
-            declared: None,
-        }
+        Self::new(codes::MISMATCH, codes::REFINEMENT, None)
     }
 }
 
 impl ErrorSite {
+    /// The site of a value whose errors have these codes.
+    pub(super) fn new(mismatch: Code, refinement: Code, span: Option<Span>) -> Self {
+        Self {
+            mismatch,
+            refinement,
+            span,
+            parts: None,
+            declared: None,
+        }
+    }
+
     /// The site of a part of the value.
     pub(super) fn inside(&self, step: impl FnOnce() -> String) -> Cow<'_, Self> {
         let Some(parts) = self.parts.as_ref().and_then(|parts| parts.step(&step())) else {
@@ -54,18 +59,44 @@ impl ErrorSite {
 }
 
 impl Evaluator<'_> {
+    /// Converts a value that is written in a file to a type.
+    pub(super) fn convert(&mut self, value: Value, ty: &Ty) -> Value {
+        self.coerce(value, ty, &ErrorSite::default())
+    }
+
+    /// Like [`Self::convert`], but skips types that the checker has checked completely.
+    #[inline]
+    pub(super) fn convert_if_needed(&mut self, value: Value, ty: &Ty) -> Value {
+        if self.program.needs_coercion(ty) {
+            self.convert(value, ty)
+        } else {
+            value
+        }
+    }
+
+    /// Evaluates an expression, and converts its value if it has a declared type.
+    pub(super) fn eval_as(&mut self, module: u16, expr: ExprId, ty: Option<&Ty>) -> Value {
+        let value = self.eval(module, expr);
+        match ty {
+            Some(ty) => self.convert(value, ty),
+            None => value,
+        }
+    }
+
+    /// The place of an error in the value with this origin.
+    pub(super) fn error_span(&self, site: &ErrorSite, origin: Origin) -> Span {
+        site.span.unwrap_or_else(|| self.origin_span(origin))
+    }
+
     /// Converts a value to a type.
     pub(crate) fn coerce(&mut self, value: Value, ty: &Ty, site: &ErrorSite) -> Value {
-        if matches!(
-            value.data,
-            Data::Error | Data::Unknown(_) | Data::Runtime(_) | Data::Missing
-        ) {
+        if value.is_opaque() {
             return value;
         }
         self.steps += 1;
         if self.steps >= super::MAX_STEPS {
             // The next expression reports it.
-            return Value::new(Data::Error, value.origin);
+            return Value::error(value.origin);
         }
         let program = self.program;
         // From a file in the language, not from JSON.
@@ -81,7 +112,7 @@ impl Evaluator<'_> {
             (Ty::Error | Ty::Any, _) | (Ty::Opt(_) | Ty::None, Data::None) => value,
             (Ty::Opt(inner), _) => self.coerce(value, inner, site),
             // Secrets are hidden before, and a secret in a file is an error.
-            (Ty::Secret(_), _) => Value::new(Data::Error, value.origin),
+            (Ty::Secret(_), _) => Value::error(value.origin),
             (ty, _) if ty.is_scalar() && self.is_of(&value, ty) => value,
             (Ty::Script, Data::Script(_))
             | (Ty::Ref(_) | Ty::Group(_) | Ty::Members(_) | Ty::Member(_), Data::Resource(_)) => {
@@ -92,7 +123,6 @@ impl Evaluator<'_> {
                 if site.span.is_none() && !program.needs_coercion(element) {
                     return value;
                 }
-                let items = items.clone();
                 let coerced = |(index, item): (usize, &Value)| {
                     self.coerce(
                         item.clone(),
@@ -100,8 +130,10 @@ impl Evaluator<'_> {
                         &site.inside(|| json_spans::element(index)),
                     )
                 };
-                let items = items.iter().enumerate().map(coerced).collect();
-                Value::new(Data::List(Rc::new(items)), value.origin)
+                Value::new(
+                    Data::list(items.iter().enumerate().map(coerced)),
+                    value.origin,
+                )
             }
             (Ty::List(element), Data::Range(..)) if matches!(**element, Ty::Int | Ty::Error) => {
                 value
@@ -134,7 +166,6 @@ impl Evaluator<'_> {
             }
             (Ty::Config(def), Data::Record(_)) => self.coerce_config(value, *def),
             (Ty::Config(def), Data::Config(config)) if config.def == *def => {
-                let config = config.clone();
                 self.complete(&config.fields, *def, value.origin, None);
                 value
             }
@@ -158,15 +189,13 @@ impl Evaluator<'_> {
         site: &ErrorSite,
     ) -> Value {
         if last.saturating_sub(first) >= super::MAX_ELEMENTS as i64 {
-            let span = site.span.unwrap_or_else(|| self.origin_span(origin));
+            let span = self.error_span(site, origin);
             let message = || format!("more than {} elements", super::MAX_ELEMENTS);
             self.report.error(codes::TOO_MUCH, span, message);
-            return Value::new(Data::Error, origin);
+            return Value::error(origin);
         }
-        let numbers = (first..=last)
-            .map(|number| Value::new(Data::Int(number), origin))
-            .collect();
-        self.coerce(Value::new(Data::List(Rc::new(numbers)), origin), ty, site)
+        let numbers = (first..=last).map(|number| Value::new(Data::Int(number), origin));
+        self.coerce(Value::new(Data::list(numbers), origin), ty, site)
     }
 
     /// Returns a map of `entries`, each converted to the type `of`.
@@ -180,7 +209,7 @@ impl Evaluator<'_> {
             let entry = self.coerce(entry.clone(), of, &site.inside(|| key.to_string()));
             (key, entry)
         });
-        Data::Map(Rc::new(coerced.collect::<ValueMap>()))
+        Data::map(coerced)
     }
 
     /// True if a scalar value has a type. Conditions are not checked.
@@ -205,19 +234,17 @@ impl Evaluator<'_> {
     /// checked the file.
     fn not_of_type(&mut self, value: &Value, ty: &Ty, site: &ErrorSite) -> Value {
         let program = self.program;
-        let span = site.span.unwrap_or_else(|| self.origin_span(value.origin));
+        let span = self.error_span(site, value.origin);
         let (expected, found) = (program.show(ty), show_value(program, value));
         self.report.push(|_| {
-            let error = diagnostics::mismatch(span, "", &expected, &found).maybe_label(
-                site.declared
-                    .map(|declared| (declared, "declared here".to_owned())),
-            );
+            let error = diagnostics::mismatch(span, "", &expected, &found)
+                .maybe_label(site.declared.map(|declared| (declared, "declared here")));
             Diagnostic {
                 code: site.mismatch,
                 ..error
             }
         });
-        Value::new(Data::Error, value.origin)
+        Value::error(value.origin)
     }
 
     /// Returns the record with all fields of its type, in their order.
@@ -246,13 +273,13 @@ impl Evaluator<'_> {
                     if !matches!(field.ty, Ty::Error) {
                         missing.push(field);
                     }
-                    Value::new(Data::Error, value.origin)
+                    Value::error(value.origin)
                 }
             };
             fields.push((field.name, coerced));
         }
         if !missing.is_empty() {
-            let span = site.span.unwrap_or_else(|| self.origin_span(value.origin));
+            let span = self.error_span(site, value.origin);
             self.report
                 .push(|_| diagnostics::missing_fields(program, span, "", missing));
         }
@@ -274,7 +301,7 @@ impl Evaluator<'_> {
         } else {
             Data::Missing
         };
-        let mut fields = vec![Value::new(missing, value.origin); schema.fields.len()];
+        let mut fields = self.filled_fields(def, Value::new(missing, value.origin));
         for (name, found) in entries.iter() {
             let Some(position) = schema.position(*name) else {
                 continue;
@@ -286,10 +313,7 @@ impl Evaluator<'_> {
         }
         self.fill_defaults(def, &mut fields, value.origin);
         self.complete(&fields, def, value.origin, None);
-        Value::new(
-            Data::Config(Rc::new(ResourceConfig { def, fields })),
-            value.origin,
-        )
+        Value::new(Data::config(def, fields), value.origin)
     }
 }
 

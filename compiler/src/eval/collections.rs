@@ -3,7 +3,8 @@
 use std::rc::Rc;
 
 use super::Flow;
-use super::{ErrorSite, Evaluator, Invariants, MAX_ELEMENTS};
+use super::resource_configs::with_data;
+use super::{Evaluator, Invariants, MAX_ELEMENTS};
 use crate::codes;
 use crate::diagnostics;
 use crate::hir::{ExprId, ForItem, Item};
@@ -23,10 +24,7 @@ impl<'a> Evaluator<'a> {
         }
         let mut entries = ValueMap::default();
         let flow = self.entries(module, items, &mut entries);
-        Value::new(
-            flow.map_or_else(|other| other.data, |()| Data::Map(Rc::new(entries))),
-            origin,
-        )
+        with_data(flow, origin, || Data::Map(Rc::new(entries)))
     }
 
     pub(super) fn entries(
@@ -58,7 +56,7 @@ impl<'a> Evaluator<'a> {
                                 format!("the key is \"{key}\"; use `\"${{{key}}}\" = …` for the value of the variable");
                             if is_variable { error.with_help(help) } else { error }
                         });
-                        return Err(Value::new(Data::Error, value.origin));
+                        return Err(Value::error(value.origin));
                     }
                     entries.insert(key, value);
                 }
@@ -86,7 +84,7 @@ impl<'a> Evaluator<'a> {
                         );
                         self.report
                             .push(|_| diagnostics::field_twice(span, first, text));
-                        return Err(Value::new(Data::Error, value.origin));
+                        return Err(Value::error(value.origin));
                     }
                     if entries.len() >= MAX_ELEMENTS {
                         return Err(self.too_many(module, *key));
@@ -104,7 +102,7 @@ impl<'a> Evaluator<'a> {
                     }
                 }
                 Item::Error => {
-                    return Err(Value::new(Data::Error, Origin::expr(module, ExprId(0))));
+                    return Err(Value::error(Origin::expr(module, ExprId(0))));
                 }
                 Item::Element(_) | Item::Member(_) | Item::Require(_) => {}
             }
@@ -131,10 +129,7 @@ impl<'a> Evaluator<'a> {
     ) -> Value {
         let mut elements = Vec::with_capacity(items.len());
         let flow = self.elements(module, expr, items, &mut elements);
-        Value::new(
-            flow.map_or_else(|other| other.data, |()| Data::List(Rc::new(elements))),
-            origin,
-        )
+        with_data(flow, origin, || Data::List(Rc::new(elements)))
     }
 
     fn elements(
@@ -188,7 +183,7 @@ impl<'a> Evaluator<'a> {
             .checked
             .iterated_as(self.program.written(module), repeated.iterated)
         {
-            iterated = self.coerce(iterated, ty, &ErrorSite::default());
+            iterated = self.convert(iterated, ty);
         }
         let origin = Origin::expr(module, repeated.iterated);
         let count = match &iterated.data {

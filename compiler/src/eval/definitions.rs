@@ -5,11 +5,11 @@ use std::rc::Rc;
 use kit_lang::Diagnostic;
 
 use super::{ErrorSite, Evaluator, InputValue, Mode, ParamBinding, Slot, Task};
-use crate::codes;
 use crate::hir::{DefKind, DefRef, Expr, ExprId, ExprRef, Refinement};
 use crate::report::DiagnosticExt as _;
 use crate::types::{FieldTy, Ty};
-use crate::value::{Data, Origin, OriginKind, RuntimeValue, Unknown, Value, show_value};
+use crate::value::{Data, Origin, OriginKind, Unknown, Value, show_value};
+use crate::{codes, diagnostics};
 
 impl Evaluator<'_> {
     /// The value of a parameter, constant or output. The value of a resource is its configuration,
@@ -19,16 +19,14 @@ impl Evaluator<'_> {
             Slot::Done(value) => return value.clone(),
             Slot::Open => {
                 self.cycle(Task::Def(def));
-                return Value::new(Data::Error, Self::def_origin(def));
+                return Value::error(Origin::def(def));
             }
             Slot::New => {}
         }
         self.slots[def.module as usize][def.index as usize] = Slot::Open;
-        self.begin(Task::Def(def));
-        let outer_context = self.isolate(def.module);
+        let outer = self.begin(Task::Def(def));
         let value = self.compute_def(def);
-        self.restore(outer_context);
-        self.end();
+        self.end(outer);
         self.slots[def.module as usize][def.index as usize] = Slot::Done(value.clone());
         value
     }
@@ -41,8 +39,9 @@ impl Evaluator<'_> {
                 default,
                 refinement,
             } => {
+                let refinement = refinement.as_ref();
                 if let Some(index) = program.instance_index(def.module) {
-                    return self.instance_param(index, def);
+                    return self.instance_param(index, def, *default, ty, refinement);
                 }
                 if let Some(test_value) = self
                     .given_by_test
@@ -50,37 +49,27 @@ impl Evaluator<'_> {
                     .copied()
                     .filter(|_| def.module == 0)
                 {
-                    return self.param_of_test(def, test_value);
+                    return self.param_of_test(def, test_value, ty, refinement);
                 }
                 if let Some(binding) = self.params.get(&def.index).filter(|_| def.module == 0) {
-                    return self.param_of_input(def, binding, ty, refinement.as_ref());
+                    return self.param_of_input(def, binding, ty, refinement);
                 }
-                self.unset_param(def, *default, ty, refinement.as_ref())
+                self.unset_param(def, *default, ty, refinement)
             }
             DefKind::Let { ty, value } | DefKind::Output { ty, value } => {
-                let value = self.eval(def.module, *value);
-                match ty {
-                    Some(ty) => self.coerce(value, ty, &ErrorSite::default()),
-                    None => value,
-                }
+                self.eval_as(def.module, *value, ty.as_ref())
             }
             DefKind::Resource { value } => {
                 let value = self.eval(def.module, *value);
                 // A record of configurations is a map.
                 match &value.data {
                     Data::Record(fields) => {
-                        let named = |(name, field): &(_, Value)| {
-                            (program.names.shared(*name), field.clone())
-                        };
-                        Value::new(
-                            Data::Map(Rc::new(fields.iter().map(named).collect())),
-                            value.origin,
-                        )
+                        Value::new(Data::Map(Rc::new(self.as_entries(fields))), value.origin)
                     }
                     _ => value,
                 }
             }
-            _ => Value::new(Data::Error, Self::def_origin(def)),
+            _ => Value::error(Origin::def(def)),
         }
     }
 
@@ -102,20 +91,13 @@ impl Evaluator<'_> {
             parts: binding.parts.clone(),
             declared: Some(program.def_span(def)),
         };
-        let name = program.names.text(program.def(def).name);
+        let name = program.def_name(def);
         let value = match &binding.value {
             InputValue::Known(value) => value.clone(),
-            InputValue::Written(module, value) => {
-                let origin = Origin {
-                    kind: OriginKind::Param,
-                    module: 0,
-                    index: def.index,
-                };
-                Value {
-                    origin,
-                    ..self.eval(*module, *value)
-                }
-            }
+            InputValue::Written(module, value) => Value {
+                origin: Origin::param(def),
+                ..self.eval(*module, *value)
+            },
         };
         let value = self.hide_secrets(value, ty, name, &site);
         let value = self.coerce(value, ty, &site);
@@ -131,58 +113,34 @@ impl Evaluator<'_> {
         refinement: Option<&Refinement>,
     ) -> Value {
         let program = self.program;
-        if let Ty::Secret(_) = program.strip(ty) {
-            let name = program.names.shared(program.def(def).name);
-            if default.is_none() && self.mode == Mode::Check {
-                return Value::new(Data::Unknown(Unknown::Param(def)), Self::def_origin(def));
+        let (name, origin) = (program.def_name(def), Origin::def(def));
+        let value = match default {
+            Some(default) => self.eval_as(def.module, default, Some(ty)),
+            None if self.mode == Mode::Check => {
+                return Value::new(Data::Unknown(Unknown::Param(def)), origin);
             }
             // No value depends on a secret, so tests use placeholders.
-            if default.is_none() && self.in_test && def.module == 0 {
-                return Value::new(
-                    Data::Runtime(Rc::new(RuntimeValue::Secret(name))),
-                    Self::def_origin(def),
-                );
+            None if program.is_secret(ty) && self.in_test && def.module == 0 => {
+                return Value::new(Data::secret(name), origin);
             }
-        }
-        match default {
-            Some(default) => {
-                let value = self.eval(def.module, default);
-                let site = ErrorSite::default();
-                let value = self.coerce(value, ty, &site);
-                let value = self.refined(
-                    value,
-                    refinement,
-                    &site,
-                    program.names.text(program.def(def).name),
-                );
-                self.as_default(value)
-            }
-            None if self.mode == Mode::Check => {
-                Value::new(Data::Unknown(Unknown::Param(def)), Self::def_origin(def))
-            }
-            None if matches!(program.strip(ty), Ty::Opt(_)) => {
-                let absent = Value::new(Data::None, Self::def_origin(def));
-                let name = program.names.text(program.def(def).name);
-                self.refined(absent, refinement, &ErrorSite::default(), name)
-            }
+            None if program.is_optional(ty) => Value::new(Data::None, origin),
             None => {
-                let name = program.names.text(program.def(def).name);
-                let (span, type_name) = (program.def_span(def), program.show(ty));
                 self.report.push(|_| {
-                    let help = match program.strip(ty) {
-                        Ty::Secret(_) => format!("use --secret {name}=@FILE"),
-                        _ => format!("use --set {name}=… ({type_name}), or --params FILE"),
+                    let help = if program.is_secret(ty) {
+                        format!("use --secret {name}=@FILE")
+                    } else {
+                        format!(
+                            "use --set {name}=… ({}), or --params FILE",
+                            program.show(ty)
+                        )
                     };
-                    Diagnostic::error(
-                        codes::PARAM_MISSING,
-                        span,
-                        format!("missing parameter `{name}`"),
-                    )
-                    .with_help(help)
+                    diagnostics::missing_parameter(program.def_span(def), name).with_help(help)
                 });
-                Value::new(Data::Error, Self::def_origin(def))
+                return Value::error(origin);
             }
-        }
+        };
+        let value = self.refined(value, refinement, &ErrorSite::default(), name);
+        self.as_default(value)
     }
 
     /// Marks a value as a default value.
@@ -195,28 +153,29 @@ impl Evaluator<'_> {
 
     /// The default value of a field, after its condition is checked.
     pub(crate) fn field_default(&mut self, default: ExprRef, field: &FieldTy) -> Value {
-        let value = self.default_value(default, &field.ty);
-        self.refined(
-            value,
-            field.refinement.as_ref(),
-            &ErrorSite::default(),
-            self.program.names.text(field.name),
-        )
+        let value = self.default_value(default.module, default.expr, &field.ty);
+        self.refined_field(value, field)
+    }
+
+    /// Checks the condition of a field.
+    #[inline]
+    pub(super) fn refined_field(&mut self, value: Value, field: &FieldTy) -> Value {
+        let Some(refinement) = &field.refinement else {
+            return value;
+        };
+        let name = self.program.names.text(field.name);
+        self.refined(value, Some(refinement), &ErrorSite::default(), name)
     }
 
     /// The default value of a field or an argument. It is a constant and evaluated once.
-    pub(super) fn default_value(&mut self, default: ExprRef, ty: &Ty) -> Value {
-        let default = ExprRef {
-            module: self.home(default.module),
-            ..default
-        };
-        let key = (default.module, default.expr);
+    pub(super) fn default_value(&mut self, module: u16, default: ExprId, ty: &Ty) -> Value {
+        let module = self.home(module);
+        let key = (module, default);
         if let Some(value) = self.defaults.get(&key) {
             return value.clone();
         }
-        let outer_context = self.isolate(default.module);
-        let value = self.eval(default.module, default.expr);
-        let value = self.coerce(value, ty, &ErrorSite::default());
+        let outer_context = self.isolate(module);
+        let value = self.eval_as(module, default, Some(ty));
         self.restore(outer_context);
         let value = self.as_default(value);
         self.defaults.insert(key, value.clone());
@@ -237,7 +196,7 @@ impl Evaluator<'_> {
         if value.first_unresolved().is_some() || matches!(value.data, Data::Runtime(_)) {
             return value;
         }
-        let outer = std::mem::replace(&mut self.base, self.stack.len());
+        let outer = self.enter_body();
         self.stack.push(value.clone());
         let home = self.home(refinement.module);
         let outer_quiet = self.is_quiet;
@@ -255,25 +214,17 @@ impl Evaluator<'_> {
             Some(Data::Str(text)) => text,
             _ => "the condition is not met".into(),
         };
-        self.stack.truncate(self.base);
-        self.base = outer;
+        self.leave_body(outer);
         if is_met {
             return value;
         }
-        let span = site.span.unwrap_or_else(|| self.origin_span(value.origin));
+        let span = self.error_span(site, value.origin);
         let condition = self.program.span(refinement.module, refinement.span);
         let is_own = !self.program.module(refinement.module).is_std;
         let value_text = show_value(self.program, &value);
-        let Origin {
-            kind,
-            module,
-            index,
-        } = value.origin;
-        let is_computed = kind == OriginKind::Expr
-            && matches!(
-                self.program.expr(module, ExprId(index)),
-                Expr::Binary { .. }
-            );
+        let is_computed = value.origin.as_expr().is_some_and(|(module, expr)| {
+            matches!(self.program.expr(module, expr), Expr::Binary { .. })
+        });
         self.report.push(|_| {
             let text = match subject {
                 "" if is_computed => {
@@ -284,8 +235,8 @@ impl Evaluator<'_> {
                 subject => format!("`{subject}` is {value_text}: {message}"),
             };
             Diagnostic::error(site.refinement, span, text)
-                .maybe_label(is_own.then(|| (condition, "condition".to_owned())))
+                .maybe_label(is_own.then_some((condition, "condition")))
         });
-        Value::new(Data::Error, value.origin)
+        Value::error(value.origin)
     }
 }

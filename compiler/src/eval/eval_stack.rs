@@ -1,6 +1,7 @@
 //! Evaluation stack, to find and report dependency cycles.
 
 use super::Evaluator;
+use super::instances::OuterContext;
 use crate::cycles::{self, Step};
 use crate::hir::{DefKind, DefRef, ExprId};
 use crate::value::{Resource, ResourceKind};
@@ -19,6 +20,18 @@ pub(crate) enum Task {
     Ip(DefRef, u32),
 }
 
+impl Task {
+    fn def(self) -> DefRef {
+        match self {
+            Self::Def(def)
+            | Self::Group(def)
+            | Self::Machine(def)
+            | Self::Member(def, _)
+            | Self::Ip(def, _) => def,
+        }
+    }
+}
+
 #[derive(Debug)]
 pub(crate) struct Frame {
     task: Task,
@@ -27,14 +40,17 @@ pub(crate) struct Frame {
 }
 
 impl Evaluator<'_> {
-    pub(crate) fn begin(&mut self, task: Task) {
+    /// Begins a task. Its value is kept, so it is evaluated in isolation.
+    pub(crate) fn begin(&mut self, task: Task) -> OuterContext {
         self.frames.push(Frame {
             task,
             used: self.at.take(),
         });
+        self.isolate(task.def().module)
     }
 
-    pub(crate) fn end(&mut self) {
+    pub(crate) fn end(&mut self, outer: OuterContext) {
+        self.restore(outer);
         self.at = self.frames.pop().and_then(|frame| frame.used);
     }
 
@@ -65,12 +81,7 @@ impl Evaluator<'_> {
             Task::Member(def, index) | Task::Ip(def, index) => self.member_span(def, index),
             Task::Def(_) | Task::Group(_) | Task::Machine(_) => None,
         };
-        let (Task::Def(def)
-        | Task::Group(def)
-        | Task::Machine(def)
-        | Task::Member(def, _)
-        | Task::Ip(def, _)) = task;
-        let declared = declared.unwrap_or_else(|| program.def_span(def));
+        let declared = declared.unwrap_or_else(|| program.def_span(task.def()));
         let mut error = cycles::error(
             &format!("`{}` depends on itself", self.task_name(task)),
             declared,
@@ -94,18 +105,10 @@ impl Evaluator<'_> {
         match task {
             Task::Def(def) | Task::Group(def) => self.program.path_of(def),
             Task::Machine(def) => format!("{}.machine", self.program.path_of(def)),
-            Task::Member(def, index) => self.address(Resource {
-                kind: ResourceKind::Member,
-                def,
-                index,
-            }),
-            Task::Ip(def, index) => {
-                self.address(Resource {
-                    kind: ResourceKind::Member,
-                    def,
-                    index,
-                }) + ".ip"
+            Task::Member(def, index) => {
+                self.address(Resource::new(ResourceKind::Member, def, index))
             }
+            Task::Ip(def, index) => self.task_name(Task::Member(def, index)) + ".ip",
         }
     }
 }

@@ -11,18 +11,16 @@ mod roles;
 mod state_size;
 pub(super) mod subnets;
 
-use std::hash::BuildHasherDefault;
 use std::rc::Rc;
 
-use indexmap::IndexMap;
 use kit_lang::{Diagnostic, Span};
-use rustc_hash::FxHasher;
 
 use self::groups::{MAX_ID_BYTES, is_label};
 use super::{Evaluator, LeaderGroup, Mode, RecordedGroup, RecordedValues, Slot};
 use crate::codes;
 use crate::hir::{DefKind, DefRef, ExprId, MemberDecl};
-use crate::names::Name;
+use crate::names::{FxIndexMap, Name};
+use crate::report::DiagnosticExt as _;
 use crate::value::{
     Data, Origin, OriginKind, Resource, ResourceConfig, ResourceKind, Unknown, Value,
 };
@@ -37,9 +35,9 @@ pub(crate) struct GroupState<'a> {
     pub(crate) min_count: Option<i64>,
     population: Option<Result<Rc<Population<'a>>, Value>>,
     population_is_open: bool,
-    members: Vec<MemberSlot>,
+    members: Vec<Slot<Rc<MemberValue>>>,
     /// IPs that were needed before the rest of their member.
-    ips: IndexMap<u32, Value, BuildHasherDefault<FxHasher>>,
+    ips: FxIndexMap<u32, Value>,
     is_checked: bool,
     has_duplicate: bool,
     /// The record of the first machine, for the rules of roles.
@@ -52,7 +50,7 @@ pub(crate) struct GroupState<'a> {
 #[derive(Debug, Default)]
 pub(crate) struct Population<'a> {
     pub(crate) entries: Vec<Entry<'a>>,
-    by_id: IndexMap<Rc<str>, u32, BuildHasherDefault<FxHasher>>,
+    by_id: FxIndexMap<Rc<str>, u32>,
 }
 
 #[derive(Debug)]
@@ -63,22 +61,6 @@ pub(crate) struct Entry<'a> {
     env: Option<Box<[Value]>>,
 }
 
-#[derive(Debug, Clone)]
-enum MemberSlot {
-    New,
-    Open,
-    Done(Rc<MemberValue>),
-}
-
-impl MemberSlot {
-    fn value(&self) -> Option<&MemberValue> {
-        match self {
-            MemberSlot::Done(value) => Some(value),
-            MemberSlot::New | MemberSlot::Open => None,
-        }
-    }
-}
-
 /// The fields of a member.
 #[derive(Debug)]
 pub(crate) struct MemberValue {
@@ -86,6 +68,16 @@ pub(crate) struct MemberValue {
     pub(crate) volume: Value,
     /// Fields that differ from the machine of the group, by position in the schema.
     pub(crate) overrides: Vec<(usize, Value)>,
+}
+
+impl MemberValue {
+    /// The value of the field at a position of the schema, if the member sets it.
+    fn override_at(&self, position: usize) -> Option<&Value> {
+        self.overrides
+            .iter()
+            .find(|(at, _)| *at == position)
+            .map(|(_, value)| value)
+    }
 }
 
 #[derive(Clone, Copy, PartialEq)]
@@ -107,7 +99,6 @@ impl<'a> Evaluator<'a> {
     /// Evaluates and checks all declarations.
     pub(crate) fn expand(&mut self) -> Expanded {
         let program = self.program;
-        let module = program.module(0);
         let mut expanded = self.cluster();
         let provider = expanded.provider.as_ref();
         // Errors in resources come before errors in the groups that use them.
@@ -130,29 +121,17 @@ impl<'a> Evaluator<'a> {
         {
             self.requires(index, &module.requires, &[], None);
             if index > 0 && !module.is_std {
-                for (number, _) in (0..)
-                    .zip(&module.defs)
-                    .filter(|(_, def)| matches!(def.kind, DefKind::Let { .. }))
-                {
-                    self.def_value(DefRef {
-                        module: index,
-                        index: number,
-                    });
+                for (def, declared) in program.defs(index) {
+                    if matches!(declared.kind, DefKind::Let { .. }) {
+                        self.def_value(def);
+                    }
                 }
             }
         }
         if self.mode == Mode::Check {
             self.unused_components(expanded.provider.as_ref());
         }
-        for index in &module.outputs {
-            let value = self.def_value(DefRef {
-                module: 0,
-                index: *index,
-            });
-            expanded
-                .outputs
-                .push((module.defs[*index as usize].name, value));
-        }
+        expanded.outputs = self.outputs(0);
         self.resource_cycles();
         expanded
     }
@@ -161,11 +140,7 @@ impl<'a> Evaluator<'a> {
         let value = self.def_value(def);
         match &value.data {
             Data::Config(config) if self.is_of_kind(config, kind) => {
-                let resource = Resource {
-                    kind: ResourceKind::Resource,
-                    def,
-                    index: 0,
-                };
+                let resource = Resource::new(ResourceKind::Resource, def, 0);
                 self.declared_resource(resource, config, value.origin, provider);
             }
             Data::Map(entries) => {
@@ -182,11 +157,7 @@ impl<'a> Evaluator<'a> {
                     if let Data::Config(config) = &entry.data
                         && self.is_of_kind(config, kind)
                     {
-                        let resource = Resource {
-                            kind: ResourceKind::Entry,
-                            def,
-                            index,
-                        };
+                        let resource = Resource::new(ResourceKind::Entry, def, index);
                         self.declared_resource(resource, config, entry.origin, provider);
                     }
                 }
@@ -203,17 +174,8 @@ impl<'a> Evaluator<'a> {
             Data::Unknown(Unknown::Lookup(..)) | Data::Runtime(_)
         ) && let DefKind::Resource { value: whole } = self.program.def(def).kind
         {
-            let Origin {
-                kind,
-                module,
-                index,
-            } = value.origin;
-            let at = if kind == OriginKind::Expr {
-                (module, ExprId(index))
-            } else {
-                (def.module, whole)
-            };
-            self.known_early(value, at.0, at.1, "the existence of a resource");
+            let (module, expr) = value.origin.as_expr().unwrap_or((def.module, whole));
+            self.known_early(value, module, expr, "the existence of a resource");
         }
     }
 
@@ -247,35 +209,36 @@ impl<'a> Evaluator<'a> {
         let outer = self.enter_module(instance);
         self.resources(instance, provider, Kind::ProviderResource);
         self.declarations(instance, provider);
-        let inside = self.program.module(instance);
-        self.requires(instance, &inside.requires, &[], None);
-        for index in &inside.outputs {
-            self.def_value(DefRef {
-                module: instance,
-                index: *index,
-            });
-        }
+        self.requires(instance, &self.program.module(instance).requires, &[], None);
+        self.outputs(instance);
         self.leave_module(outer);
+    }
+
+    /// Evaluates the outputs of a module or an instance.
+    pub(super) fn outputs(&mut self, module: u16) -> Vec<(Name, Value)> {
+        let program = self.program;
+        program
+            .outputs(module)
+            .map(|output| (program.def(output).name, self.def_value(output)))
+            .collect()
     }
 
     /// Evaluates the parameters, constants, groups and instances of a module or an instance.
     fn declarations(&mut self, module: u16, provider: Option<&Value>) {
         self.resources(module, provider, Kind::Instance);
-        for (index, def) in (0..).zip(&self.program.module(module).defs) {
-            match &def.kind {
-                DefKind::Param { .. } | DefKind::Let { .. } => {
-                    drop(self.def_value(DefRef { module, index }))
-                }
-                DefKind::Group { .. } => self.group(DefRef { module, index }, provider),
+        for (def, declared) in self.program.defs(module) {
+            match &declared.kind {
+                DefKind::Param { .. } | DefKind::Let { .. } => drop(self.def_value(def)),
+                DefKind::Group { .. } => self.group(def, provider),
                 _ => {}
             }
         }
     }
 
     fn resources(&mut self, module: u16, provider: Option<&Value>, kind: Kind) {
-        for (index, def) in (0..).zip(&self.program.module(module).defs) {
-            if matches!(def.kind, DefKind::Resource { .. }) {
-                self.resource(DefRef { module, index }, provider, kind);
+        for (def, declared) in self.program.defs(module) {
+            if matches!(declared.kind, DefKind::Resource { .. }) {
+                self.resource(def, provider, kind);
             }
         }
     }
@@ -285,14 +248,11 @@ impl<'a> Evaluator<'a> {
         let program = self.program;
         // A group in such a component may lead a cluster later.
         let leads = std::mem::take(&mut self.leads);
-        for (module, read) in (0..)
+        for (module, _) in (0..)
             .zip(&program.modules)
             .filter(|(_, module)| !module.is_std && !module.is_component)
         {
-            for def in (0..)
-                .zip(&read.defs)
-                .map(|(index, _)| DefRef { module, index })
-            {
+            for (def, _) in program.defs(module) {
                 if program.component(def).is_some()
                     && self.is_unused(def)
                     && let Some(instance) = self.unused_instance(def)
@@ -331,11 +291,7 @@ impl<'a> Evaluator<'a> {
             return;
         }
         // A component of the standard library is reported at its instance.
-        let is_std = self.program.module(origin.module).is_std;
-        let span = self
-            .created_at(origin.module)
-            .filter(|_| is_std)
-            .unwrap_or_else(|| self.origin_span(origin));
+        let span = self.user_span(origin);
         let provider = self.origin_span(*provider);
         let (resource, cluster) = (self.program.path_of(def), self.program.path_of(config.def));
         self.report.push(|_| {
@@ -346,6 +302,14 @@ impl<'a> Evaluator<'a> {
         });
     }
 
+    /// The place of a value in the user's files: in a component of the standard library, that is
+    /// the instance.
+    fn user_span(&self, origin: Origin) -> Span {
+        self.created_at(origin.module)
+            .filter(|_| !self.is_own(origin))
+            .unwrap_or_else(|| self.origin_span(origin))
+    }
+
     /// Returns a value that must be known before data sources are queried. Returns None if it is
     /// not known, and reports an error if it never can be.
     fn known_early(
@@ -354,14 +318,14 @@ impl<'a> Evaluator<'a> {
         module: u16,
         expr: ExprId,
         what: &str,
-    ) -> Option<Value> {
+    ) -> Option<Data> {
         let (source, label) = match value.first_unresolved().map(|value| &value.data) {
             None if value.has_runtime_value() => {
                 ("a value that is known only at run time".to_owned(), None)
             }
-            None => return Some(value.clone()),
+            None => return Some(value.data.clone()),
             Some(Data::Unknown(unknown @ Unknown::Lookup(module, expr))) => (
-                self.describe_unknown(*unknown),
+                unknown.describe(self.program),
                 Some(self.program.expr_span(*module, *expr)),
             ),
             Some(_) => return None,
@@ -373,12 +337,10 @@ impl<'a> Evaluator<'a> {
             span,
             |_| {
                 let message = format!("{what} cannot depend on {source}");
-                let error = Diagnostic::error(codes::NEEDED_EARLIER, span, message)
-                    .with_help("use a parameter or a constant");
-                match label.filter(|label| *label != span) {
-                    Some(label) => error.with_label(label, "data source"),
-                    None => error,
-                }
+                let label = label.filter(|label| *label != span);
+                Diagnostic::error(codes::NEEDED_EARLIER, span, message)
+                    .with_help("use a parameter or a constant")
+                    .maybe_label(label.map(|label| (label, "data source")))
             },
         );
         None
@@ -399,10 +361,7 @@ impl<'a> Evaluator<'a> {
             }
         }
         for (def, state) in &self.groups {
-            let population = state
-                .population
-                .as_ref()
-                .and_then(|population| population.as_ref().ok());
+            let population = self.known_population(*def);
             let members = population
                 .iter()
                 .flat_map(|population| population.entries.iter().zip(&state.members));
@@ -415,11 +374,11 @@ impl<'a> Evaluator<'a> {
                 )
             });
             let members: Vec<_> = members.collect();
-            let count = Data::Int(i64::try_from(members.len()).unwrap_or(i64::MAX));
+            let count = Data::count(members.len());
             let count = state
                 .count
                 .clone()
-                .unwrap_or_else(|| Value::new(count, Self::def_origin(*def)));
+                .unwrap_or_else(|| Value::new(count, Origin::def(*def)));
             recorded
                 .groups
                 .insert(*def, RecordedGroup { count, members });

@@ -6,7 +6,7 @@ use kit_lang::Span;
 
 use super::{ErrorSite, Evaluator, Slot};
 use crate::codes;
-use crate::hir::{DefKind, DefRef};
+use crate::hir::{DefRef, ExprId, Refinement};
 use crate::types::Ty;
 use crate::value::{Data, Origin, Resource, ResourceConfig, ResourceKind, Unknown, Value};
 
@@ -71,20 +71,16 @@ impl Evaluator<'_> {
     /// Begins the evaluation of a value that is kept. It must not depend on the expression that
     /// needs it first.
     pub(crate) fn isolate(&mut self, module: u16) -> OuterContext {
-        let module = self.enter_module(module);
-        let base = std::mem::replace(&mut self.base, self.stack.len());
-        let is_quiet = std::mem::take(&mut self.is_quiet);
         OuterContext {
-            module,
-            base,
-            is_quiet,
+            module: self.enter_module(module),
+            base: self.enter_body(),
+            is_quiet: std::mem::take(&mut self.is_quiet),
             is_presence_test: std::mem::take(&mut self.is_presence_test),
         }
     }
 
     pub(crate) fn restore(&mut self, outer: OuterContext) {
-        self.stack.truncate(self.base);
-        self.base = outer.base;
+        self.leave_body(outer.base);
         self.is_quiet = outer.is_quiet;
         self.is_presence_test = outer.is_presence_test;
         self.leave_module(outer.module);
@@ -110,6 +106,14 @@ impl Evaluator<'_> {
 
     fn enclosing_instance(&self, module: u16) -> Option<&Instance> {
         self.instances.get(self.program.instance_index(module)?)
+    }
+
+    /// The instance of a module and those around it, from the inside. The depth of instances is
+    /// limited.
+    fn enclosing_instances(&self, module: u16) -> impl Iterator<Item = &Instance> {
+        std::iter::successors(self.enclosing_instance(module), |instance| {
+            self.enclosing_instance(instance.origin.module)
+        })
     }
 
     /// The instance of a declared resource. Returns None after an error.
@@ -145,8 +149,8 @@ impl Evaluator<'_> {
 
     /// An instance without parameters, to check a component that the file does not use.
     pub(crate) fn unused_instance(&mut self, def: DefRef) -> Option<u16> {
-        let origin = Self::def_origin(def);
-        let fields = vec![Value::new(Data::Missing, origin); self.program.schema(def).fields.len()];
+        let origin = Origin::def(def);
+        let fields = self.filled_fields(def, Value::new(Data::Missing, origin));
         let config = Rc::new(ResourceConfig { def, fields });
         self.add_instance(config, origin, 1, self.program.path_of(def), true)
     }
@@ -174,7 +178,7 @@ impl Evaluator<'_> {
 
     /// The outputs of an instance as a record. None for other resources.
     pub(crate) fn outputs_of(&mut self, resource: Resource) -> Option<Value> {
-        if !matches!(resource.kind, ResourceKind::Resource | ResourceKind::Entry) {
+        if resource.is_of_group() {
             return None;
         }
         let described = self.config_of(resource);
@@ -183,15 +187,7 @@ impl Evaluator<'_> {
         };
         self.program.component(config.def)?;
         let instance = self.instance(resource, config, described.origin)?;
-        let inside = self.program.module(instance);
-        let mut outputs = Vec::with_capacity(inside.outputs.len());
-        for index in &inside.outputs {
-            let value = self.def_value(DefRef {
-                module: instance,
-                index: *index,
-            });
-            outputs.push((inside.defs[*index as usize].name, value));
-        }
+        let outputs = self.outputs(instance);
         Some(Value::new(Data::Record(Rc::new(outputs)), described.origin))
     }
 
@@ -204,19 +200,18 @@ impl Evaluator<'_> {
     }
 
     /// The value of a parameter of an instance.
-    pub(super) fn instance_param(&mut self, index: usize, def: DefRef) -> Value {
+    pub(super) fn instance_param(
+        &mut self,
+        index: usize,
+        def: DefRef,
+        default: Option<ExprId>,
+        ty: &Ty,
+        refinement: Option<&Refinement>,
+    ) -> Value {
         let program = self.program;
-        let origin = Self::def_origin(def);
-        let (
-            Some(instance),
-            DefKind::Param {
-                ty,
-                default,
-                refinement,
-            },
-        ) = (self.instances.get(index), &program.def(def).kind)
-        else {
-            return Value::new(Data::Error, origin);
+        let origin = Origin::def(def);
+        let Some(instance) = self.instances.get(index) else {
+            return Value::error(origin);
         };
         let name = program.def(def).name;
         let is_unused = instance.is_unused;
@@ -225,24 +220,21 @@ impl Evaluator<'_> {
             .and_then(|position| instance.config.fields.get(position))
             .cloned();
         let site = ErrorSite::default();
-        let argument = argument.filter(|argument| !matches!(argument.data, Data::Missing));
+        let argument = argument.filter(|argument| !argument.is_missing());
         let value = match (argument, default) {
             (Some(argument), _) => self.coerce(argument, ty, &site),
             (None, Some(default)) => {
-                let value = self.eval(def.module, *default);
-                let value = self.coerce(value, ty, &site);
+                let value = self.eval_as(def.module, default, Some(ty));
                 self.as_default(value)
             }
             (None, None) if is_unused => {
                 return Value::new(Data::Unknown(Unknown::Param(def)), origin);
             }
-            (None, None) if matches!(program.strip(ty), Ty::Opt(_)) => {
-                Value::new(Data::None, origin)
-            }
+            (None, None) if program.is_optional(ty) => Value::new(Data::None, origin),
             // Missing parameters are reported for the configuration.
-            (None, None) => return Value::new(Data::Error, origin),
+            (None, None) => return Value::error(origin),
         };
-        self.refined(value, refinement.as_ref(), &site, program.names.text(name))
+        self.refined(value, refinement, &site, program.names.text(name))
     }
 
     /// The place where an instance is declared.
@@ -253,27 +245,15 @@ impl Evaluator<'_> {
 
     /// True in a component that the file does not use.
     pub(crate) fn is_in_unused(&self) -> bool {
-        let mut module = self.current;
-        // The depth of instances is limited.
-        while let Some(instance) = self.enclosing_instance(module) {
-            if instance.is_unused {
-                return true;
-            }
-            module = instance.origin.module;
-        }
-        false
+        self.enclosing_instances(self.current)
+            .any(|instance| instance.is_unused)
     }
 
     /// The places where an instance and those around it are declared, from the inside.
-    pub(crate) fn created_within(&self, mut module: u16) -> Vec<Span> {
-        let mut places = Vec::new();
-        while let Some(instance) = self
-            .enclosing_instance(module)
-            .filter(|instance| !instance.is_unused)
-        {
-            places.push(self.origin_span(instance.origin));
-            module = instance.origin.module;
-        }
-        places
+    pub(crate) fn created_within(&self, module: u16) -> Vec<Span> {
+        self.enclosing_instances(module)
+            .take_while(|instance| !instance.is_unused)
+            .map(|instance| self.origin_span(instance.origin))
+            .collect()
     }
 }

@@ -7,10 +7,9 @@ use kit_lang::{Diagnostic, Span};
 use super::{ErrorSite, Evaluator};
 use crate::disclosure::{is_local, is_sent, refused};
 use crate::hir::{Expr, ExprId, FnParam, MetaKind, MetaPath};
-use crate::inputs::{Answer, ParamValue};
+use crate::inputs::Answer;
 use crate::report::DiagnosticExt as _;
-use crate::types::Ty;
-use crate::value::{Data, Origin, OriginKind, RuntimeValue, Unknown, Value};
+use crate::value::{Data, Origin, OriginKind, Unknown, Value};
 use crate::{codes, convert};
 
 /// A query of a data source.
@@ -35,22 +34,20 @@ impl Evaluator<'_> {
         origin: Origin,
     ) -> Value {
         let program = self.program;
-        let Some(MetaKind::Value { params, ty, .. }) =
-            program.meta_entry(path).map(|entry| &entry.kind)
-        else {
-            return Value::new(Data::Error, origin);
+        let Some((params, ty)) = program.meta_signature(path) else {
+            return Value::error(origin);
         };
-        let (key, argument_values) =
-            match self.lookup_key(module, expr, path, params.as_deref(), args, origin) {
-                Ok(evaluated) => evaluated,
-                Err(result) => return result,
-            };
+        let (key, argument_values) = match self.lookup_key(module, expr, path, params, args, origin)
+        {
+            Ok(evaluated) => evaluated,
+            Err(result) => return result,
+        };
         let origin = Origin {
             kind: OriginKind::Lookup,
             ..origin
         };
         let answer = self.answers.and_then(|answers| answers.get(&key));
-        let is_secret = matches!(program.strip(ty), Ty::Secret(_));
+        let is_secret = program.is_secret(ty);
         if is_secret && answer.is_some_and(|answer| answer.span.is_some()) {
             let help = "remove it: snapshots can be shared, and no value depends on a secret";
             let message = || format!("the snapshot has the secret `{key}`");
@@ -75,23 +72,12 @@ impl Evaluator<'_> {
                 answered: value.is_some(),
                 data,
             });
+        let site_at = |span| ErrorSite::new(codes::METADATA_TYPE, codes::METADATA_TYPE, Some(span));
         if is_secret {
             let name = format!("meta.{key}");
             return match value {
-                Some(value) => {
-                    let (mismatch, refinement) = (codes::METADATA_TYPE, codes::METADATA_TYPE);
-                    let site = ErrorSite {
-                        mismatch,
-                        refinement,
-                        span: Some(span),
-                        ..ErrorSite::default()
-                    };
-                    self.hide_secrets(value, ty, &name, &site)
-                }
-                None => Value::new(
-                    Data::Runtime(std::rc::Rc::new(RuntimeValue::Secret(name.into()))),
-                    origin,
-                ),
+                Some(value) => self.hide_secrets(value, ty, &name, &site_at(span)),
+                None => Value::new(Data::secret(name), origin),
             };
         }
         let Some(value) = value else {
@@ -102,13 +88,10 @@ impl Evaluator<'_> {
             .meta_entry(path)
             .map(|entry| program.span(path.module, entry.span));
         let parts = answer.and_then(|answer| answer.parts.clone());
-        let (mismatch, refinement) = (codes::METADATA_TYPE, codes::METADATA_TYPE);
         let site = ErrorSite {
-            mismatch,
-            refinement,
-            span: Some(span),
             parts,
             declared,
+            ..site_at(span)
         };
         self.coerce(value, ty, &site)
     }
@@ -134,17 +117,13 @@ impl Evaluator<'_> {
         let args = args.unwrap_or_default();
         let mut argument_texts: Vec<String> = Vec::new();
         for (index, param) in params.iter().enumerate() {
-            let default = param.default.map(|default| {
-                let at = crate::hir::ExprRef {
-                    module: path.module,
-                    expr: default,
-                };
-                self.default_value(at, &param.ty)
-            });
+            let default = param
+                .default
+                .map(|default| self.default_value(path.module, default, &param.ty));
             let value = match (args.get(index), &default) {
                 (Some(arg), _) => self.eval(module, *arg),
                 (None, Some(default)) => default.clone(),
-                (None, None) => return Err(Value::new(Data::Error, origin)),
+                (None, None) => return Err(Value::error(origin)),
             };
             if let Some(open) = value.first_unresolved() {
                 let open = open.clone();
@@ -153,7 +132,7 @@ impl Evaluator<'_> {
                 {
                     self.report
                         .push_of(self.cause(module, expr), found.code, found.span, |_| found);
-                    return Err(Value::new(Data::Error, origin));
+                    return Err(Value::error(origin));
                 }
                 return Err(self.undecided(module, expr, open, origin));
             }
@@ -162,7 +141,7 @@ impl Evaluator<'_> {
             }
             let name = program.names.text(param.name).to_owned();
             let is_default = default.is_some_and(|default| default.data == value.data);
-            let lowered = convert::to_graph(program, &value, &|resource| self.address(resource));
+            let lowered = self.to_graph(&value);
             if !is_default {
                 let text = key_text(&lowered, is_of_pages);
                 argument_texts.push(if param.default.is_some() {
@@ -212,16 +191,9 @@ impl Evaluator<'_> {
         let Some((entry, MetaKind::Value { ty, .. })) =
             program.meta_entry(path).map(|entry| (entry, &entry.kind))
         else {
-            return Value::new(Data::Error, origin);
+            return Value::error(origin);
         };
-        let read = match &answer.value {
-            ParamValue::Text(text) => convert::from_text(program, text, ty, origin),
-            ParamValue::Data(value) => convert::from_graph(program, value, ty, origin),
-            ParamValue::InParamsFile | ParamValue::Refused | ParamValue::Unparsed => {
-                return Value::new(Data::Error, origin);
-            }
-        };
-        let problems = match read {
+        let problems = match convert::from_input(program, &answer.value, ty, origin, false) {
             Ok(value) => return value,
             Err(problems) => problems,
         };
@@ -230,7 +202,7 @@ impl Evaluator<'_> {
         let type_name = program.show(ty);
         let subject = format!("meta.{key}");
         let at = answer.span.unwrap_or(query_span);
-        let found = if matches!(program.strip(ty), Ty::Secret(_)) {
+        let found = if program.is_secret(ty) {
             // A secret is not shown.
             vec![Diagnostic::error(
                 codes::METADATA_TYPE,
@@ -248,10 +220,10 @@ impl Evaluator<'_> {
             self.report.push(|_| {
                 found
                     .with_label(declared, "declared here")
-                    .maybe_label((at != query_span).then(|| (query_span, "used here".to_owned())))
+                    .maybe_label((at != query_span).then_some((query_span, "used here")))
             });
         }
-        Value::new(Data::Error, origin)
+        Value::error(origin)
     }
 }
 

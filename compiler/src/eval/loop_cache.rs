@@ -2,15 +2,12 @@
 
 use super::Evaluator;
 use crate::hir::{Expr, ExprId, Item, Program};
+use crate::names::FxIndexMap;
 use crate::types::FieldTy;
 use crate::value::{Origin, Value};
 
 /// Values of invariant expressions. None for expressions that change.
-type Cache = indexmap::IndexMap<
-    (u16, ExprId),
-    Option<Value>,
-    std::hash::BuildHasherDefault<rustc_hash::FxHasher>,
->;
+type Cache = FxIndexMap<(u16, ExprId), Option<Value>>;
 
 #[derive(Default)]
 pub(crate) struct LoopCache {

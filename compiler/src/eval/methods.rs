@@ -3,7 +3,7 @@
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::rc::Rc;
 
-use ipnet::{IpNet, Ipv4Net, Ipv6Net};
+use ipnet::IpNet;
 
 use super::operators::compare;
 use super::{Evaluator, MAX_ELEMENTS, MAX_TEXT_BYTES};
@@ -33,50 +33,32 @@ impl Evaluator<'_> {
         origin: Origin,
         from: Origin,
     ) -> Option<Value> {
-        let whole = |count: usize| Data::Int(i64::try_from(count).unwrap_or(i64::MAX));
         let found = match (data, self.program.names.text(name)) {
             (Data::Cidr(net), "first") => Data::Ip(net.network()),
             (Data::Cidr(net), "last") => Data::Ip(net.broadcast()),
             (Data::Cidr(net), "prefix") => Data::Int(i64::from(net.prefix_len())),
-            (Data::List(items), "count") => whole(items.len()),
+            (Data::List(items), "count") => Data::count(items.len()),
             (Data::Range(first, last), "count") => {
                 Data::Int(last.checked_sub(*first)?.checked_add(1)?.max(0))
             }
             (Data::Range(first, last), "first" | "last") if first > last => Data::None,
             (Data::Range(first, _), "first") => Data::Int(*first),
             (Data::Range(_, last), "last") => Data::Int(*last),
-            (Data::List(items), "first") => {
-                return Some(
-                    items
-                        .first()
-                        .cloned()
-                        .unwrap_or(Value::new(Data::None, origin)),
-                );
-            }
-            (Data::List(items), "last") => {
-                return Some(
-                    items
-                        .last()
-                        .cloned()
-                        .unwrap_or(Value::new(Data::None, origin)),
-                );
-            }
-            (Data::Map(entries), "count") => whole(entries.len()),
-            (Data::Map(entries), "keys") => {
-                let keys = entries
+            (Data::List(items), "first" | "last") if items.is_empty() => Data::None,
+            (Data::List(items), "first") => return items.first().cloned(),
+            (Data::List(items), "last") => return items.last().cloned(),
+            (Data::Map(entries), "count") => Data::count(entries.len()),
+            (Data::Map(entries), "keys") => Data::list(
+                entries
                     .keys()
-                    .map(|key| Value::new(Data::Str(key.clone()), from))
-                    .collect();
-                Data::List(Rc::new(keys))
-            }
-            (Data::Map(entries), "values") => {
-                Data::List(Rc::new(entries.values().cloned().collect()))
-            }
-            (Data::Str(text), "length") => whole(text.chars().count()),
+                    .map(|key| Value::new(Data::Str(key.clone()), from)),
+            ),
+            (Data::Map(entries), "values") => Data::list(entries.values().cloned()),
+            (Data::Str(text), "length") => Data::count(text.chars().count()),
             (Data::Script(script), "compressed_length") => {
-                whole(miniz_oxide::deflate::compress_to_vec(script.text.as_bytes(), 9).len())
+                Data::count(miniz_oxide::deflate::compress_to_vec(script.text.as_bytes(), 9).len())
             }
-            (Data::Script(script), "length") => whole(script.text.chars().count()),
+            (Data::Script(script), "length") => Data::count(script.text.chars().count()),
             _ => return None,
         };
         Some(Value::new(found, origin))
@@ -92,7 +74,7 @@ impl Evaluator<'_> {
         origin: Origin,
     ) -> Value {
         let value = self.eval(module, base);
-        if value.is_unresolved() || matches!(value.data, Data::Runtime(_)) {
+        if value.is_opaque() {
             return self.undecided(module, base, value, origin);
         }
         // Methods have at most two arguments.
@@ -100,10 +82,9 @@ impl Evaluator<'_> {
         let second = args.get(1).map(|arg| self.eval(module, *arg));
         for (operand, at) in [(&first, args.first()), (&second, args.get(1))] {
             if let (Some(operand), Some(at)) = (operand, at)
-                && (operand.is_unresolved() || matches!(operand.data, Data::Runtime(_)))
+                && operand.is_opaque()
             {
-                let operand = operand.clone();
-                return self.undecided(module, *at, operand, origin);
+                return self.undecided(module, *at, operand.clone(), origin);
             }
         }
         let text = self.program.names.text(name);
@@ -114,7 +95,7 @@ impl Evaluator<'_> {
             Data::Str(text) => text.len() / BYTES_OF_A_PART,
             _ => 0,
         };
-        self.steps += u64::try_from(parts).unwrap_or(u64::MAX) / super::PARTS_OF_A_STEP;
+        self.count_parts(parts);
         let value = match value.data {
             Data::Range(first, last) if last.saturating_sub(first) >= MAX_ELEMENTS as i64 => {
                 return self.too_many(module, base);
@@ -122,7 +103,7 @@ impl Evaluator<'_> {
             Data::Range(first, last) => {
                 let numbers =
                     (first..=last).map(|number| Value::new(Data::Int(number), value.origin));
-                Value::new(Data::List(Rc::new(numbers.collect())), value.origin)
+                Value::new(Data::list(numbers), value.origin)
             }
             _ => value,
         };
@@ -137,12 +118,9 @@ impl Evaluator<'_> {
             }
             Err(Failure::Overflow) => self.overflow(module, expr),
             Err(Failure::NotApplicable) => match value.first_unresolved() {
-                Some(open) => {
-                    let open = open.clone();
-                    self.undecided(module, base, open, origin)
-                }
+                Some(open) => self.undecided(module, base, open.clone(), origin),
                 None if value.has_runtime_value() => self.runtime_value_used(module, base),
-                None => Value::new(Data::Error, origin),
+                None => Value::error(origin),
             },
         }
     }
@@ -156,28 +134,23 @@ fn apply(
     origin: Origin,
 ) -> Result<Data, Failure> {
     let base = &value.data;
+    let divide = |a: &i64, b: &i64| {
+        let result = if name == "div" {
+            a.checked_div_euclid(*b)
+        } else {
+            a.checked_rem_euclid(*b)
+        };
+        result.ok_or(Failure::Overflow)
+    };
     Ok(match (base, name, first) {
         (_, "div" | "mod", Some(Data::Int(0) | Data::Bytes(0) | Data::Duration(0))) => {
             return Err(Failure::None("division by zero".to_owned()));
         }
-        (Data::Int(a), "div", Some(Data::Int(b))) => {
-            Data::Int(a.checked_div_euclid(*b).ok_or(Failure::Overflow)?)
-        }
-        (Data::Int(a), "mod", Some(Data::Int(b))) => {
-            Data::Int(a.checked_rem_euclid(*b).ok_or(Failure::Overflow)?)
-        }
-        (Data::Bytes(a), "div", Some(Data::Int(b))) => {
-            Data::Bytes(a.checked_div_euclid(*b).ok_or(Failure::Overflow)?)
-        }
-        (Data::Bytes(a), "mod", Some(Data::Bytes(b))) => {
-            Data::Bytes(a.checked_rem_euclid(*b).ok_or(Failure::Overflow)?)
-        }
-        (Data::Duration(a), "div", Some(Data::Int(b))) => {
-            Data::Duration(a.checked_div_euclid(*b).ok_or(Failure::Overflow)?)
-        }
-        (Data::Duration(a), "mod", Some(Data::Duration(b))) => {
-            Data::Duration(a.checked_rem_euclid(*b).ok_or(Failure::Overflow)?)
-        }
+        (Data::Int(a), "div" | "mod", Some(Data::Int(b))) => Data::Int(divide(a, b)?),
+        (Data::Bytes(a), "div", Some(Data::Int(b)))
+        | (Data::Bytes(a), "mod", Some(Data::Bytes(b))) => Data::Bytes(divide(a, b)?),
+        (Data::Duration(a), "div", Some(Data::Int(b)))
+        | (Data::Duration(a), "mod", Some(Data::Duration(b))) => Data::Duration(divide(a, b)?),
         (_, "min" | "max", Some(other)) => {
             let order = compare(base, other).ok_or(Failure::NotApplicable)?;
             let keep = if name == "min" {
@@ -249,9 +222,8 @@ fn apply_to_string(
             }
             let parts = text
                 .split(&**separator)
-                .map(|part| Value::new(Data::Str(part.into()), origin))
-                .collect();
-            Data::List(Rc::new(parts))
+                .map(|part| Value::new(Data::Str(part.into()), origin));
+            Data::list(parts)
         }
         _ => return Err(Failure::NotApplicable),
     })
@@ -265,7 +237,7 @@ fn apply_to_list(
     first: Option<&Data>,
 ) -> Result<Data, Failure> {
     Ok(match (name, first) {
-        ("reverse", None) => Data::List(Rc::new(items.iter().rev().cloned().collect())),
+        ("reverse", None) => Data::list(items.iter().rev().cloned()),
         ("distinct", None) => {
             /// Longer lists take seconds.
             const MAX_COMPARED: usize = 5_000;
@@ -365,8 +337,6 @@ fn subnet(net: &IpNet, prefix: i64, number: i64) -> Result<IpNet, Failure> {
     let offset = number
         .checked_mul(1u128.checked_shl(step).unwrap_or(0))
         .ok_or_else(none)?;
-    match add_to(net.network(), offset).ok_or_else(none)? {
-        IpAddr::V4(ip) => Ipv4Net::new(ip, prefix).map(IpNet::V4).map_err(|_| none()),
-        IpAddr::V6(ip) => Ipv6Net::new(ip, prefix).map(IpNet::V6).map_err(|_| none()),
-    }
+    let address = add_to(net.network(), offset).ok_or_else(none)?;
+    IpNet::new(address, prefix).map_err(|_| none())
 }

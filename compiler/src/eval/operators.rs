@@ -1,7 +1,6 @@
 //! Operators, with checked arithmetic.
 
 use std::cmp::Ordering;
-use std::net::IpAddr;
 
 use super::Evaluator;
 use crate::codes;
@@ -41,7 +40,7 @@ impl Evaluator<'_> {
                 }
             )
         };
-        let compares = matches!(op, BinaryOp::Eq | BinaryOp::NotEq);
+        let compares = matches!(op, BinaryOp::Equal | BinaryOp::NotEqual);
         self.is_presence_test =
             is_own(left) && (op == BinaryOp::Coalesce || (compares && is_none(right)));
         let a = self.eval(module, left);
@@ -59,7 +58,7 @@ impl Evaluator<'_> {
             }
             // The right side may decide alone.
             (BinaryOp::And | BinaryOp::Or, Data::Unknown(_) | Data::Error)
-                if self.is_quiet || !matches!(a.data, Data::Error) =>
+                if self.is_quiet || !a.is_error() =>
             {
                 // The right side may fail if the left side excludes it.
                 if matches!(a.data, Data::Unknown(_)) && !is_total(self.program, module, right) {
@@ -82,20 +81,14 @@ impl Evaluator<'_> {
             (BinaryOp::Coalesce, _) => return a,
             _ => {}
         }
-        if let (
-            BinaryOp::In,
-            Expr::Binary {
-                op: BinaryOp::Range,
-                left: first,
-                right: last,
-            },
-        ) = (op, self.program.expr(module, right))
+        if op == BinaryOp::In
+            && let Some(ends) = program.expr(module, right).as_range()
             && matches!(
                 a.data,
                 Data::Bytes(_) | Data::Duration(_) | Data::Percent(_) | Data::Ip(_)
             )
         {
-            return self.between(module, &a, (*first, *last), origin);
+            return self.between(module, &a, ends, origin);
         }
         self.is_presence_test = compares && is_none(left) && is_own(right);
         let b = self.eval(module, right);
@@ -116,56 +109,56 @@ impl Evaluator<'_> {
         if matches!(
             (&a.data, &b.data),
             (Data::Runtime(_), Data::None) | (Data::None, Data::Runtime(_))
-        ) && matches!(op, BinaryOp::Eq | BinaryOp::NotEq)
+        ) && matches!(op, BinaryOp::Equal | BinaryOp::NotEqual)
         {
-            return Value::new(Data::Bool(op == BinaryOp::NotEq), origin);
+            return Value::new(Data::Bool(op == BinaryOp::NotEqual), origin);
         }
         for (side, at) in [(&a, left), (&b, right)] {
-            if side.is_unresolved() || matches!(side.data, Data::Runtime(_)) {
-                let side = side.clone();
-                return self.undecided(module, at, side, origin);
+            if side.is_opaque() {
+                return self.undecided(module, at, side.clone(), origin);
             }
         }
         let data = match op {
-            BinaryOp::Eq | BinaryOp::NotEq => {
+            BinaryOp::Equal | BinaryOp::NotEqual => {
                 self.visit(&a);
                 self.visit(&b);
                 // Parts of the values can be unknown. Comparisons with `none` do not need them.
-                if !matches!(a.data, Data::None) && !matches!(b.data, Data::None) {
+                if !a.is_none() && !b.is_none() {
                     for (side, at) in [(&a, left), (&b, right)] {
                         if let Some(open) = side.first_unresolved() {
-                            let open = open.clone();
-                            return self.undecided(module, at, open, origin);
+                            return self.undecided(module, at, open.clone(), origin);
                         }
                         if side.has_runtime_value() {
                             return self.runtime_value_used(module, at);
                         }
                     }
                 }
-                Data::Bool((a.data == b.data) == (op == BinaryOp::Eq))
+                Data::Bool((a.data == b.data) == (op == BinaryOp::Equal))
             }
-            BinaryOp::Less | BinaryOp::LessEq | BinaryOp::Greater | BinaryOp::GreaterEq => {
-                match compare(&a.data, &b.data) {
-                    Some(order) => Data::Bool(match op {
-                        BinaryOp::Less => order == Ordering::Less,
-                        BinaryOp::LessEq => order != Ordering::Greater,
-                        BinaryOp::Greater => order == Ordering::Greater,
-                        _ => order != Ordering::Less,
-                    }),
-                    None => Data::Error,
-                }
-            }
+            BinaryOp::Less
+            | BinaryOp::LessOrEqual
+            | BinaryOp::Greater
+            | BinaryOp::GreaterOrEqual => match compare(&a.data, &b.data) {
+                Some(order) => Data::Bool(match op {
+                    BinaryOp::Less => order.is_lt(),
+                    BinaryOp::LessOrEqual => order.is_le(),
+                    BinaryOp::Greater => order.is_gt(),
+                    _ => order.is_ge(),
+                }),
+                None => Data::Error,
+            },
             BinaryOp::In => return self.membership(module, right, &a, &b, origin),
             BinaryOp::Range => match (&a.data, &b.data) {
                 (Data::Int(first), Data::Int(last)) => Data::Range(*first, *last),
                 _ => Data::Error,
             },
-            BinaryOp::Add | BinaryOp::Sub | BinaryOp::Mul => match arithmetic(op, &a.data, &b.data)
-            {
-                Some(Some(data)) => data,
-                Some(None) => return self.overflow(module, expr),
-                None => Data::Error,
-            },
+            BinaryOp::Add | BinaryOp::Subtract | BinaryOp::Multiply => {
+                match arithmetic(op, &a.data, &b.data) {
+                    Some(Some(data)) => data,
+                    Some(None) => return self.overflow(module, expr),
+                    None => Data::Error,
+                }
+            }
             BinaryOp::And | BinaryOp::Or | BinaryOp::Coalesce => Data::Error,
         };
         Value::new(data, origin)
@@ -199,7 +192,7 @@ impl Evaluator<'_> {
         origin: Origin,
     ) -> Value {
         if let Data::List(items) = &b.data {
-            self.steps += u64::try_from(items.len()).unwrap_or(u64::MAX) / super::PARTS_OF_A_STEP;
+            self.count_parts(items.len());
         }
         let found = match (&a.data, &b.data) {
             (Data::Ip(ip), Data::Cidr(net)) => net.contains(ip),
@@ -216,8 +209,7 @@ impl Evaluator<'_> {
                     .chain(items.iter())
                     .find_map(Value::first_unresolved)
                 {
-                    let open = open.clone();
-                    return self.undecided(module, right, open, origin);
+                    return self.undecided(module, right, open.clone(), origin);
                 } else if !items.is_empty()
                     && (a.has_runtime_value() || items.iter().any(Value::has_runtime_value))
                 {
@@ -226,7 +218,7 @@ impl Evaluator<'_> {
                     false
                 }
             }
-            _ => return Value::new(Data::Error, origin),
+            _ => return Value::error(origin),
         };
         Value::new(Data::Bool(found), origin)
     }
@@ -275,7 +267,6 @@ pub(super) fn compare(a: &Data, b: &Data) -> Option<Ordering> {
         | (Data::Duration(a), Data::Duration(b))
         | (Data::Percent(a), Data::Percent(b)) => a.cmp(b),
         (Data::Str(a), Data::Str(b)) => a.cmp(b),
-        (Data::Ip(IpAddr::V4(a)), Data::Ip(IpAddr::V4(b))) => a.cmp(b),
         (Data::Ip(a), Data::Ip(b)) => a.cmp(b),
         _ => return None,
     })
@@ -283,25 +274,20 @@ pub(super) fn compare(a: &Data, b: &Data) -> Option<Ordering> {
 
 /// The result of an operator. `Some(None)` is an overflow, `None` a wrong type.
 fn arithmetic(op: BinaryOp, a: &Data, b: &Data) -> Option<Option<Data>> {
-    let sum = |a: i64, b: i64| {
-        if op == BinaryOp::Add {
-            a.checked_add(b)
-        } else {
-            a.checked_sub(b)
-        }
+    let calculate = |a: &i64, b: &i64| match op {
+        BinaryOp::Add => a.checked_add(*b),
+        BinaryOp::Subtract => a.checked_sub(*b),
+        _ => a.checked_mul(*b),
     };
     Some(match (op, a, b) {
-        (BinaryOp::Mul, Data::Int(a), Data::Int(b)) => a.checked_mul(*b).map(Data::Int),
-        (BinaryOp::Mul, Data::Int(a), Data::Bytes(b))
-        | (BinaryOp::Mul, Data::Bytes(a), Data::Int(b)) => a.checked_mul(*b).map(Data::Bytes),
-        (BinaryOp::Mul, Data::Int(a), Data::Duration(b))
-        | (BinaryOp::Mul, Data::Duration(a), Data::Int(b)) => a.checked_mul(*b).map(Data::Duration),
-        (BinaryOp::Mul, Data::Int(a), Data::Percent(b))
-        | (BinaryOp::Mul, Data::Percent(a), Data::Int(b)) => a.checked_mul(*b).map(Data::Percent),
-        (_, Data::Int(a), Data::Int(b)) => sum(*a, *b).map(Data::Int),
-        (_, Data::Bytes(a), Data::Bytes(b)) => sum(*a, *b).map(Data::Bytes),
-        (_, Data::Duration(a), Data::Duration(b)) => sum(*a, *b).map(Data::Duration),
-        (_, Data::Percent(a), Data::Percent(b)) => sum(*a, *b).map(Data::Percent),
+        (_, Data::Int(a), Data::Int(b)) => calculate(a, b).map(Data::Int),
+        (BinaryOp::Multiply, Data::Int(_), _) => return arithmetic(op, b, a),
+        (BinaryOp::Multiply, Data::Bytes(a), Data::Int(b))
+        | (_, Data::Bytes(a), Data::Bytes(b)) => calculate(a, b).map(Data::Bytes),
+        (BinaryOp::Multiply, Data::Duration(a), Data::Int(b))
+        | (_, Data::Duration(a), Data::Duration(b)) => calculate(a, b).map(Data::Duration),
+        (BinaryOp::Multiply, Data::Percent(a), Data::Int(b))
+        | (_, Data::Percent(a), Data::Percent(b)) => calculate(a, b).map(Data::Percent),
         _ => return None,
     })
 }

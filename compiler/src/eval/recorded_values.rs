@@ -1,13 +1,11 @@
 //! Values recorded for editors. `check` records nothing.
 
 use std::collections::BTreeMap;
-use std::hash::BuildHasherDefault;
 
-use indexmap::IndexMap;
 use kit_lang::Span;
-use rustc_hash::FxHasher;
 
 use crate::hir::{DefRef, ExprId};
+use crate::names::FxIndexMap;
 use crate::value::{Data, Value};
 
 /// The maximum number of values of one expression. It can have several in a `for`.
@@ -16,7 +14,7 @@ const MAX_VALUES: usize = 5;
 /// The values of the expressions of a program.
 #[derive(Debug, Default)]
 pub(crate) struct RecordedValues {
-    expressions: IndexMap<(u16, u32), Vec<Value>, BuildHasherDefault<FxHasher>>,
+    expressions: FxIndexMap<(u16, u32), Vec<Value>>,
     /// Without instances of components.
     pub(crate) definitions: BTreeMap<DefRef, Value>,
     pub(crate) groups: BTreeMap<DefRef, RecordedGroup>,

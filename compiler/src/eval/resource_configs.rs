@@ -2,13 +2,13 @@
 
 use std::rc::Rc;
 
+use super::Evaluator;
 use super::Flow;
-use super::{ErrorSite, Evaluator};
 use crate::diagnostics;
 use crate::hir::{DefRef, ExprId, Item, TextSpan};
 use crate::names::Name;
 use crate::types::{FieldTy, RecordTy, Ty};
-use crate::value::{Data, Origin, ResourceConfig, Value, ValueMap};
+use crate::value::{Data, Origin, Value, ValueMap};
 
 impl<'a> Evaluator<'a> {
     /// `aws.Machine { … }`. Fields that are not set stay missing, because a member can set them.
@@ -19,18 +19,17 @@ impl<'a> Evaluator<'a> {
         items: &'a [Item],
         origin: Origin,
     ) -> Value {
-        let program = self.program;
-        let schema = program.schema(def);
-        let mut fields = Vec::with_capacity(schema.fields.len());
-        fields.resize(schema.fields.len(), Value::new(Data::Missing, origin));
+        let mut fields = self.filled_fields(def, Value::new(Data::Missing, origin));
         if let Err(other) = self.set_fields(module, def, items, &mut fields) {
             return Value::new(other.data, origin);
         }
         self.fill_defaults(def, &mut fields, origin);
-        Value::new(
-            Data::Config(Rc::new(ResourceConfig { def, fields })),
-            origin,
-        )
+        Value::new(Data::config(def, fields), origin)
+    }
+
+    /// The fields of a configuration of the type `def`, all with the same value.
+    pub(super) fn filled_fields(&self, def: DefRef, value: Value) -> Vec<Value> {
+        vec![value; self.program.schema(def).fields.len()]
     }
 
     /// Sets the fields of a configuration.
@@ -80,11 +79,8 @@ impl<'a> Evaluator<'a> {
         }
         if let Some(unknown) = unknown {
             // An unknown field is probably a missing one with a wrong name.
-            let error = Value::new(Data::Error, Origin::expr(module, unknown));
-            for field in fields
-                .iter_mut()
-                .filter(|field| matches!(field.data, Data::Missing))
-            {
+            let error = Value::error(Origin::expr(module, unknown));
+            for field in fields.iter_mut().filter(|field| field.is_missing()) {
                 *field = error.clone();
             }
         }
@@ -117,7 +113,7 @@ impl<'a> Evaluator<'a> {
                 let (span, first) = (program.span(module, *span), program.span(module, *first));
                 self.report
                     .push(|_| diagnostics::field_twice(span, first, program.names.text(*name)));
-                return Err(Value::new(Data::Error, self.span_origin(span)));
+                return Err(Value::error(self.span_origin(span)));
             }
             self.set_once(module, &conditional.items, seen)?;
         }
@@ -125,20 +121,9 @@ impl<'a> Evaluator<'a> {
     }
 
     /// Converts a value to the type of a field.
-    pub(crate) fn field_value(&mut self, mut value: Value, field: &FieldTy) -> Value {
-        if self.program.needs_coercion(&field.ty) {
-            value = self.coerce(value, &field.ty, &ErrorSite::default());
-        }
-        if field.refinement.is_some() {
-            let program = self.program;
-            value = self.refined(
-                value,
-                field.refinement.as_ref(),
-                &ErrorSite::default(),
-                program.names.text(field.name),
-            );
-        }
-        value
+    pub(crate) fn field_value(&mut self, value: Value, field: &FieldTy) -> Value {
+        let value = self.convert_if_needed(value, &field.ty);
+        self.refined_field(value, field)
     }
 
     /// Sets missing fields to their default value or `none`.
@@ -149,7 +134,7 @@ impl<'a> Evaluator<'a> {
             return;
         }
         for (field, value) in program.schema(def).fields.iter().zip(fields.iter_mut()) {
-            if !matches!(value.data, Data::Missing) || field.is_runtime {
+            if !value.is_missing() || field.is_runtime {
                 continue;
             }
             if let Some(default) = field.default {
@@ -162,13 +147,7 @@ impl<'a> Evaluator<'a> {
 
     /// `none` for an optional field, after its condition is checked.
     pub(crate) fn absent(&mut self, field: &FieldTy, origin: Origin) -> Value {
-        let name = self.program.names.text(field.name);
-        self.refined(
-            Value::new(Data::None, origin),
-            field.refinement.as_ref(),
-            &ErrorSite::default(),
-            name,
-        )
+        self.refined_field(Value::new(Data::None, origin), field)
     }
 
     pub(super) fn with(
@@ -183,43 +162,47 @@ impl<'a> Evaluator<'a> {
             Data::Config(config) => {
                 let mut fields = config.fields.clone();
                 let flow = self.set_fields(module, config.def, items, &mut fields);
-                with_data(flow, origin, || {
-                    Data::Config(Rc::new(ResourceConfig {
-                        def: config.def,
-                        fields,
-                    }))
-                })
+                with_data(flow, origin, || Data::config(config.def, fields))
             }
             // A record that is used as a map.
             Data::Record(fields) if has_keys(items) => {
-                let mut overriding = ValueMap::default();
-                let flow = self.entries(module, items, &mut overriding);
-                let named = |(name, value): &(Name, Value)| {
-                    (self.program.names.shared(*name), value.clone())
-                };
-                let entries = fields.iter().map(named).chain(overriding);
-                with_data(flow, origin, || Data::Map(Rc::new(entries.collect())))
+                let entries = self.as_entries(fields);
+                self.with_entries(module, entries, items, origin)
             }
             Data::Record(fields) => {
                 let mut fields = (**fields).clone();
                 let flow = self.replace_fields(module, items, &mut fields);
                 with_data(flow, origin, || Data::Record(Rc::new(fields)))
             }
-            Data::Map(entries) => {
-                let mut overriding = ValueMap::default();
-                let flow = self.entries(module, items, &mut overriding);
-                let entries = entries
-                    .iter()
-                    .map(|(key, value)| (key.clone(), value.clone()))
-                    .chain(overriding);
-                with_data(flow, origin, || Data::Map(Rc::new(entries.collect())))
-            }
+            Data::Map(entries) => self.with_entries(module, (**entries).clone(), items, origin),
             Data::Script(script) => match self.script_variables(module, script, items) {
                 Ok(script) => Value::new(Data::Script(Rc::new(script)), origin),
                 Err(other) => Value::new(other.data, origin),
             },
             _ => self.undecided(module, base, value, origin),
         }
+    }
+
+    /// The map of `entries` and of `items`, which override them.
+    fn with_entries(
+        &mut self,
+        module: u16,
+        mut entries: ValueMap,
+        items: &'a [Item],
+        origin: Origin,
+    ) -> Value {
+        let mut overriding = ValueMap::default();
+        let flow = self.entries(module, items, &mut overriding);
+        entries.extend(overriding);
+        with_data(flow, origin, || Data::Map(Rc::new(entries)))
+    }
+
+    /// The fields of a record as the entries of a map.
+    pub(super) fn as_entries(&self, fields: &[(Name, Value)]) -> ValueMap {
+        fields
+            .iter()
+            .map(|(name, value)| (self.program.names.shared(*name), value.clone()))
+            .collect()
     }
 
     pub(super) fn replace_fields(
@@ -249,7 +232,7 @@ impl<'a> Evaluator<'a> {
 }
 
 /// The result of a change, or the value that prevents it.
-fn with_data(flow: Flow, origin: Origin, data: impl FnOnce() -> Data) -> Value {
+pub(super) fn with_data(flow: Flow, origin: Origin, data: impl FnOnce() -> Data) -> Value {
     Value::new(flow.map_or_else(|other| other.data, |()| data()), origin)
 }
 

@@ -23,7 +23,7 @@ impl<'a> Evaluator<'a> {
         self.entries(module, items, &mut new)?;
         let mut variables = script.variables.clone();
         for (name, value) in new {
-            if matches!(value.data, Data::Error) {
+            if value.is_error() {
                 return Err(value);
             }
             let span = self.origin_span(value.origin);
@@ -49,7 +49,7 @@ impl<'a> Evaluator<'a> {
             };
             if let Some(error) = error {
                 self.report.push(|_| error);
-                return Err(Value::new(Data::Error, value.origin));
+                return Err(Value::error(value.origin));
             }
             variables.insert(name, value);
         }

@@ -6,11 +6,11 @@ use kit_graph::SecretText;
 use kit_lang::Diagnostic;
 
 use super::{ErrorSite, Evaluator};
-use crate::hir::{DefKind, Expr};
+use crate::hir::DefKind;
 use crate::json_spans;
 use crate::report::Report;
 use crate::types::{Lit, Ty};
-use crate::value::{Data, RuntimeValue, Value, write_scalar};
+use crate::value::{Data, Value, write_scalar};
 
 impl Evaluator<'_> {
     /// Replaces each secret in a value by its name: the parameter and the path from there, such as
@@ -23,28 +23,22 @@ impl Evaluator<'_> {
         site: &ErrorSite,
     ) -> Value {
         let program = self.program;
-        if !program.holds_secret(ty) {
+        if !program.holds_secret(ty) || value.is_opaque() {
             return value;
         }
         let origin = value.origin;
         match (program.strip(ty), &value.data) {
-            (_, Data::Error | Data::Unknown(_) | Data::Missing | Data::Runtime(_))
-            | (Ty::Opt(_), Data::None) => value,
+            (Ty::Opt(_), Data::None) => value,
             (Ty::Opt(inner), _) => self.hide_secrets(value, inner, path, site),
             (Ty::Secret(inner), _) => self.hidden(value, inner, path, site),
             (Ty::List(element), Data::List(items)) => {
-                let items = items.clone();
                 let hide = |(index, item): (usize, &Value)| {
                     let site = site.inside(|| json_spans::element(index));
                     self.hide_secrets(item.clone(), element, &format!("{path}[{index}]"), &site)
                 };
-                Value::new(
-                    Data::List(Rc::new(items.iter().enumerate().map(hide).collect())),
-                    origin,
-                )
+                Value::new(Data::list(items.iter().enumerate().map(hide)), origin)
             }
             (Ty::Map(of), Data::Map(entries)) => {
-                let entries = entries.clone();
                 let hide = |(key, entry): (&Rc<str>, &Value)| {
                     let site = site.inside(|| key.to_string());
                     (
@@ -52,27 +46,13 @@ impl Evaluator<'_> {
                         self.hide_secrets(entry.clone(), of, &format!("{path}[{key:?}]"), &site),
                     )
                 };
-                Value::new(
-                    Data::Map(Rc::new(entries.iter().map(hide).collect())),
-                    origin,
-                )
+                Value::new(Data::map(entries.iter().map(hide)), origin)
             }
-            (Ty::Map(of), Data::Record(fields)) => {
-                let fields = fields.clone();
-                let hide = |(name, entry): &(crate::names::Name, Value)| {
-                    let key = program.names.shared(*name);
-                    let at = format!("{path}[{key:?}]");
-                    let site = site.inside(|| key.to_string());
-                    let hidden = self.hide_secrets(entry.clone(), of, &at, &site);
-                    (key, hidden)
-                };
-                Value::new(
-                    Data::Map(Rc::new(fields.iter().map(hide).collect())),
-                    origin,
-                )
+            (Ty::Map(_), Data::Record(fields)) => {
+                let map = Data::Map(Rc::new(self.as_entries(fields)));
+                self.hide_secrets(Value::new(map, origin), ty, path, site)
             }
             (Ty::Record(record), Data::Record(fields)) => {
-                let fields = fields.clone();
                 let mut hidden = Vec::with_capacity(fields.len());
                 for (name, field) in fields.iter() {
                     let field = match record.field(*name) {
@@ -93,7 +73,7 @@ impl Evaluator<'_> {
                 Value::new(Data::Record(Rc::new(hidden)), origin)
             }
             // A wrong type, which is reported already.
-            _ => Value::new(Data::Error, origin),
+            _ => Value::error(origin),
         }
     }
 
@@ -101,30 +81,27 @@ impl Evaluator<'_> {
     fn hidden(&mut self, value: Value, inner: &Ty, path: &str, site: &ErrorSite) -> Value {
         let origin = value.origin;
         let outer = std::mem::take(self.report);
-        let checked = self.coerce(value, inner, &ErrorSite::default());
+        let checked = self.convert(value, inner);
         let inner_report: Report = std::mem::replace(self.report, outer);
-        if !inner_report.has_errors() && !matches!(checked.data, Data::Error) {
+        if !inner_report.has_errors() && !checked.is_error() {
             let mut text = String::new();
             if write_scalar(&checked.data, &mut text) {
                 // A command that fails in a pipe gives an empty text, or only a line break.
                 if text.trim().is_empty() && !self.lists_empty_string(inner) {
-                    let span = site.span.unwrap_or_else(|| self.origin_span(origin));
+                    let span = self.error_span(site, origin);
                     self.report.push(|_| {
                         Diagnostic::error(site.refinement, span, format!("the secret `{path}` is empty")).with_help(
                             "check the file, variable or command that gives it; if it may be empty, declare it as \
                              `secret<string | \"\">`",
                         )
                     });
-                    return Value::new(Data::Error, origin);
+                    return Value::error(origin);
                 }
                 self.secrets.insert(path.to_owned(), SecretText::new(text));
             }
-            return Value::new(
-                Data::Runtime(Rc::new(RuntimeValue::Secret(path.into()))),
-                origin,
-            );
+            return Value::new(Data::secret(path), origin);
         }
-        let span = site.span.unwrap_or_else(|| self.origin_span(origin));
+        let span = self.error_span(site, origin);
         let reason = self
             .constant_message(inner)
             .map_or_else(String::new, |message| format!(": {message}"));
@@ -135,7 +112,7 @@ impl Evaluator<'_> {
                 format!("invalid value of the secret `{path}`{reason}"),
             )
         });
-        Value::new(Data::Error, origin)
+        Value::error(origin)
     }
 
     /// True if `""` is one of the alternatives of a type.
@@ -148,7 +125,7 @@ impl Evaluator<'_> {
     }
 
     /// The message of the condition of a named type, if it does not contain the value.
-    fn constant_message(&self, ty: &Ty) -> Option<String> {
+    fn constant_message(&self, ty: &Ty) -> Option<&str> {
         let Ty::Alias(def) = ty else { return None };
         let DefKind::Type {
             refinement: Some(refinement),
@@ -157,12 +134,6 @@ impl Evaluator<'_> {
         else {
             return None;
         };
-        match self
-            .program
-            .expr(self.program.written(refinement.module), refinement.message?)
-        {
-            Expr::Str(words) => Some(words.to_string()),
-            _ => None,
-        }
+        self.program.constant_message(refinement)
     }
 }

@@ -47,21 +47,3 @@ pub(crate) struct NameUse {
     pub(crate) target: Target,
     pub(crate) declares: bool,
 }
-
-impl NameUse {
-    pub(crate) fn new(span: Span, target: Target) -> Self {
-        Self {
-            span,
-            target,
-            declares: false,
-        }
-    }
-
-    /// Marks the name as a declaration.
-    pub(crate) fn declaring(self) -> Self {
-        Self {
-            declares: true,
-            ..self
-        }
-    }
-}

@@ -7,8 +7,8 @@ use std::rc::Rc;
 use kit_lang::{SourceId, Span};
 
 use super::{
-    Binding, Def, DefKind, DefRef, Expr, ExprId, MetaEntry, MetaKind, MetaPath, Module, NameUse,
-    RecordTy, TextSpan, Ty,
+    Binding, Def, DefKind, DefRef, Expr, ExprId, FnParam, Item, MetaEntry, MetaKind, MetaPath,
+    Module, NameUse, RecordTy, Refinement, Target, TextSpan, Ty,
 };
 use crate::names::{Name, Names};
 
@@ -84,9 +84,24 @@ impl Program {
 
     /// Records a name for editors.
     #[inline]
-    pub(crate) fn record_name(&self, name: impl FnOnce() -> NameUse) {
+    pub(crate) fn record_use(&self, span: Span, target: Target) {
+        self.record_name(span, target, false);
+    }
+
+    /// Records a name for editors at its declaration.
+    #[inline]
+    pub(crate) fn record_declaration(&self, span: Span, target: Target) {
+        self.record_name(span, target, true);
+    }
+
+    #[inline]
+    fn record_name(&self, span: Span, target: Target, declares: bool) {
         if let Some(names) = &self.names_used {
-            names.borrow_mut().push(name());
+            names.borrow_mut().push(NameUse {
+                span,
+                target,
+                declares,
+            });
         }
     }
 
@@ -159,27 +174,96 @@ impl Program {
 
     /// An output or a parameter of a component.
     pub(crate) fn offered(&self, module: u16, name: Name) -> Option<DefRef> {
-        let inside = self.module(module);
-        let index = match inside
-            .outputs
-            .iter()
-            .find(|index| inside.defs[**index as usize].name == name)
-        {
-            Some(index) => *index,
-            None => match inside.by_name.get(&name) {
-                Some(Binding::Def(index))
-                    if matches!(inside.defs[*index as usize].kind, DefKind::Param { .. }) =>
-                {
-                    *index
-                }
-                _ => return None,
-            },
-        };
-        Some(DefRef { module, index })
+        let output = self.outputs(module).find(|def| self.def(*def).name == name);
+        output.or_else(|| {
+            self.find_def(module, name)
+                .filter(|def| matches!(self.def(*def).kind, DefKind::Param { .. }))
+        })
     }
 
     pub(crate) fn def(&self, def: DefRef) -> &Def {
         &self.module(def.module).defs[def.index as usize]
+    }
+
+    pub(crate) fn def_name(&self, def: DefRef) -> &str {
+        self.names.text(self.def(def).name)
+    }
+
+    /// The definitions of a module or an instance, in the order of the file.
+    pub(crate) fn defs(&self, module: u16) -> impl Iterator<Item = (DefRef, &Def)> + Clone {
+        (0..)
+            .map(move |index| DefRef { module, index })
+            .zip(&self.module(module).defs)
+    }
+
+    /// The parameters of a module.
+    pub(crate) fn params(&self, module: u16) -> impl Iterator<Item = (DefRef, &Def)> + Clone {
+        self.defs(module)
+            .filter(|(_, def)| matches!(def.kind, DefKind::Param { .. }))
+    }
+
+    /// The outputs of a module or an instance.
+    pub(crate) fn outputs(&self, module: u16) -> impl Iterator<Item = DefRef> + Clone {
+        self.module(module)
+            .outputs
+            .iter()
+            .map(move |&index| DefRef { module, index })
+    }
+
+    /// The definition with this name in a module. Outputs are not found.
+    pub(crate) fn find_def(&self, module: u16, name: Name) -> Option<DefRef> {
+        match *self.module(module).by_name.get(&name)? {
+            Binding::Def(index) => Some(DefRef { module, index }),
+            Binding::Module(..) => None,
+        }
+    }
+
+    /// A module, and the modules that it uses.
+    pub(crate) fn with_used_modules(&self, module: u16) -> impl Iterator<Item = u16> {
+        let used = self
+            .module(module)
+            .by_name
+            .values()
+            .filter_map(Binding::module);
+        std::iter::once(module).chain(used)
+    }
+
+    /// The items of a group. Empty for other definitions.
+    pub(crate) fn group_items(&self, def: DefRef) -> &[Item] {
+        match &self.def(def).kind {
+            DefKind::Group { items, .. } => items,
+            _ => &[],
+        }
+    }
+
+    /// The expression of a field that a group sets.
+    pub(crate) fn group_field(&self, def: DefRef, name: Name) -> Option<ExprId> {
+        Item::field(self.group_items(def), name)
+    }
+
+    /// True if two expressions are the same path, such as `net.subnet`.
+    pub(crate) fn same_path(&self, module: u16, a: ExprId, b: ExprId) -> bool {
+        match (self.expr(module, a), self.expr(module, b)) {
+            (Expr::Local(x), Expr::Local(y)) => x == y,
+            (Expr::Def(x), Expr::Def(y)) => x == y,
+            (
+                Expr::Field {
+                    base: x, name: m, ..
+                },
+                Expr::Field {
+                    base: y, name: n, ..
+                },
+            ) => m == n && self.same_path(module, *x, *y),
+            _ => false,
+        }
+    }
+
+    /// The message of a condition, if it does not contain the value.
+    pub(crate) fn constant_message(&self, refinement: &Refinement) -> Option<&str> {
+        match self.expr(refinement.module, refinement.message?) {
+            Expr::Str(text) => Some(text),
+            _ => None,
+        }
     }
 
     #[inline]
@@ -196,13 +280,7 @@ impl Program {
             },
             expr => expr,
         };
-        matches!(
-            expr,
-            Expr::Binary {
-                op: super::BinaryOp::Range,
-                ..
-            }
-        )
+        expr.as_range().is_some()
     }
 
     /// True if the value of a lookup such as `vault.token("a")` is secret.
@@ -255,11 +333,7 @@ impl Program {
     }
 
     pub(crate) fn span(&self, module: u16, span: TextSpan) -> Span {
-        Span {
-            source: self.module(module).source,
-            start: span.start,
-            end: span.end,
-        }
+        span.in_source(self.module(module).source)
     }
 
     /// The place of the name of a definition.
@@ -271,7 +345,7 @@ impl Program {
     /// is the address: `a.net`.
     pub(crate) fn path_of(&self, def: DefRef) -> String {
         let module = self.module(def.module);
-        let name = self.names.text(self.def(def).name);
+        let name = self.def_name(def);
         if let Some(index) = self.instance_index(def.module)
             && let Some(instance) = self.instances.borrow().get(index)
         {
@@ -298,28 +372,16 @@ impl Program {
 
     /// All roles.
     pub(crate) fn roles(&self) -> impl Iterator<Item = DefRef> {
-        self.all(|kind| matches!(kind, DefKind::ExternRole { .. }))
-    }
-
-    fn all(&self, is_one: fn(&DefKind) -> bool) -> impl Iterator<Item = DefRef> {
-        let modules = (0..).zip(&self.modules);
-        modules.flat_map(move |(module, read)| {
-            let defs = (0..)
-                .zip(&read.defs)
-                .filter(move |(_, def)| is_one(&def.kind));
-            defs.map(move |(index, _)| DefRef { module, index })
-        })
+        let defs = (0..)
+            .zip(&self.modules)
+            .flat_map(|(module, _)| self.defs(module));
+        defs.filter(|(_, def)| matches!(def.kind, DefKind::ExternRole { .. }))
+            .map(|(role, _)| role)
     }
 
     /// The group with this name in a module.
     pub(crate) fn group_named(&self, module: u16, name: &str) -> Option<DefRef> {
-        let Binding::Def(index) = self.module(module).by_name.get(&self.names.find(name)?)? else {
-            return None;
-        };
-        let def = DefRef {
-            module,
-            index: *index,
-        };
+        let def = self.find_def(module, self.names.find(name)?)?;
         matches!(self.def(def).kind, DefKind::Group { .. }).then_some(def)
     }
 
@@ -342,6 +404,14 @@ impl Program {
             }
         }
         entries.get(*last as usize)
+    }
+
+    /// The parameters and the type of a data source. None for a group of them.
+    pub(crate) fn meta_signature(&self, path: &MetaPath) -> Option<(Option<&[FnParam]>, &Ty)> {
+        match &self.meta_entry(path)?.kind {
+            MetaKind::Value { params, ty, .. } => Some((params.as_deref(), ty)),
+            MetaKind::Group(_) => None,
+        }
     }
 
     /// The path of a data source after `meta.`.

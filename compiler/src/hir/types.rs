@@ -63,6 +63,19 @@ impl Ty {
                 | Self::Lit(_)
         )
     }
+
+    /// The types that this type contains directly.
+    pub(crate) fn inner_types(&self) -> impl Iterator<Item = &Ty> {
+        let (types, fields): (&[Ty], &[FieldTy]) = match self {
+            Self::List(inner) | Self::Map(inner) | Self::Opt(inner) | Self::Secret(inner) => {
+                (std::slice::from_ref(inner), &[])
+            }
+            Self::Union(alternatives) => (alternatives, &[]),
+            Self::Record(record) => (&[], &record.fields),
+            _ => (&[], &[]),
+        };
+        types.iter().chain(fields.iter().map(|field| &field.ty))
+    }
 }
 
 /// A literal type.
@@ -120,6 +133,19 @@ impl RecordTy {
 }
 
 impl FieldTy {
+    /// A field without a default and without a condition.
+    pub(crate) fn plain(name: Name, ty: Ty, span: TextSpan, home: u16) -> Self {
+        Self {
+            name,
+            ty,
+            default: None,
+            refinement: None,
+            is_runtime: false,
+            span,
+            home,
+        }
+    }
+
     /// True if a record is complete without this field.
     pub(crate) fn may_be_absent(&self) -> bool {
         self.is_runtime || self.default.is_some() || matches!(self.ty, Ty::Opt(_) | Ty::Error)

@@ -2,8 +2,10 @@
 
 use kit_lang::Span;
 
-use super::{Index, SymbolId};
-use crate::hir::{BuiltIn, DefKind, DefRef, Expr, ExprId, MetaKind, Program, Target};
+use super::{Index, SymbolId, Use};
+use crate::hir::{
+    BuiltIn, DefKind, DefRef, Expr, ExprId, Item, MemberId, Program, Target, TextSpan,
+};
 use crate::types::{Ty, general};
 use crate::value::{Data, RuntimeValue, Unknown, Value, show_value};
 
@@ -81,7 +83,8 @@ impl Index {
     pub fn named(&self, symbol: &SymbolId) -> Named {
         let program = &self.program;
         let type_name = |ty: &Ty| program.show(&general(ty));
-        let (kind, path, ty, is_std) = match &symbol.0 {
+        let (mut kind, is_std) = self.kind(symbol);
+        let (path, ty) = match &symbol.0 {
             Target::Def(def) => {
                 let path = program.path_of(*def);
                 // Declared types are shown as declared.
@@ -93,70 +96,35 @@ impl Index {
                         }
                         _ => program.show(&ty),
                     });
-                (self.kind_of(*def), path, ty, self.is_std(def.module))
+                (path, ty)
             }
-            Target::Module(module) => (
-                SymbolKind::Module,
-                program.module(*module).name.to_string(),
-                None,
-                self.is_std(*module),
+            Target::Module(module) => (program.module(*module).name.to_string(), None),
+            Target::Field { module, span }
+                if let Some((owner, field)) = self.field_at(*module, *span) =>
+            {
+                if field.is_runtime {
+                    kind = SymbolKind::RuntimeField;
+                }
+                let path = format!(
+                    "{}.{}",
+                    program.path_of(owner),
+                    program.names.text(field.name)
+                );
+                (path, Some(program.show(&field.ty)))
+            }
+            Target::Variable { .. } | Target::Field { .. } => (
+                String::new(),
+                self.type_of_use(symbol).as_ref().map(type_name),
             ),
-            Target::Variable { module, .. } => {
-                let ty = self.type_of_use(symbol).as_ref().map(type_name);
-                (
-                    SymbolKind::Variable,
-                    String::new(),
-                    ty,
-                    self.is_std(*module),
-                )
-            }
-            Target::Field { module, span } => {
-                let declared = self.field_at(*module, *span);
-                let is_runtime = declared.as_ref().is_some_and(|(_, field)| field.is_runtime);
-                let path = match &declared {
-                    Some((Some(owner), field)) => {
-                        format!(
-                            "{}.{}",
-                            program.path_of(*owner),
-                            program.names.text(field.name)
-                        )
-                    }
-                    Some((None, field)) => program.names.text(field.name).to_owned(),
-                    None => String::new(),
-                };
-                let ty = declared
-                    .map(|(_, field)| program.show(&field.ty))
-                    .or_else(|| self.type_of_use(symbol).as_ref().map(type_name));
-                let kind = if is_runtime {
-                    SymbolKind::RuntimeField
-                } else {
-                    SymbolKind::Field
-                };
-                (kind, path, ty, self.is_std(*module))
-            }
             Target::Member { group, name } => {
                 let path = format!("{}.{}", program.path_of(*group), program.names.text(*name));
-                (
-                    SymbolKind::Member,
-                    path,
-                    Some(type_name(&Ty::Member(*group))),
-                    self.is_std(group.module),
-                )
+                (path, Some(type_name(&Ty::Member(*group))))
             }
-            Target::Metadata(path) => {
-                let ty = match program.meta_entry(path).map(|entry| &entry.kind) {
-                    Some(MetaKind::Value { ty, .. }) => Some(type_name(ty)),
-                    _ => None,
-                };
-                (
-                    SymbolKind::Metadata,
-                    format!("meta.{}", program.meta_name(path)),
-                    ty,
-                    self.is_std(path.module),
-                )
-            }
-            Target::BuiltIn(BuiltIn::Method) => (SymbolKind::Method, String::new(), None, true),
-            Target::BuiltIn(_) => (SymbolKind::BuiltInField, String::new(), None, true),
+            Target::Metadata(path) => (
+                format!("meta.{}", program.meta_name(path)),
+                program.meta_signature(path).map(|(_, ty)| type_name(ty)),
+            ),
+            Target::BuiltIn(_) => (String::new(), None),
         };
         Named {
             kind,
@@ -203,21 +171,14 @@ impl Index {
         let program = &self.program;
         Some(match &symbol.0 {
             Target::Def(def) => program.def_span(*def),
-            Target::Module(module) => Span {
-                source: program.module(*module).source,
-                start: 0,
-                end: 0,
-            },
+            Target::Module(module) => program.span(*module, TextSpan::default()),
             Target::Variable { module, span } | Target::Field { module, span } => {
                 program.span(*module, *span)
             }
             Target::Member { group, name } => {
-                let DefKind::Group { items, .. } = &program.def(*group).kind else {
-                    return None;
-                };
-                let member = items.iter().find_map(|item| match item {
-                    crate::hir::Item::Member(member)
-                        if matches!(member.id, crate::hir::MemberId::Name(id) if id == *name) =>
+                let member = program.group_items(*group).iter().find_map(|item| match item {
+                    Item::Member(member)
+                        if matches!(member.id, MemberId::Name(id) if id == *name) =>
                     {
                         Some(member.span)
                     }
@@ -232,12 +193,11 @@ impl Index {
 
     /// The declaration of the type of a name.
     #[must_use]
-    pub fn type_declared(&self, name: &super::Use) -> Option<Span> {
+    pub fn type_declared(&self, name: &Use) -> Option<Span> {
         let program = &self.program;
         let ty = match &name.symbol.0 {
             Target::Def(def) => match &program.def(*def).kind {
                 DefKind::Group { role, .. } => return role.map(|role| program.def_span(role)),
-                DefKind::Param { ty, .. } => ty.clone(),
                 _ => self.type_of_def(*def)?,
             },
             Target::Field { module, span } => match self.field_at(*module, *span) {
@@ -254,10 +214,12 @@ impl Index {
 
     fn declaration_of_type(&self, ty: &Ty) -> Option<Span> {
         match ty {
-            Ty::Alias(def) | Ty::Config(def) | Ty::Ref(def) => Some(self.program.def_span(*def)),
-            Ty::Group(def) | Ty::Members(def) | Ty::Member(def) => {
-                Some(self.program.def_span(*def))
-            }
+            Ty::Alias(def)
+            | Ty::Config(def)
+            | Ty::Ref(def)
+            | Ty::Group(def)
+            | Ty::Members(def)
+            | Ty::Member(def) => Some(self.program.def_span(*def)),
             Ty::List(inner) | Ty::Map(inner) | Ty::Opt(inner) | Ty::Secret(inner) => {
                 self.declaration_of_type(inner)
             }
@@ -271,7 +233,7 @@ impl Index {
 
     /// The expression that ends with a name.
     #[must_use]
-    pub fn seen(&self, name: &super::Use) -> Option<Seen> {
+    pub fn seen(&self, name: &Use) -> Option<Seen> {
         let (module, expr) = self.expression_of_use(name)?;
         self.seen_expression(module, expr)
     }
@@ -324,16 +286,12 @@ impl Index {
         };
         match &first.data {
             Data::Error | Data::Missing => Known::Nothing,
-            Data::Unknown(Unknown::Param(def)) => Known::Unknown(
-                format!("the parameter `{}`", self.program.path_of(*def)),
-                Some(self.program.def_span(*def)),
-            ),
-            Data::Unknown(Unknown::Lookup(module, expr)) => {
-                let words = match self.program.expr(*module, *expr) {
-                    Expr::Meta(path, _) => format!("`meta.{}`", self.program.meta_name(path)),
-                    _ => "a data source".to_owned(),
+            Data::Unknown(unknown) => {
+                let span = match *unknown {
+                    Unknown::Param(def) => self.program.def_span(def),
+                    Unknown::Lookup(module, expr) => self.program.expr_span(module, expr),
                 };
-                Known::Unknown(words, Some(self.program.expr_span(*module, *expr)))
+                Known::Unknown(unknown.describe(&self.program), Some(span))
             }
             Data::Runtime(runtime) => Known::RuntimeValue(match &**runtime {
                 RuntimeValue::Field(_, address) => format!("`{address}`"),
@@ -350,7 +308,7 @@ impl Index {
     }
 
     /// The expression whose value a name has.
-    pub(super) fn expression_of_use(&self, name: &super::Use) -> Option<(u16, ExprId)> {
+    pub(super) fn expression_of_use(&self, name: &Use) -> Option<(u16, ExprId)> {
         let found = self
             .expressions(name.span.source)
             .filter(
@@ -373,27 +331,26 @@ impl Index {
 
     /// The type of a variable or a field, from its uses.
     pub(super) fn type_of_use(&self, symbol: &SymbolId) -> Option<Ty> {
-        let uses = self
+        let mut uses = self
             .uses
             .values()
             .flatten()
             .filter(|name| name.symbol == *symbol && !name.declares);
-        let mut types = uses.filter_map(|name| {
+        uses.find_map(|name| {
             let (module, expr) = self.expression_of_use(name)?;
             self.types.of(module, expr).cloned()
-        });
-        types.next()
+        })
     }
 
     pub(super) fn type_of_def(&self, def: DefRef) -> Option<Ty> {
         match &self.program.def(def).kind {
-            DefKind::Type { ty, .. } => Some(ty.clone()),
+            DefKind::Type { ty, .. }
+            | DefKind::Param { ty, .. }
+            | DefKind::Fn { ret: Some(ty), .. } => Some(ty.clone()),
             DefKind::ExternResource { .. }
             | DefKind::ExternRole { .. }
             | DefKind::Component { .. }
             | DefKind::Error => None,
-            DefKind::Param { ty, .. } => Some(ty.clone()),
-            DefKind::Fn { ret: Some(ret), .. } => Some(ret.clone()),
             _ => {
                 let known = self.types.definitions.get(usize::from(def.module))?;
                 known

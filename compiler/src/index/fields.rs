@@ -5,7 +5,8 @@ use kit_lang::Span;
 use super::describe::SymbolKind;
 use super::{Index, Target};
 use crate::check::{attribute, attributes_of, method_names, method_of};
-use crate::hir::{DefKind, DefRef, Expr, Item, TextSpan};
+use crate::hir::{DefKind, DefRef, Expr, Item, MemberId, TextSpan};
+use crate::names::own;
 use crate::types::{FieldTy, Lit, RecordTy, Ty, base};
 
 /// A field that can be set or read.
@@ -24,6 +25,20 @@ pub struct Field {
     pub is_given: bool,
 }
 
+impl Field {
+    fn built_in(name: &str, ty: String) -> Self {
+        Self {
+            name: name.to_owned(),
+            ty,
+            kind: SymbolKind::BuiltInField,
+            is_required: false,
+            declared: None,
+            example: String::new(),
+            is_given: false,
+        }
+    }
+}
+
 /// The kind of access to a value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Access {
@@ -37,42 +52,25 @@ impl Index {
     /// The fields and methods of the expression at a place.
     #[must_use]
     pub fn fields_of(&self, span: Span) -> Vec<Field> {
-        let Some((module, expr)) = self.expression_at(span) else {
-            return Vec::new();
-        };
-        let Some(ty) = self.types.of(module, expr) else {
-            return Vec::new();
-        };
-        self.readable(ty)
+        self.type_at(span)
+            .map_or_else(Vec::new, |ty| self.readable(ty))
     }
 
     fn readable(&self, ty: &Ty) -> Vec<Field> {
         let program = &self.program;
-        let built_in = |name: &str, ty: &Ty| Field {
-            name: name.to_owned(),
-            ty: program.show(ty),
-            kind: SymbolKind::BuiltInField,
-            is_required: false,
-            declared: None,
-            example: String::new(),
-            is_given: false,
-        };
+        let built_in = |name: &str, ty: &Ty| Field::built_in(name, program.show(ty));
         match program.strip(ty) {
             Ty::Record(record) => self.all(record, Access::Read),
             Ty::Config(def) | Ty::Ref(def) => match program.component(*def) {
                 Some(inside) => {
                     let mut fields = self.all(program.schema(*def), Access::Read);
                     if matches!(program.strip(ty), Ty::Ref(_)) {
-                        fields.extend(program.module(inside).outputs.iter().map(|index| {
-                            let output = DefRef {
-                                module: inside,
-                                index: *index,
-                            };
+                        fields.extend(program.outputs(inside).map(|output| {
                             let ty = self.type_of_def(output).unwrap_or(Ty::Error);
                             Field {
                                 kind: SymbolKind::Output,
                                 declared: Some(program.def_span(output)),
-                                ..built_in(program.names.text(program.def(output).name), &ty)
+                                ..built_in(program.def_name(output), &ty)
                             }
                         }));
                     }
@@ -93,20 +91,22 @@ impl Index {
                     built_in("members", &Ty::Members(*def)),
                     built_in("name", &Ty::Str),
                 ];
-                let DefKind::Group { items, .. } = &program.def(*def).kind else {
-                    return fields;
-                };
-                fields.extend(items.iter().filter_map(|item| match item {
-                    Item::Member(member) => match member.id {
-                        crate::hir::MemberId::Name(name) => Some(Field {
-                            kind: SymbolKind::Member,
-                            declared: Some(program.span(def.module, member.span)),
-                            ..built_in(program.names.text(name), &Ty::Member(*def))
+                fields.extend(
+                    program
+                        .group_items(*def)
+                        .iter()
+                        .filter_map(|item| match item {
+                            Item::Member(member) => match member.id {
+                                MemberId::Name(name) => Some(Field {
+                                    kind: SymbolKind::Member,
+                                    declared: Some(program.span(def.module, member.span)),
+                                    ..built_in(program.names.text(name), &Ty::Member(*def))
+                                }),
+                                MemberId::Computed(_) => None,
+                            },
+                            _ => None,
                         }),
-                        crate::hir::MemberId::Computed(_) => None,
-                    },
-                    _ => None,
-                }));
+                );
                 fields
             }
             Ty::Member(def) => {
@@ -184,18 +184,14 @@ impl Index {
             };
             return self.all(program.schema(machine), Access::Given);
         }
-        let own = |name: &str, ty: &str, example: &str| Field {
-            name: name.to_owned(),
-            ty: ty.to_owned(),
-            kind: SymbolKind::BuiltInField,
+        let built_in = |name: &str, ty: &str, example: &str| Field {
             is_required: name == "machine",
-            declared: None,
             example: example.to_owned(),
-            is_given: gives(program, items, name),
+            ..Field::built_in(name, ty.to_owned())
         };
         let mut fields = vec![
-            own("machine", "the description of a machine", ""),
-            own("count", "int", "1"),
+            built_in("machine", "the description of a machine", ""),
+            built_in("count", "int", "1"),
         ];
         if let Some(role) = role {
             fields.extend(self.all(program.schema(*role), Access::Given));
@@ -209,13 +205,10 @@ impl Index {
     /// The allowed values at a place, if there are only a few.
     #[must_use]
     pub fn values_wanted(&self, span: Span) -> Vec<String> {
-        let Some((module, expr)) = self.expression_at(span) else {
-            return Vec::new();
-        };
-        let Some(ty) = self.types.wanted_of(module, expr) else {
-            return Vec::new();
-        };
-        self.alternatives(ty)
+        let wanted = self
+            .expression_at(span)
+            .and_then(|(module, expr)| self.types.wanted_of(module, expr));
+        wanted.map_or_else(Vec::new, |ty| self.alternatives(ty))
     }
 
     fn alternatives(&self, ty: &Ty) -> Vec<String> {
@@ -286,29 +279,19 @@ impl Index {
             }
             // An existing resource, if there is one.
             Ty::Ref(def) => {
-                let module = program.module(0);
-                let found = (0_u32..).zip(&module.defs).find(|(index, _)| {
-                    let resource = DefRef {
-                        module: 0,
-                        index: *index,
-                    };
-                    matches!(self.type_of_def(resource), Some(Ty::Ref(of)) if of == *def)
-                });
-                found.map_or_else(
-                    || "none".to_owned(),
-                    |(_, resource)| program.names.text(resource.name).to_owned(),
-                )
+                let found = program
+                    .defs(0)
+                    .find(|(resource, _)| self.type_of_def(*resource) == Some(Ty::Ref(*def)));
+                found
+                    .map_or("none", |(resource, _)| program.def_name(resource))
+                    .to_owned()
             }
             _ => "{}".to_owned(),
         }
     }
 
     /// The field declared at a place, and the definition that has it.
-    pub(super) fn field_at(
-        &self,
-        module: u16,
-        span: TextSpan,
-    ) -> Option<(Option<DefRef>, &FieldTy)> {
+    pub(super) fn field_at(&self, module: u16, span: TextSpan) -> Option<(DefRef, &FieldTy)> {
         fn within(ty: &Ty, module: u16, span: TextSpan) -> Option<&FieldTy> {
             match ty {
                 Ty::Record(record) => in_record(record, module, span),
@@ -326,8 +309,7 @@ impl Index {
                 within(&field.ty, module, span)
             })
         }
-        let defs = (0_u32..).zip(&self.program.module(module).defs);
-        defs.filter_map(|(index, def)| {
+        self.program.defs(module).find_map(|(owner, def)| {
             let found = match &def.kind {
                 DefKind::ExternResource { schema, .. } | DefKind::ExternRole { schema, .. } => {
                     in_record(schema, module, span)
@@ -335,21 +317,12 @@ impl Index {
                 DefKind::Type { ty, .. } | DefKind::Param { ty, .. } => within(ty, module, span),
                 _ => None,
             };
-            found.map(|field| (Some(DefRef { module, index }), field))
+            Some((owner, found?))
         })
-        .next()
     }
 
     pub(super) fn machine_of(&self, group: DefRef) -> Option<DefRef> {
-        let DefKind::Group { items, .. } = &self.program.def(group).kind else {
-            return None;
-        };
-        let machine = items.iter().find_map(|item| match item {
-            Item::Field { name, value, .. } if self.program.names.text(*name) == "machine" => {
-                Some(*value)
-            }
-            _ => None,
-        })?;
+        let machine = self.program.group_field(group, own::MACHINE)?;
         match self.program.strip(self.types.of(group.module, machine)?) {
             Ty::Config(def) => Some(*def),
             _ => None,
@@ -358,15 +331,14 @@ impl Index {
 
     /// The definition with its name at a place.
     pub(super) fn def_at(&self, name: Span) -> Option<DefRef> {
-        let uses = self
+        let mut uses = self
             .uses(name.source)
             .iter()
             .filter(|found| found.span == name);
-        uses.filter_map(|found| match &found.symbol.0 {
+        uses.find_map(|found| match &found.symbol.0 {
             Target::Def(def) => Some(*def),
             _ => None,
         })
-        .next()
     }
 }
 

@@ -8,6 +8,7 @@ use kit_lang::Span;
 use super::Index;
 use crate::eval::RecordedGroup;
 use crate::hir::{DefKind, DefRef};
+use crate::names::own;
 use crate::value::{Data, ResourceKind};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -76,7 +77,7 @@ impl Index {
                 },
             });
         GroupDescription {
-            name: program.names.text(program.def(def).name).to_owned(),
+            name: program.def_name(def).to_owned(),
             span: program.def_span(def),
             role,
             count: match recorded.count.data {
@@ -92,52 +93,35 @@ impl Index {
     /// The networks of the resources that a machine refers to, the smallest of each first. A
     /// network is a field of type `cidr`.
     fn networks_of(&self, group: DefRef) -> Vec<IpNet> {
-        let Some(machine) = self.machine_value(group) else {
-            return Vec::new();
-        };
-        let Data::Config(machine) = &machine.data else {
+        let Some(Data::Config(machine)) = self.machine_value(group).map(|machine| &machine.data)
+        else {
             return Vec::new();
         };
         let mut networks = Vec::new();
         for field in &machine.fields {
-            let Data::Resource(resource) = &field.data else {
-                continue;
-            };
-            if resource.kind != ResourceKind::Resource {
-                continue;
+            if let Data::Resource(resource) = &field.data
+                && resource.kind == ResourceKind::Resource
+                && let Some(resource) = self.values.definitions.get(&resource.def)
+                && let Data::Config(described) = &resource.data
+            {
+                networks.extend(
+                    described
+                        .fields
+                        .iter()
+                        .filter_map(|field| match field.data {
+                            Data::Cidr(network) => Some(network),
+                            _ => None,
+                        }),
+                );
             }
-            let Some(resource) = self.values.definitions.get(&resource.def) else {
-                continue;
-            };
-            let Data::Config(described) = &resource.data else {
-                continue;
-            };
-            networks.extend(
-                described
-                    .fields
-                    .iter()
-                    .filter_map(|field| match field.data {
-                        Data::Cidr(network) => Some(network),
-                        _ => None,
-                    }),
-            );
         }
         networks.sort_by_key(|network| std::cmp::Reverse(network.prefix_len()));
         networks
     }
 
     fn machine_value(&self, group: DefRef) -> Option<&crate::value::Value> {
-        let DefKind::Group { items, .. } = &self.program.def(group).kind else {
-            return None;
-        };
-        let machine = items.iter().find_map(|item| match item {
-            crate::hir::Item::Field { name, value, .. }
-                if self.program.names.text(*name) == "machine" =>
-            {
-                Some(*value)
-            }
-            _ => None,
-        })?;
-        self.values.of(group.module, machine).first()
+        self.values
+            .of(group.module, self.program.group_field(group, own::MACHINE)?)
+            .first()
     }
 }

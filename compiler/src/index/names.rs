@@ -29,13 +29,9 @@ impl Index {
         };
         let mut all = self.names_of(module, true);
         if self.program.module(module).is_component
-            && let Some(file) = self
-                .program
-                .modules
-                .iter()
-                .position(|file| file.source == source && !file.is_component)
+            && let Some(file) = self.file_module(source)
         {
-            let outside = self.names_of(u16::try_from(file).unwrap_or(u16::MAX), true);
+            let outside = self.names_of(file, true);
             let seen = outside.into_iter().filter(|name| {
                 !matches!(
                     name.kind,
@@ -51,10 +47,8 @@ impl Index {
     #[must_use]
     pub fn names_in_module(&self, source: SourceId, name: &str) -> Vec<Completed> {
         let file = self
-            .program
-            .modules
-            .iter()
-            .find(|file| file.source == source && !file.is_component);
+            .file_module(source)
+            .map(|file| self.program.module(file));
         let bound = file.and_then(|file| file.by_name.get(&self.program.names.find(name)?));
         let Some(Binding::Module(Some(module), _)) = bound else {
             return Vec::new();
@@ -101,22 +95,9 @@ impl Index {
     #[must_use]
     pub fn metadata_below(&self, source: SourceId, path: &[&str]) -> Vec<Completed> {
         let program = &self.program;
-        let Some(file) = program
-            .modules
-            .iter()
-            .position(|file| file.source == source && !file.is_component)
-        else {
-            return Vec::new();
-        };
-        let mut modules = vec![u16::try_from(file).unwrap_or(u16::MAX)];
-        modules.extend(program.modules[file].by_name.values().filter_map(
-            |binding| match binding {
-                Binding::Module(module, _) => *module,
-                Binding::Def(_) => None,
-            },
-        ));
-        modules
+        self.file_module(source)
             .into_iter()
+            .flat_map(|file| program.with_used_modules(file))
             .filter_map(|module| {
                 self.below(&program.module(module).metadata, path)
                     .map(|found| (module, found))

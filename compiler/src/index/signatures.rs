@@ -4,7 +4,7 @@ use kit_lang::Span;
 
 use super::{Index, SymbolId, Target};
 use crate::check::method_of;
-use crate::hir::{DefKind, FnParam, MetaKind};
+use crate::hir::{DefKind, FnParam};
 use crate::types::{base, general};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -43,17 +43,10 @@ impl Index {
                 })
             }
             Target::Metadata(path) => {
-                let MetaKind::Value {
-                    params: Some(params),
-                    ty,
-                    ..
-                } = &program.meta_entry(path)?.kind
-                else {
-                    return None;
-                };
+                let (params, ty) = program.meta_signature(path)?;
                 Some(Signature {
                     name: format!("meta.{}", program.meta_name(path)),
-                    params: self.params(path.module, params),
+                    params: self.params(path.module, params?),
                     result: Some(program.show(ty)),
                 })
             }
@@ -64,8 +57,7 @@ impl Index {
     /// The signature of a method of the expression at a place.
     #[must_use]
     pub fn method(&self, receiver: Span, name: &str) -> Option<Signature> {
-        let (module, expr) = self.expression_at(receiver)?;
-        let ty = base(self.program.strip(self.types.of(module, expr)?));
+        let ty = base(self.program.strip(self.type_at(receiver)?));
         let method = method_of(&self.program, &ty, name)?;
         let params = method.params.iter().map(|ty| Parameter {
             name: String::new(),

@@ -41,13 +41,8 @@ impl Lowering<'_, '_> {
         }
         for group in groups.iter_mut() {
             let mut needs = BTreeSet::new();
-            collect(&group.machine.properties, &mut needs);
-            collect(&group.role.properties, &mut needs);
-            for member in group.members() {
-                collect(&member.machine, &mut needs);
-                if let Some(volume) = &member.volume {
-                    collect(volume, &mut needs);
-                }
+            for properties in group.all_properties() {
+                collect(properties, &mut needs);
             }
             group.depends_on = needs.iter().cloned().collect();
             before.insert(group.name.clone(), needs);
@@ -60,18 +55,14 @@ impl Lowering<'_, '_> {
                 .error(codes::CYCLE, Span::default(), message);
             return None;
         };
-        let position: BTreeMap<&str, usize> = order
-            .iter()
-            .enumerate()
-            .map(|(index, name)| (name.as_str(), index))
-            .collect();
+        let position: BTreeMap<&str, usize> = order.into_iter().zip(0..).collect();
         resources.sort_by_key(|resource| position.get(resource.address.as_str()).copied());
         Some(())
     }
 }
 
 /// Sorts names by their dependencies and by name. None for a cycle.
-fn topological(before: &BTreeMap<String, BTreeSet<String>>) -> Option<Vec<String>> {
+fn topological(before: &BTreeMap<String, BTreeSet<String>>) -> Option<Vec<&str>> {
     let mut open: BTreeMap<&str, usize> = BTreeMap::new();
     let mut dependents: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     for (name, needs) in before {
@@ -87,7 +78,7 @@ fn topological(before: &BTreeMap<String, BTreeSet<String>>) -> Option<Vec<String
         .collect();
     let mut order = Vec::with_capacity(before.len());
     while let Some(name) = free.pop_first() {
-        order.push(name.to_owned());
+        order.push(name);
         for dependent in dependents.remove(name).unwrap_or_default() {
             if let Some(count) = open.get_mut(dependent) {
                 *count -= 1;

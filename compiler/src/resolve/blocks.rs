@@ -1,12 +1,11 @@
 //! Fields, members, rules and loops in a block.
 
-use indexmap::IndexMap;
 use kit_lang::ast;
 
 use super::Resolver;
 use crate::diagnostics;
 use crate::hir::{Expr, ForItem, IfItem, Item, MemberDecl, MemberId, RequireDecl, TextSpan};
-use crate::names::Name;
+use crate::names::{FxIndexMap, Name};
 
 /// Blocks with more fields use a hash table to find duplicates.
 const FEW_FIELDS: usize = 16;
@@ -27,7 +26,7 @@ impl Resolver<'_> {
                 ast::Item::Require(require) => self.require(&require),
             });
         }
-        if self.errors.hides_items_of(&block) {
+        if self.built.errors.hides_items_of(&block) {
             items.push(Item::Error);
         }
         self.remove_duplicate_fields(&mut items);
@@ -35,52 +34,35 @@ impl Resolver<'_> {
     }
 
     fn remove_duplicate_fields(&mut self, items: &mut Vec<Item>) {
-        let mut duplicates: Vec<(usize, TextSpan)> = Vec::new();
         let field = |item: &Item| match item {
             Item::Field { name, span, .. } => Some((*name, *span)),
             _ => None,
         };
-        if items.len() <= FEW_FIELDS {
-            for (index, item) in items.iter().enumerate() {
-                let Some((name, _)) = field(item) else {
-                    continue;
-                };
-                let first = items[..index]
+        let mut seen: FxIndexMap<Name, TextSpan> = FxIndexMap::default();
+        let mut duplicates = Vec::new();
+        for (index, item) in items.iter().enumerate() {
+            let Some((name, span)) = field(item) else {
+                continue;
+            };
+            let first = if items.len() <= FEW_FIELDS {
+                items
                     .iter()
                     .filter_map(field)
-                    .find(|(known, _)| *known == name);
-                duplicates.extend(first.map(|(_, span)| (index, span)));
-            }
-        } else {
-            let mut seen: IndexMap<
-                Name,
-                TextSpan,
-                std::hash::BuildHasherDefault<rustc_hash::FxHasher>,
-            > = IndexMap::default();
-            for (index, item) in items.iter().enumerate() {
-                let Some((name, span)) = field(item) else {
-                    continue;
-                };
-                match seen.get(&name) {
-                    Some(first) => duplicates.push((index, *first)),
-                    None => drop(seen.insert(name, span)),
-                }
+                    .find(|(known, _)| *known == name)
+                    .map_or(span, |(_, first)| first)
+            } else {
+                *seen.entry(name).or_insert(span)
+            };
+            if first != span {
+                self.conflict(name, span, first, diagnostics::field_twice);
+                duplicates.push(index);
             }
         }
-        if duplicates.is_empty() {
-            return;
-        }
-        let (mut index, mut duplicates) = (0, duplicates.into_iter().peekable());
-        items.retain(|item| {
-            let first = duplicates.next_if(|(duplicate, _)| *duplicate == index);
+        let mut index = 0;
+        items.retain(|_| {
+            let is_first = duplicates.binary_search(&index).is_err();
             index += 1;
-            if let (Some((_, first)), Some((name, span))) = (first, field(item)) {
-                let (span, first) = (self.span(span), self.span(first));
-                let text = self.program.names.text(name);
-                self.report
-                    .push(|_| diagnostics::field_twice(span, first, text));
-            }
-            first.is_none()
+            is_first
         });
     }
 
@@ -88,11 +70,11 @@ impl Resolver<'_> {
         let Some(key) = field.key() else {
             return Item::Error;
         };
-        if self.errors.touches(field) {
+        if self.built.errors.touches(field) {
             return match key {
                 // Only the value has an error, so the rest of the block can be checked.
                 ast::FieldKey::Name(written) if field.has_sign() => {
-                    let name = self.program.names.intern(written.text());
+                    let name = self.intern(&written);
                     Item::Field {
                         name,
                         span: Self::name_span(&written),
@@ -104,9 +86,9 @@ impl Resolver<'_> {
         }
         match key {
             ast::FieldKey::Name(written) => {
-                let name = self.program.names.intern(written.text());
-                if self.scope.iter().any(|(variable, _)| *variable == name) {
-                    self.variable_keys.push(Self::name_span(&written));
+                let name = self.intern(&written);
+                if self.is_variable(name) {
+                    self.built.variable_keys.push(Self::name_span(&written));
                 }
                 let value = self.expr_or_error(field.value(), Self::text_span(field));
                 Item::Field {
@@ -129,13 +111,13 @@ impl Resolver<'_> {
         let (id, span) = match member.id() {
             None => return Item::Error,
             Some(ast::FieldKey::Name(written)) => (
-                MemberId::Name(self.program.names.intern(written.text())),
+                MemberId::Name(self.intern(&written)),
                 Self::name_span(&written),
             ),
             Some(ast::FieldKey::String(text)) => {
                 let span = Self::text_span(&text);
                 let id = self.expr(&ast::Expr::String(text));
-                match &self.exprs[id.0 as usize] {
+                match &self.built.exprs[id.0 as usize] {
                     Expr::Str(text) => (
                         MemberId::Name(self.program.names.intern(&text.clone())),
                         span,
@@ -153,20 +135,15 @@ impl Resolver<'_> {
 
     pub(super) fn require(&mut self, require: &ast::Require) -> Item {
         let is_advice = require.is_advice();
-        if is_advice && !self.is_std {
-            let start = Self::text_span(require).start;
-            let span = self.span(TextSpan {
-                start,
-                end: start + 6,
-            });
-            self.report
-                .push(|_| diagnostics::only_in_std(span, "prefer"));
+        if is_advice && !self.built.is_std {
+            let keyword = TextSpan::at(Self::text_span(require).start, "prefer".len());
+            self.error(keyword, |at| diagnostics::only_in_std(at, "prefer"));
             return Item::Error;
         }
         let condition = self.value_of(require.condition(), require);
         let message = require
             .message()
-            .filter(|_| !self.errors.touches(require))
+            .filter(|_| !self.built.errors.touches(require))
             .map(|message| self.expr(&message));
         Item::Require(Box::new(RequireDecl {
             is_advice,
@@ -182,7 +159,7 @@ impl Resolver<'_> {
     pub(super) fn if_block(&mut self, conditional: &ast::If) -> Item {
         let condition = self.value_of(conditional.condition(), conditional);
         let items = self.block(conditional.block());
-        if self.errors.is_cut_short(conditional) {
+        if self.built.errors.is_cut_short(conditional) {
             return Item::Error;
         }
         Item::If(Box::new(IfItem { condition, items }))

@@ -12,10 +12,10 @@ use crate::hir::{TestDecl, TestLet, TextSpan};
 const FAILS_WITH: &str = "fails_with";
 
 impl Resolver<'_> {
-    pub(super) fn test(&mut self, test: &ast::Test, others: &[TestDecl]) -> Option<TestDecl> {
+    pub(super) fn test(&mut self, test: &ast::Test) -> Option<TestDecl> {
         let written = test.name()?;
         let name_span = Self::text_span(&written);
-        let name = self.test_name(&written, name_span, others);
+        let name = self.test_name(&written, name_span);
         let parameters = self.block(test.given());
         let mut lets = Vec::new();
         let mut items = Vec::new();
@@ -32,7 +32,7 @@ impl Resolver<'_> {
                 ast::TestItem::Require(require) => items.push(self.require(&require)),
                 ast::TestItem::For(repeated) => items.push(self.for_block(&repeated)),
                 ast::TestItem::If(conditional) => items.push(self.if_block(&conditional)),
-                ast::TestItem::Field(_) if self.errors.touches(test) => {}
+                ast::TestItem::Field(_) if self.built.errors.touches(test) => {}
                 ast::TestItem::Field(field) => self.test_field(&field, &mut fails_with),
             }
         }
@@ -46,21 +46,14 @@ impl Resolver<'_> {
         })
     }
 
-    fn test_name(
-        &mut self,
-        written: &ast::StringExpr,
-        span: TextSpan,
-        others: &[TestDecl],
-    ) -> Option<Rc<str>> {
-        let at = self.span(span);
+    fn test_name(&mut self, written: &ast::StringExpr, span: TextSpan) -> Option<Rc<str>> {
         let Some(text) = written.plain_text().filter(|text| !text.trim().is_empty()) else {
-            self.report.push(|_| diagnostics::invalid_test_name(at));
+            self.error(span, diagnostics::invalid_test_name);
             return None;
         };
-        if let Some(first) = others.iter().find(|other| *other.name == *text) {
+        if let Some(first) = self.built.tests.iter().find(|other| *other.name == *text) {
             let first = self.span(first.name_span);
-            self.report
-                .push(|_| diagnostics::test_twice(at, first, &text));
+            self.error(span, |at| diagnostics::test_twice(at, first, &text));
             return None;
         }
         Some(Rc::from(text))
@@ -72,7 +65,7 @@ impl Resolver<'_> {
         let value = self.expr_or_error(declared.value(), Self::text_span(declared));
         self.enter(&written);
         Some(TestLet {
-            name: self.program.names.intern(written.text()),
+            name: self.intern(&written),
             ty,
             value,
         })
@@ -82,7 +75,7 @@ impl Resolver<'_> {
         let span = Self::text_span(field);
         let Some(key) = field
             .key()
-            .filter(|_| !self.errors.touches(field))
+            .filter(|_| !self.built.errors.touches(field))
             .and_then(|key| key.plain_text())
         else {
             return;

@@ -78,23 +78,25 @@ impl Resolver<'_> {
         let name = self.program.modules[self.module as usize].name.clone();
         let empty = || Module {
             is_component: true,
-            ..Module::empty(self.source, name.clone(), self.is_std)
+            ..Module::empty(self.built.source, name.clone(), self.built.is_std)
         };
-        let built = empty();
+        let built = Module {
+            errors: self.built.errors.clone(),
+            ..empty()
+        };
         self.program.modules.push(empty());
         let declarations: Vec<ast::Decl> = component.declarations().collect();
         let outer = Outer {
             module: self.module,
             name_spans: &self.name_spans,
             kinds: &self.kinds,
-            by_name: &self.by_name,
+            by_name: &self.built.by_name,
             used: &self.used,
         };
-        let mut inner = Resolver::new(self.program, self.report, self.source, module, self.is_std);
+        let mut inner = Resolver::new(self.program, self.report, module, built);
         inner.outer = Some(outer);
-        inner.errors = self.errors.clone();
-        let mut built = inner.resolve(&declarations, built);
-        built.is_incomplete = self.errors.is_cut_short(component);
+        let mut built = inner.resolve(&declarations);
+        built.is_incomplete = self.built.errors.is_cut_short(component);
         let schema = RecordTy {
             fields: built
                 .defs
@@ -104,13 +106,14 @@ impl Resolver<'_> {
         };
         for index in &built.outputs {
             let output = &built.defs[*index as usize];
-            let Some(field) = schema.field(output.name) else {
-                continue;
-            };
-            let (span, first) = (self.span(output.name_span), self.span(field.span));
-            let text = self.program.names.text(output.name);
-            self.report
-                .push(|_| diagnostics::declared_twice(span, first, text));
+            if let Some(field) = schema.field(output.name) {
+                self.conflict(
+                    output.name,
+                    output.name_span,
+                    field.span,
+                    diagnostics::declared_twice,
+                );
+            }
         }
         self.program.modules[module as usize] = built;
         DefKind::Component { module, schema }
@@ -122,10 +125,7 @@ impl Resolver<'_> {
             .find(|(kind, (known, _))| **kind == DeclKind::Output && *known == name)
             .map(|(_, (_, span))| *span);
         if let Some(first) = first {
-            let (span, first) = (self.span(span), self.span(first));
-            let text = self.program.names.text(name);
-            self.report
-                .push(|_| diagnostics::declared_twice(span, first, text));
+            self.conflict(name, span, first, diagnostics::declared_twice);
             return None;
         }
         self.kinds.push(DeclKind::Output);
@@ -141,14 +141,12 @@ impl Resolver<'_> {
         span: TextSpan,
         (first, constant): (TextSpan, Option<DefRef>),
     ) {
-        let (span, first) = (self.span(span), self.span(first));
         match constant {
-            Some(constant) => self.program.hidden_constants.push((constant, span)),
-            None => {
-                let text = self.program.names.text(name);
-                self.report
-                    .push(|_| diagnostics::shadowed(span, first, text));
+            Some(constant) => {
+                let span = self.span(span);
+                self.program.hidden_constants.push((constant, span));
             }
+            None => self.conflict(name, span, first, diagnostics::shadowed),
         }
     }
 
@@ -164,10 +162,10 @@ impl Resolver<'_> {
         }
         let path = self.path_of(def);
         let name = self.program.names.intern(&path);
-        if !self.errors.may_declare(&path) && self.undefined.insert(name) {
-            let span = self.span(span);
-            self.report
-                .push(|_| diagnostics::not_visible(span, true, (kind, &path), None));
+        if !self.built.errors.may_declare(&path) && self.built.undefined.insert(name) {
+            self.error(span, |span| {
+                diagnostics::not_visible(span, true, (kind, &path), None)
+            });
         }
         false
     }
@@ -180,14 +178,8 @@ fn field_of(module: u16, def: &Def) -> Option<FieldTy> {
         return None;
     };
     let default = default.map(|expr| ExprRef { module, expr });
-    let (name, ty, span) = (def.name, ty.clone(), def.name_span);
     Some(FieldTy {
-        name,
-        ty,
         default,
-        refinement: None,
-        is_runtime: false,
-        span,
-        home: module,
+        ..FieldTy::plain(def.name, ty.clone(), def.name_span, module)
     })
 }

@@ -15,19 +15,19 @@ impl Resolver<'_> {
                 continue;
             };
             // Data sources in a component or a module are reported elsewhere.
-            if self.outer.is_some() || (self.module != 0 && !self.is_std) {
+            if self.outer.is_some() || (self.module != 0 && !self.built.is_std) {
                 continue;
             }
             let Some(written) = metadata.name() else {
                 continue;
             };
             let span = Self::name_span(&written);
-            if !self.is_std && !DECLARED_BY_FILES.contains(&written.text()) {
+            if !self.built.is_std && !DECLARED_BY_FILES.contains(&written.text()) {
                 let at = self.span(span);
                 self.report
                     .push(|names| diagnostics::undeclarable_data_source(names, at, written.text()));
             }
-            let name = self.program.names.intern(written.text());
+            let name = self.intern(&written);
             let kind = MetaKind::Group(self.data_source_entries(metadata.entries()));
             let known = self
                 .program
@@ -36,9 +36,7 @@ impl Resolver<'_> {
                 .iter()
                 .find(|entry| entry.name == name);
             if let Some(first) = known.map(|first| first.span) {
-                let (span, first) = (self.span(span), self.span(first));
-                self.report
-                    .push(|_| diagnostics::declared_twice(span, first, written.text()));
+                self.conflict(name, span, first, diagnostics::declared_twice);
                 continue;
             }
             let entry = MetaEntry {
@@ -62,13 +60,13 @@ impl Resolver<'_> {
             let Some(written) = entry.name() else {
                 continue;
             };
-            let name = self.program.names.intern(written.text());
+            let name = self.intern(&written);
             let span = Self::name_span(&written);
             let kind = match entry.entries() {
                 Some(inner) => MetaKind::Group(self.data_source_entries(inner)),
                 None => {
                     let params = entry.is_lookup().then(|| self.fn_params(entry.params()));
-                    let ty = if self.errors.touches(&entry) {
+                    let ty = if self.built.errors.touches(&entry) {
                         Ty::Error
                     } else {
                         self.ty(entry.ty())
@@ -81,9 +79,7 @@ impl Resolver<'_> {
                 }
             };
             if let Some(first) = all.iter().find(|known| known.name == name) {
-                let (span, first) = (self.span(span), self.span(first.span));
-                self.report
-                    .push(|_| diagnostics::declared_twice(span, first, written.text()));
+                self.conflict(name, span, first.span, diagnostics::declared_twice);
                 continue;
             }
             all.push(MetaEntry {
@@ -110,7 +106,7 @@ impl Resolver<'_> {
         let Some(first) = path.first() else {
             return Expr::Error;
         };
-        let root = self.program.names.intern(first.text());
+        let root = self.intern(first);
         let declared = modules.iter().find_map(|module| {
             let index = self
                 .program
@@ -123,9 +119,11 @@ impl Resolver<'_> {
         let Some((module, index)) = declared else {
             // The module of the same name has an error of its own: it is not found, or its `use`
             // cannot be parsed.
-            let is_reported = matches!(self.by_name.get(&root), Some(Binding::Module(None, _)))
-                || self.errors.may_declare(first.text());
-            if !is_reported && self.undefined.insert(root) {
+            let is_reported = matches!(
+                self.built.by_name.get(&root),
+                Some(Binding::Module(None, _))
+            ) || self.built.errors.may_declare(first.text());
+            if !is_reported && self.built.undefined.insert(root) {
                 let program = &*self.program;
                 let known = modules
                     .iter()
@@ -138,7 +136,7 @@ impl Resolver<'_> {
             }
             return Expr::Error;
         };
-        components::mark_module_used(&self.by_name, &self.used, module);
+        components::mark_module_used(&self.built.by_name, &self.used, module);
         if let Some(outer) = &self.outer {
             outer.mark_module_used(module);
         }
@@ -146,7 +144,7 @@ impl Resolver<'_> {
             module,
             indexes: vec![u32::try_from(index).unwrap_or(u32::MAX)],
         };
-        self.record(first, || Target::Metadata(target.clone()));
+        self.record(first, Target::Metadata(target.clone()));
         for (depth, written) in path.iter().enumerate().skip(1) {
             let Some(MetaKind::Group(entries)) =
                 self.program.meta_entry(&target).map(|entry| &entry.kind)
@@ -168,31 +166,26 @@ impl Resolver<'_> {
             target
                 .indexes
                 .push(u32::try_from(found).unwrap_or(u32::MAX));
-            self.record(written, || Target::Metadata(target.clone()));
+            self.record(written, Target::Metadata(target.clone()));
         }
-        if let Some(MetaKind::Value { .. }) =
-            self.program.meta_entry(&target).map(|entry| &entry.kind)
-        {
+        if self.program.meta_signature(&target).is_some() {
             return Expr::Meta(Box::new(target), args.map(Into::into));
         }
-        let (span, name) = (self.span(span), self.program.meta_name(&target));
-        self.report
-            .push(|_| diagnostics::incomplete_data_source(span, &name));
+        let name = self.program.meta_name(&target);
+        self.error(span, |span| {
+            diagnostics::incomplete_data_source(span, &name)
+        });
         Expr::Error
     }
 
     /// Returns the modules whose data sources can be used here: the imported ones, then this one.
     fn visible_modules(&self) -> Vec<u16> {
         let bindings = self
+            .built
             .by_name
             .values()
             .chain(self.outer.iter().flat_map(|outer| outer.by_name.values()));
-        let mut modules: Vec<u16> = bindings
-            .filter_map(|binding| match binding {
-                Binding::Module(module, _) => *module,
-                Binding::Def(_) => None,
-            })
-            .collect();
+        let mut modules: Vec<u16> = bindings.filter_map(Binding::module).collect();
         modules.push(
             self.outer
                 .as_ref()
@@ -214,31 +207,10 @@ impl Resolver<'_> {
             return Expr::Error;
         };
         for written in fields {
-            let name = self.program.names.intern(written.text());
-            base = self.push(
-                Expr::Field {
-                    base,
-                    name,
-                    name_start: Self::name_span(written).start,
-                },
-                span,
-            );
+            let field = self.access(base, written, None);
+            base = self.push(field, span);
         }
-        let name = self.program.names.intern(last.text());
-        let name_start = Self::name_span(last).start;
-        match args {
-            Some(args) => Expr::CallMethod {
-                base,
-                name,
-                name_start,
-                args: args.into(),
-            },
-            None => Expr::Field {
-                base,
-                name,
-                name_start,
-            },
-        }
+        self.access(base, last, args)
     }
 }
 

@@ -6,7 +6,7 @@ use kit_lang::ast::{self, AstNode};
 use super::Resolver;
 use crate::diagnostics;
 use crate::hir::{
-    Binding, Cluster, DeclKind, DefKind, FnParam, Item, Module, Refinement, Target, TextSpan, Ty,
+    Binding, Cluster, DeclKind, DefKind, FnParam, Item, Refinement, Target, TextSpan, Ty,
 };
 use crate::names::BUILT_IN_NAMES;
 
@@ -33,11 +33,9 @@ impl Resolver<'_> {
         }
         let written = declaration.name()?;
         let span = Self::name_span(&written);
-        let name = self.program.names.intern(written.text());
+        let name = self.intern(&written);
         if BUILT_IN_NAMES.contains(&written.text()) {
-            let at = self.span(span);
-            self.report
-                .push(|_| diagnostics::reserved_name(at, written.text()));
+            self.error(span, |at| diagnostics::reserved_name(at, written.text()));
         }
         let index = u32::try_from(self.kinds.len()).ok()?;
         if kind == DeclKind::Output {
@@ -58,7 +56,7 @@ impl Resolver<'_> {
     pub(super) fn definition(&mut self, declaration: &ast::Decl) -> DefKind {
         match declaration {
             ast::Decl::Param(param) => {
-                if self.errors.touches(param) {
+                if self.built.errors.touches(param) {
                     let default = Some(self.error_expr(Self::text_span(param)));
                     return DefKind::Param {
                         ty: Ty::Error,
@@ -68,36 +66,26 @@ impl Resolver<'_> {
                 }
                 let ty = self.ty(param.ty());
                 let default = param.default().map(|value| self.expr(&value));
-                let refinement = param
-                    .refinement()
-                    .map(|refinement| self.refinement(&refinement));
+                let refinement = self.refinement(param.refinement());
                 DefKind::Param {
                     ty,
                     default,
                     refinement,
                 }
             }
-            ast::Decl::Let(declaration) => {
-                let ty = declaration
-                    .ty()
-                    .filter(|_| !self.errors.touches(declaration))
-                    .map(|ty| self.read_type(&ty));
-                DefKind::Let {
-                    ty,
-                    value: self.value_of(declaration.value(), declaration),
-                }
-            }
+            ast::Decl::Let(declaration) => DefKind::Let {
+                ty: self.declared_type(declaration.ty(), declaration),
+                value: self.value_of(declaration.value(), declaration),
+            },
             ast::Decl::Type(declaration) => {
-                if self.errors.touches(declaration) {
+                if self.built.errors.touches(declaration) {
                     return DefKind::Type {
                         ty: Ty::Error,
                         refinement: None,
                     };
                 }
                 let ty = self.ty(declaration.ty());
-                let refinement = declaration
-                    .refinement()
-                    .map(|refinement| self.refinement(&refinement));
+                let refinement = self.refinement(declaration.refinement());
                 DefKind::Type { ty, refinement }
             }
             ast::Decl::Fn(function) => self.function(function),
@@ -114,42 +102,49 @@ impl Resolver<'_> {
                 DefKind::ExternRole { schema, requires }
             }
             ast::Decl::Component(component) => self.component(component),
-            ast::Decl::Output(output) => {
-                let ty = output
-                    .ty()
-                    .filter(|_| !self.errors.touches(output))
-                    .map(|ty| self.read_type(&ty));
-                DefKind::Output {
-                    ty,
-                    value: self.value_of(output.value(), output),
-                }
-            }
+            ast::Decl::Output(output) => DefKind::Output {
+                ty: self.declared_type(output.ty(), output),
+                value: self.value_of(output.value(), output),
+            },
             _ => DefKind::Error,
         }
     }
 
+    /// The optional type of a declaration. None if the declaration has a syntax error.
+    fn declared_type(&mut self, ty: Option<ast::Type>, declaration: &impl AstNode) -> Option<Ty> {
+        ty.filter(|_| !self.built.errors.touches(declaration))
+            .map(|ty| self.read_type(&ty))
+    }
+
     /// Resolves a declaration without a name in the namespace of the file.
-    pub(super) fn unnamed_declaration(&mut self, declaration: &ast::Decl, module: &mut Module) {
+    pub(super) fn unnamed_declaration(&mut self, declaration: &ast::Decl) {
         if self.outer.is_some() && !is_allowed_in_component(declaration) {
             return;
         }
         match declaration {
             ast::Decl::Cluster(cluster) => {
                 let mut items = self.block(cluster.block());
-                if self.errors.touches(cluster) {
+                if self.built.errors.touches(cluster) {
                     items.push(Item::Error);
                 }
-                module.clusters.push(Cluster {
-                    span: Self::text_span(cluster),
-                    items,
-                });
+                let keyword = TextSpan::at(Self::text_span(cluster).start, "cluster".len());
+                self.built.clusters.push(Cluster { keyword, items });
             }
-            ast::Decl::For(repeated) => module.requires.push(self.for_block(repeated)),
-            ast::Decl::If(conditional) => module.requires.push(self.if_block(conditional)),
-            ast::Decl::Require(require) => module.requires.push(self.require(require)),
+            ast::Decl::For(repeated) => {
+                let item = self.for_block(repeated);
+                self.built.requires.push(item);
+            }
+            ast::Decl::If(conditional) => {
+                let item = self.if_block(conditional);
+                self.built.requires.push(item);
+            }
+            ast::Decl::Require(require) => {
+                let item = self.require(require);
+                self.built.requires.push(item);
+            }
             ast::Decl::Test(test) => {
-                let test = self.test(test, &module.tests);
-                module.tests.extend(test);
+                let test = self.test(test);
+                self.built.tests.extend(test);
             }
             // Data sources are declared before, modules are loaded before, and a missing name is a
             // syntax error.
@@ -161,8 +156,8 @@ impl Resolver<'_> {
     /// standard library.
     pub(super) fn check_allowed_here(&mut self, declaration: &ast::Decl) {
         let (keyword, is_allowed_in_module) = match declaration {
-            ast::Decl::ExternResource(_) => ("extern resource", self.is_std),
-            ast::Decl::ExternRole(_) => ("extern role", self.is_std),
+            ast::Decl::ExternResource(_) => ("extern resource", self.built.is_std),
+            ast::Decl::ExternRole(_) => ("extern role", self.built.is_std),
             ast::Decl::Param(_) => ("param", false),
             ast::Decl::Cluster(_) => ("cluster", false),
             ast::Decl::Output(_) => ("output", false),
@@ -174,20 +169,19 @@ impl Resolver<'_> {
             ast::Decl::Test(_) => ("test", true),
             _ => return,
         };
-        let start = Self::text_span(declaration).start;
-        let span = self.span(TextSpan {
-            start,
-            end: start + u32::try_from(keyword.len()).unwrap_or(0),
-        });
+        let span = self.span(TextSpan::at(
+            Self::text_span(declaration).start,
+            keyword.len(),
+        ));
         if self.outer.is_some() {
             if !is_allowed_in_component(declaration) {
                 self.report
                     .push(|_| diagnostics::not_in_component(span, keyword));
             }
-        } else if keyword.starts_with("extern") && !self.is_std {
+        } else if keyword.starts_with("extern") && !self.built.is_std {
             self.report
                 .push(|_| diagnostics::only_in_std(span, keyword));
-        } else if self.module != 0 && !self.is_std && !is_allowed_in_module {
+        } else if self.module != 0 && !self.built.is_std && !is_allowed_in_module {
             // A file with a cluster is reported where it is used.
             let file = declaration.syntax().parent();
             if !file.is_some_and(|file| {
@@ -206,19 +200,15 @@ impl Resolver<'_> {
             let Some(key) = field.key().and_then(|key| key.plain_text()) else {
                 continue;
             };
-            let start = Self::text_span(&field).start;
-            let span = self.span(TextSpan {
-                start,
-                end: start + u32::try_from(key.len()).unwrap_or(0),
-            });
+            let span = self.span(TextSpan::at(Self::text_span(&field).start, key.len()));
             let name = self.program.names.intern(&key);
-            self.undefined.insert(name);
+            self.built.undefined.insert(name);
             self.report.push(|_| diagnostics::value_in_file(span, &key));
         }
     }
 
     fn function(&mut self, function: &ast::Fn) -> DefKind {
-        if self.errors.touches(function) {
+        if self.built.errors.touches(function) {
             return DefKind::Error;
         }
         let params = self.fn_params(function.params());
@@ -230,7 +220,7 @@ impl Resolver<'_> {
         let ret = function.result().map(|ty| self.read_type(&ty));
         let body = function
             .body()
-            .filter(|body| !self.errors.is_anywhere_in(body));
+            .filter(|body| !self.built.errors.is_anywhere_in(body));
         let body =
             self.constant(|resolver| resolver.expr_or_error(body, Self::text_span(function)));
         DefKind::Fn { params, ret, body }
@@ -245,7 +235,7 @@ impl Resolver<'_> {
                 .default()
                 .map(|value| self.constant(|resolver| resolver.expr(&value)));
             all.push(FnParam {
-                name: self.program.names.intern(name.text()),
+                name: self.intern(&name),
                 ty,
                 default,
             });
@@ -262,20 +252,21 @@ impl Resolver<'_> {
     }
 
     /// `where it … else "…"`, with `it` as the only variable.
-    pub(super) fn refinement(&mut self, refinement: &ast::Refinement) -> Refinement {
+    pub(super) fn refinement(&mut self, refinement: Option<ast::Refinement>) -> Option<Refinement> {
+        let refinement = refinement?;
         let outer = std::mem::take(&mut self.scope);
         let it = self.program.names.intern("it");
-        let span = Self::text_span(refinement);
+        let span = Self::text_span(&refinement);
         self.scope.push((it, span));
         let condition = self.expr_or_error(refinement.condition(), span);
         let message = refinement.message().map(|message| self.expr(&message));
         self.scope = outer;
-        Refinement {
+        Some(Refinement {
             module: self.module,
             condition,
             message,
             span,
-        }
+        })
     }
 
     fn group(&mut self, group: &ast::Group) -> DefKind {
@@ -284,13 +275,13 @@ impl Resolver<'_> {
             match self.type_path(&path) {
                 Some((def, DeclKind::Role)) => role = Some(def),
                 Some((def, kind)) => {
-                    self.wrong_kind(Self::text_span(&path), "a role", kind, &self.path_of(def))
+                    self.wrong_definition(Self::text_span(&path), "a role", def, kind);
                 }
                 None => {}
             }
         }
         let mut items = self.block(group.block());
-        if self.errors.may_declare("member") || self.errors.is_cut_short(group) {
+        if self.built.errors.may_declare("member") || self.built.errors.is_cut_short(group) {
             items.push(Item::Error);
         }
         DefKind::Group { role, items }

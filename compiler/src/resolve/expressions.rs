@@ -4,9 +4,8 @@ use kit_lang::ast;
 
 use super::{Found, Resolver, types};
 use crate::diagnostics;
-use crate::hir::{
-    Arm, BinaryOp, DeclKind, DefRef, Expr, ExprId, Pattern, Target, TextSpan, UnaryOp,
-};
+use crate::hir::{Arm, DeclKind, DefRef, Expr, ExprId, Pattern, Target, TextSpan};
+use crate::names::Name;
 
 /// The maximum depth of an expression, including chains of operators and fields. Later passes are
 /// recursive.
@@ -17,9 +16,7 @@ impl Resolver<'_> {
     pub(super) fn expr(&mut self, expr: &ast::Expr) -> ExprId {
         let span = Self::text_span(expr);
         if self.depth >= MAX_EXPRESSION_DEPTH {
-            let at = self.span(span);
-            self.report
-                .push(|_| diagnostics::too_deep(at, MAX_EXPRESSION_DEPTH));
+            self.error(span, |at| diagnostics::too_deep(at, MAX_EXPRESSION_DEPTH));
             return self.error_expr(span);
         }
         self.depth += 1;
@@ -56,8 +53,7 @@ impl Resolver<'_> {
                         items: items.into(),
                     },
                     Some((def, kind)) => {
-                        let path = self.path_of(def);
-                        self.wrong_kind(span, "a resource type or a component", kind, &path);
+                        self.wrong_definition(span, "a resource type or a component", def, kind);
                         Expr::Error
                     }
                     None => Expr::Error,
@@ -65,28 +61,18 @@ impl Resolver<'_> {
             }
             ast::Expr::Unary(unary) => {
                 let operand = self.expr_or_error(unary.operand(), span);
-                match unary.op() {
-                    Some(ast::UnaryOp::Not) => Expr::Unary {
-                        op: UnaryOp::Not,
-                        operand,
-                    },
-                    Some(ast::UnaryOp::Negate) => Expr::Unary {
-                        op: UnaryOp::Negate,
-                        operand,
-                    },
-                    None => Expr::Error,
-                }
+                unary
+                    .op()
+                    .map_or(Expr::Error, |op| Expr::Unary { op, operand })
             }
             ast::Expr::Binary(binary) => {
                 let left = self.expr_or_error(binary.left(), span);
                 let right = self.expr_or_error(binary.right(), span);
-                binary.op().map_or(Expr::Error, |op| Expr::Binary {
-                    op: binary_op(op),
-                    left,
-                    right,
-                })
+                binary
+                    .op()
+                    .map_or(Expr::Error, |op| Expr::Binary { op, left, right })
             }
-            ast::Expr::Field(field) => self.field_expr(field, span),
+            ast::Expr::Field(field) => self.field_expr(field, None, span),
             ast::Expr::Call(call) => self.call(call, span),
             ast::Expr::Index(index) => Expr::Index {
                 base: self.expr_or_error(index.base(), span),
@@ -127,9 +113,7 @@ impl Resolver<'_> {
                     patterns.push(match types::scalar(name.text()) {
                         Some(ty) => Pattern::Type(ty, span),
                         None => {
-                            let at = self.span(span);
-                            self.report
-                                .push(|_| diagnostics::invalid_pattern(at, name.text()));
+                            self.error(span, |at| diagnostics::invalid_pattern(at, name.text()));
                             Pattern::Value(self.error_expr(span))
                         }
                     });
@@ -162,46 +146,55 @@ impl Resolver<'_> {
             ast::LiteralValue::Percent(percent) => Ok(Expr::Percent(i64::from(percent))),
         };
         expr.unwrap_or_else(|_| {
-            let span = self.span(span);
-            self.report.push(|_| diagnostics::overflow(span));
+            self.error(span, diagnostics::overflow);
             Expr::Error
         })
     }
 
     pub(super) fn name(&mut self, written: &ast::Name) -> Expr {
-        let name = self.program.names.intern(written.text());
+        let name = self.intern(written);
         if let Some(slot) = self.scope.iter().rposition(|(known, _)| *known == name) {
             let declared = self.scope[slot].1;
             if let Some((_, is_used)) = self.variables.get_mut(&declared) {
                 *is_used = true;
             }
-            self.record(written, || Target::Variable {
-                module: self.module,
-                span: declared,
-            });
+            self.record(
+                written,
+                Target::Variable {
+                    module: self.module,
+                    span: declared,
+                },
+            );
             return Expr::Local(u32::try_from(slot).unwrap_or(u32::MAX));
         }
+        let found = self.find_definition(written, name, "a value");
+        found.map_or(Expr::Error, |(def, kind)| {
+            self.definition_as_value(def, kind, Self::name_span(written))
+        })
+    }
+
+    /// The definition that a name refers to. Reports other names: `expected` is for the message.
+    fn find_definition(
+        &mut self,
+        written: &ast::Name,
+        name: Name,
+        expected: &str,
+    ) -> Option<(DefRef, DeclKind)> {
         match self.find(name) {
             Some(Found::Def(def, kind)) => {
-                self.record_def(written, Some(def));
-                self.definition_as_value(def, kind, Self::name_span(written))
+                self.record(written, Target::Def(def));
+                return Some((def, kind));
             }
-            Some(Found::Module(module)) => {
-                if module.is_some() {
-                    self.wrong_kind(
-                        Self::name_span(written),
-                        "a value",
-                        DeclKind::Module,
-                        written.text(),
-                    );
-                }
-                Expr::Error
-            }
-            None => {
-                self.undefined(written, name);
-                Expr::Error
-            }
+            Some(Found::Module(Some(_))) => self.wrong_kind(
+                Self::name_span(written),
+                expected,
+                DeclKind::Module,
+                written.text(),
+            ),
+            Some(Found::Module(None)) => {}
+            None => self.undefined(written, name),
         }
+        None
     }
 
     fn definition_as_value(&mut self, def: DefRef, kind: DeclKind, span: TextSpan) -> Expr {
@@ -210,41 +203,68 @@ impl Resolver<'_> {
         }
         match kind {
             DeclKind::Param | DeclKind::Resource | DeclKind::Group if self.only_constants => {
-                let (span, path) = (self.span(span), self.path_of(def));
-                self.report
-                    .push(|_| diagnostics::not_visible(span, false, (kind, &path), None));
+                let path = self.path_of(def);
+                self.error(span, |span| {
+                    diagnostics::not_visible(span, false, (kind, &path), None)
+                });
                 Expr::Error
             }
             DeclKind::Param | DeclKind::Let | DeclKind::Resource | DeclKind::Group => {
                 Expr::Def(def)
             }
             _ => {
-                self.wrong_kind(span, "a value", kind, &self.path_of(def));
+                self.wrong_definition(span, "a value", def, kind);
                 Expr::Error
             }
         }
     }
 
-    /// `a.b` is a definition of a module, a data source, or a field of a value.
-    fn field_expr(&mut self, field: &ast::FieldExpr, span: TextSpan) -> Expr {
+    /// `a.b` is a definition of a module, a data source, or a field of a value. With `args`, it
+    /// is called.
+    fn field_expr(
+        &mut self,
+        field: &ast::FieldExpr,
+        args: Option<Vec<ExprId>>,
+        span: TextSpan,
+    ) -> Expr {
         let (Some(base), Some(written)) = (field.base(), field.field()) else {
             return Expr::Error;
         };
         if self.is_data_source(&base) {
-            return self.data_source(&ast::Expr::Field(field.clone()), None, span);
+            return self.data_source(&ast::Expr::Field(field.clone()), args, span);
         }
         if let Some(module) = self.module_of(&base) {
             let found = module.and_then(|module| self.find_in_module(module, &written));
-            return found.map_or(Expr::Error, |(def, kind)| {
-                self.definition_as_value(def, kind, Self::name_span(&written))
+            let at = Self::name_span(&written);
+            return found.map_or(Expr::Error, |(def, kind)| match args {
+                Some(args) => self.call_of(def, kind, args, at),
+                None => self.definition_as_value(def, kind, at),
             });
         }
         let base = self.expr(&base);
-        let name = self.program.names.intern(written.text());
-        Expr::Field {
-            base,
-            name,
-            name_start: Self::name_span(&written).start,
+        self.access(base, &written, args)
+    }
+
+    /// A field of `base`, or with `args` a call of its method.
+    pub(super) fn access(
+        &mut self,
+        base: ExprId,
+        written: &ast::Name,
+        args: Option<Vec<ExprId>>,
+    ) -> Expr {
+        let (name, name_start) = (self.intern(written), Self::name_span(written).start);
+        match args {
+            Some(args) => Expr::CallMethod {
+                base,
+                name,
+                name_start,
+                args: args.into(),
+            },
+            None => Expr::Field {
+                base,
+                name,
+                name_start,
+            },
         }
     }
 
@@ -271,13 +291,13 @@ impl Resolver<'_> {
         };
         let written = name.name()?;
         let name = self.program.names.find(written.text())?;
-        if self.scope.iter().any(|(variable, _)| *variable == name) {
+        if self.is_variable(name) {
             return None;
         }
         match self.find(name)? {
             Found::Module(module) => {
                 if let Some(module) = module {
-                    self.record(&written, || Target::Module(module));
+                    self.record(&written, Target::Module(module));
                 }
                 Some(module)
             }
@@ -293,53 +313,17 @@ impl Resolver<'_> {
                     return Expr::Error;
                 };
                 let at = Self::name_span(&written);
-                let name = self.program.names.intern(written.text());
-                if self.scope.iter().any(|(variable, _)| *variable == name) {
+                let name = self.intern(&written);
+                if self.is_variable(name) {
                     self.wrong_kind(at, "a function", DeclKind::Variable, written.text());
                     return Expr::Error;
                 }
-                match self.find(name) {
-                    Some(Found::Def(def, kind)) => {
-                        self.record_def(&written, Some(def));
-                        self.call_of(def, kind, args, at)
-                    }
-                    Some(Found::Module(module)) => {
-                        if module.is_some() {
-                            self.wrong_kind(at, "a function", DeclKind::Module, written.text());
-                        }
-                        Expr::Error
-                    }
-                    None => {
-                        self.undefined(&written, name);
-                        Expr::Error
-                    }
-                }
+                let found = self.find_definition(&written, name, "a function");
+                found.map_or(Expr::Error, |(def, kind)| self.call_of(def, kind, args, at))
             }
-            Some(ast::Expr::Field(field)) => {
-                let (Some(base), Some(written)) = (field.base(), field.field()) else {
-                    return Expr::Error;
-                };
-                if self.is_data_source(&base) {
-                    return self.data_source(&ast::Expr::Field(field), Some(args), span);
-                }
-                if let Some(module) = self.module_of(&base) {
-                    let found = module.and_then(|module| self.find_in_module(module, &written));
-                    return found.map_or(Expr::Error, |(def, kind)| {
-                        self.call_of(def, kind, args, Self::name_span(&written))
-                    });
-                }
-                let base = self.expr(&base);
-                let name = self.program.names.intern(written.text());
-                Expr::CallMethod {
-                    base,
-                    name,
-                    name_start: Self::name_span(&written).start,
-                    args: args.into(),
-                }
-            }
+            Some(ast::Expr::Field(field)) => self.field_expr(&field, Some(args), span),
             _ => {
-                let span = self.span(span);
-                self.report.push(|_| diagnostics::not_callable(span));
+                self.error(span, diagnostics::not_callable);
                 Expr::Error
             }
         }
@@ -352,27 +336,7 @@ impl Resolver<'_> {
                 args: args.into(),
             };
         }
-        let path = self.path_of(def);
-        self.wrong_kind(at, "a function", kind, &path);
+        self.wrong_definition(at, "a function", def, kind);
         Expr::Error
-    }
-}
-
-fn binary_op(op: ast::BinaryOp) -> BinaryOp {
-    match op {
-        ast::BinaryOp::Add => BinaryOp::Add,
-        ast::BinaryOp::Subtract => BinaryOp::Sub,
-        ast::BinaryOp::Multiply => BinaryOp::Mul,
-        ast::BinaryOp::Equal => BinaryOp::Eq,
-        ast::BinaryOp::NotEqual => BinaryOp::NotEq,
-        ast::BinaryOp::Less => BinaryOp::Less,
-        ast::BinaryOp::LessOrEqual => BinaryOp::LessEq,
-        ast::BinaryOp::Greater => BinaryOp::Greater,
-        ast::BinaryOp::GreaterOrEqual => BinaryOp::GreaterEq,
-        ast::BinaryOp::And => BinaryOp::And,
-        ast::BinaryOp::Or => BinaryOp::Or,
-        ast::BinaryOp::Coalesce => BinaryOp::Coalesce,
-        ast::BinaryOp::In => BinaryOp::In,
-        ast::BinaryOp::Range => BinaryOp::Range,
     }
 }

@@ -11,11 +11,11 @@ use crate::names::Name;
 impl Resolver<'_> {
     /// Adds a variable to the scope.
     pub(super) fn enter(&mut self, written: &ast::Name) {
-        let name = self.program.names.intern(written.text());
+        let name = self.intern(written);
         let span = Self::name_span(written);
         let hidden = match self.scope.iter().find(|(known, _)| *known == name) {
             Some((_, span)) => Some((*span, None)),
-            None => match self.by_name.get(&name) {
+            None => match self.built.by_name.get(&name) {
                 Some(Binding::Def(index)) => Some((self.name_spans[*index as usize].1, None)),
                 Some(Binding::Module(_, span)) => Some((*span, None)),
                 None => self.outer.as_ref().and_then(|outer| outer.visible(name)),
@@ -37,7 +37,7 @@ impl Resolver<'_> {
 
     /// The target of a name of the top level, which is marked as used.
     pub(super) fn find(&self, name: Name) -> Option<Found> {
-        let Some((index, _, binding)) = self.by_name.get_full(&name) else {
+        let Some((index, _, binding)) = self.built.by_name.get_full(&name) else {
             return self.outer.as_ref().and_then(|outer| outer.find(name));
         };
         Self::mark_used(&self.used, index);
@@ -64,12 +64,8 @@ impl Resolver<'_> {
         let name = self.program.names.intern(text);
         let target = self.program.module(module);
         let is_private = text.starts_with('_');
-        if let Some(Binding::Def(index)) = target.by_name.get(&name).filter(|_| !is_private) {
-            let def = DefRef {
-                module,
-                index: *index,
-            };
-            self.record_def(written, Some(def));
+        if !is_private && let Some(def) = self.program.find_def(module, name) {
+            self.record(written, Target::Def(def));
             return Some((def, self.program.def(def).kind.kind()));
         }
         if !target.may_declare(name, text) {
@@ -118,7 +114,7 @@ impl Resolver<'_> {
         module: &ast::Name,
         name: &ast::Name,
     ) -> Option<(DefRef, DeclKind)> {
-        let interned = self.program.names.intern(module.text());
+        let interned = self.intern(module);
         let found = match self.find(interned) {
             Some(Found::Module(found)) => found?,
             Some(Found::Def(_, DeclKind::Error)) => return None,
@@ -131,15 +127,15 @@ impl Resolver<'_> {
                 return None;
             }
         };
-        self.record(module, || Target::Module(found));
+        self.record(module, Target::Module(found));
         self.find_in_module(found, name)
     }
 
     pub(super) fn type_in_file(&mut self, written: &ast::Name) -> Option<(DefRef, DeclKind)> {
-        let name = self.program.names.intern(written.text());
+        let name = self.intern(written);
         match self.find(name) {
             Some(Found::Def(def, kind)) => {
-                self.record_def(written, Some(def));
+                self.record(written, Target::Def(def));
                 Some((def, kind))
             }
             Some(Found::Module(_)) => None,
@@ -158,26 +154,31 @@ impl Resolver<'_> {
         path: &str,
     ) {
         if kind != DeclKind::Error {
-            let span = self.span(span);
-            self.report
-                .push(|_| diagnostics::wrong_kind(span, expected, kind, path));
+            self.error(span, |span| {
+                diagnostics::wrong_kind(span, expected, kind, path)
+            });
         }
+    }
+
+    pub(super) fn wrong_definition(
+        &mut self,
+        span: TextSpan,
+        expected: &str,
+        def: DefRef,
+        kind: DeclKind,
+    ) {
+        self.wrong_kind(span, expected, kind, &self.path_of(def));
     }
 
     /// Returns the only module of the file that defines a name.
     fn module_with(&self, name: Name) -> Option<Name> {
-        let defines = |module: u16| {
-            matches!(
-                self.program.module(module).by_name.get(&name),
-                Some(Binding::Def(_))
-            )
-        };
+        let defines = |module: u16| self.program.find_def(module, name).is_some();
         let bindings = self
+            .built
             .by_name
             .iter()
             .chain(self.outer.iter().flat_map(|outer| outer.by_name));
-        let mut modules = bindings
-            .filter(|(_, it)| matches!(it, Binding::Module(Some(module), _) if defines(*module)));
+        let mut modules = bindings.filter(|(_, it)| it.module().is_some_and(defines));
         modules
             .next()
             .filter(|_| modules.next().is_none())
@@ -189,8 +190,8 @@ impl Resolver<'_> {
     pub(super) fn undefined(&mut self, written: &ast::Name, name: Name) {
         let (text, span) = (written.text(), Self::name_span(written));
         if span.start < self.bare_string_end
-            || self.errors.may_declare(text)
-            || !self.undefined.insert(name)
+            || self.built.errors.may_declare(text)
+            || !self.built.undefined.insert(name)
         {
             return;
         }
@@ -202,9 +203,9 @@ impl Resolver<'_> {
         let field = field.and_then(|field| field.field());
         if let Some((string, end)) = bare_string(written) {
             self.bare_string_end = end;
-            let span = self.span(span);
-            self.report
-                .push(|_| diagnostics::unquoted_string(span, text, &string));
+            self.error(span, |span| {
+                diagnostics::unquoted_string(span, text, &string)
+            });
             return;
         }
         if let Some(module) = self
@@ -221,14 +222,14 @@ impl Resolver<'_> {
             .parent_ancestors()
             .nth(1)
             .is_some_and(|node| node.kind() == SyntaxKind::CALL_EXPR);
-        let (scope, by_name, names) = (&self.scope, &self.by_name, &self.program.names);
+        let (scope, by_name, names) = (&self.scope, &self.built.by_name, &self.program.names);
         let known = scope
             .iter()
             .map(|(name, _)| *name)
             .chain(by_name.keys().copied())
             .map(|name| names.text(name));
         let is_known = |name: &str| known.clone().any(|known| known == name);
-        let (source, span, errors) = (self.source, self.span(span), &self.errors);
+        let (source, span, errors) = (self.built.source, self.span(span), &self.built.errors);
         self.report.push(|names| {
             if let Some(field) = &field
                 && matches!(text, "var" | "local" | "param" | "params")

@@ -6,7 +6,7 @@ use kit_lang::{SyntaxKind, SyntaxToken};
 use super::{Resolver, TextSpan};
 use crate::diagnostics;
 use crate::hir::{Binding, DeclKind, Expr, InScript, Piece};
-use crate::names::Name;
+use crate::names::{Name, is_word_char};
 
 impl Resolver<'_> {
     pub(super) fn string(&mut self, text: &ast::StringExpr) -> Expr {
@@ -20,7 +20,7 @@ impl Resolver<'_> {
                     .into_token()
                     .filter(|token| token.kind() == SyntaxKind::STRING_TEXT);
                 let names = token.map(|token| self.names_in(&token, true));
-                self.only_text.extend(names.into_iter().flatten());
+                self.built.only_text.extend(names.into_iter().flatten());
             }
         }
         if let Some(plain) = plain {
@@ -39,16 +39,16 @@ impl Resolver<'_> {
     pub(super) fn script(&mut self, script: &ast::Script, span: TextSpan) -> Expr {
         let text = script.content().text;
         if let Err(reason) = kit_graph::shell_of(&text) {
-            let span = self.span(span);
-            self.report
-                .push(|_| diagnostics::script_text(span, &reason.to_string()));
+            self.error(span, |span| {
+                diagnostics::script_text(span, &reason.to_string())
+            });
             return Expr::Error;
         }
         if let Some(token) = script.text() {
             let mut names = self.names_in(&token, false);
             names.retain(|(name, _)| !is_shell_variable(&text, self.program.names.text(*name)));
             for (name, read) in names {
-                self.in_scripts.push(InScript {
+                self.built.in_scripts.push(InScript {
                     name,
                     span: read,
                     script: span.start,
@@ -68,9 +68,7 @@ impl Resolver<'_> {
                 continue;
             }
             let rest = text[at + 1..].trim_start_matches(['{', ' ']);
-            let end = rest
-                .find(|c: char| !c.is_ascii_alphanumeric() && c != '_')
-                .unwrap_or(rest.len());
+            let end = rest.find(|c| !is_word_char(c)).unwrap_or(rest.len());
             let is_closed = sign == "$" || rest[end..].trim_start().starts_with(['}', '.']);
             let Some(name) = self
                 .program
@@ -80,7 +78,7 @@ impl Resolver<'_> {
             else {
                 continue;
             };
-            if let Some(index) = self.by_name.get_index_of(&name) {
+            if let Some(index) = self.built.by_name.get_index_of(&name) {
                 // Avoids a second warning.
                 Self::mark_used(&self.used, index);
             }
@@ -111,8 +109,8 @@ impl Resolver<'_> {
                 DeclKind::Param | DeclKind::Let | DeclKind::Resource | DeclKind::Group
             )
         };
-        matches!(self.by_name.get(&name), Some(Binding::Def(index)) if is_value(index))
-            || self.scope.iter().any(|(known, _)| *known == name)
+        matches!(self.built.by_name.get(&name), Some(Binding::Def(index)) if is_value(index))
+            || self.is_variable(name)
     }
 }
 

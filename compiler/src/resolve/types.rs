@@ -80,9 +80,7 @@ impl Resolver<'_> {
     }
 
     fn invalid_type(&mut self, span: TextSpan, message: &str) -> Ty {
-        let span = self.span(span);
-        self.report
-            .push(|_| diagnostics::invalid_type(span, message));
+        self.error(span, |span| diagnostics::invalid_type(span, message));
         Ty::Error
     }
 
@@ -113,8 +111,7 @@ impl Resolver<'_> {
                     Ty::Secret(Rc::new(inner))
                 }
                 ("secret", _) => {
-                    let span = self.span(Self::text_span(&argument));
-                    self.report.push(|_| diagnostics::secret_type(span));
+                    self.error(Self::text_span(&argument), diagnostics::secret_type);
                     Ty::Error
                 }
                 (_, Ty::Config(def)) => Ty::Ref(def),
@@ -132,7 +129,7 @@ impl Resolver<'_> {
         }
         let interned = self.program.names.intern(text);
         if self.find(interned).is_none() {
-            if self.undefined.insert(interned) && !self.errors.may_declare(text) {
+            if self.built.undefined.insert(interned) && !self.built.errors.may_declare(text) {
                 let span = self.span(Self::name_span(&name));
                 let is_type = |kind| {
                     matches!(
@@ -160,8 +157,7 @@ impl Resolver<'_> {
             Some((def, DeclKind::Type)) => Ty::Alias(def),
             Some((def, DeclKind::ResourceType | DeclKind::Component)) => Ty::Config(def),
             Some((def, kind)) => {
-                let path = self.path_of(def);
-                self.wrong_kind(span, "a type", kind, &path);
+                self.wrong_definition(span, "a type", def, kind);
                 Ty::Error
             }
             None => Ty::Error,
@@ -176,22 +172,20 @@ impl Resolver<'_> {
         variables: Vec<(Name, TextSpan)>,
     ) {
         let Some(written) = field.name() else { return };
-        let name = self.program.names.intern(written.text());
+        let name = self.intern(&written);
         let span = Self::name_span(&written);
         if let Some(first) = fields.iter().find(|field| field.name == name) {
-            let (span, first) = (self.span(span), self.span(first.span));
-            self.report
-                .push(|_| diagnostics::field_twice(span, first, written.text()));
+            self.conflict(name, span, first.span, diagnostics::field_twice);
             return;
         }
         let ty = self.ty(field.ty());
         let outer = std::mem::replace(&mut self.scope, variables);
-        let default = field.default().filter(|_| !self.errors.touches(field));
+        let default = field
+            .default()
+            .filter(|_| !self.built.errors.touches(field));
         let default = default.map(|value| self.constant(|resolver| resolver.expr(&value)));
         self.scope = outer;
-        let refinement = field
-            .refinement()
-            .map(|refinement| self.refinement(&refinement));
+        let refinement = self.refinement(field.refinement());
         let default = default.map(|expr| ExprRef {
             module: self.module,
             expr,
@@ -295,12 +289,12 @@ pub(super) fn check_aliases(program: &mut Program, report: &mut Report, module: 
             *ty = Ty::Error;
         }
     }
-    for def in (0..count).map(|index| DefRef { module, index }) {
-        let found = match &program.def(def).kind {
-            DefKind::Param { ty, .. } | DefKind::Type { ty, .. } => hidden_problem(program, ty),
-            DefKind::Let { ty: Some(ty), .. } | DefKind::Output { ty: Some(ty), .. } => {
-                hidden_problem(program, ty)
-            }
+    for (def, declared) in program.defs(module) {
+        let found = match &declared.kind {
+            DefKind::Param { ty, .. }
+            | DefKind::Type { ty, .. }
+            | DefKind::Let { ty: Some(ty), .. }
+            | DefKind::Output { ty: Some(ty), .. } => hidden_problem(program, ty),
             DefKind::Fn { params, ret, .. } => params
                 .iter()
                 .map(|param| &param.ty)
@@ -323,9 +317,6 @@ fn hidden_problem(program: &Program, ty: &Ty) -> Option<&'static str> {
         {
             Some("a type can be optional only once")
         }
-        Ty::List(inner) | Ty::Map(inner) | Ty::Secret(inner) | Ty::Opt(inner) => {
-            hidden_problem(program, inner)
-        }
         Ty::Union(alternatives) => {
             let is_wrong =
                 |one: &Ty| !program.is_scalar(one) && !matches!(program.strip(one), Ty::Error);
@@ -334,11 +325,9 @@ fn hidden_problem(program: &Program, ty: &Ty) -> Option<&'static str> {
                 .any(is_wrong)
                 .then_some(diagnostics::UNION_OF_SCALARS)
         }
-        Ty::Record(record) => record
-            .fields
-            .iter()
-            .find_map(|field| hidden_problem(program, &field.ty)),
-        _ => None,
+        _ => ty
+            .inner_types()
+            .find_map(|inner| hidden_problem(program, inner)),
     }
 }
 
@@ -403,21 +392,15 @@ impl AliasSearch<'_> {
             Ty::List(inner) | Ty::Map(inner) | Ty::Opt(inner) | Ty::Secret(inner) => {
                 self.measure(inner, level)
             }
-            Ty::Union(alternatives) => self.measure_all(alternatives.iter(), level),
-            Ty::Record(record) => {
-                self.measure_all(record.fields.iter().map(|field| &field.ty), level)
-            }
-            _ => Size { parts: 1, depth: 0 },
+            _ => ty
+                .inner_types()
+                .fold(Size { parts: 1, depth: 0 }, |sum, ty| {
+                    let size = self.measure(ty, level);
+                    Size {
+                        parts: sum.parts.saturating_add(size.parts),
+                        depth: sum.depth.max(size.depth),
+                    }
+                }),
         }
-    }
-
-    fn measure_all<'t>(&mut self, types: impl Iterator<Item = &'t Ty>, level: u32) -> Size {
-        types.fold(Size { parts: 1, depth: 0 }, |sum, ty| {
-            let size = self.measure(ty, level);
-            Size {
-                parts: sum.parts.saturating_add(size.parts),
-                depth: sum.depth.max(size.depth),
-            }
-        })
     }
 }

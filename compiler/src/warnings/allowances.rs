@@ -5,10 +5,11 @@ use std::rc::Rc;
 
 use kit_lang::{Diagnostic, NodeOrToken, Parse, Span, SyntaxKind, SyntaxToken, TextRange};
 
-use super::WARNINGS;
+use super::{WARNINGS, warn};
 use crate::codes;
 use crate::hir::{Allowance, Program, TextSpan};
 use crate::report::Report;
+use crate::sources::line_start;
 
 /// The start of such a comment after `#`.
 const BEGINNING: &str = "allow KIT";
@@ -48,10 +49,7 @@ fn in_comment(text: &str, token: &SyntaxToken) -> Vec<Allowance> {
         }
         // The word is a slice of the comment.
         let at = start + offset(word.as_ptr() as usize - comment.as_ptr() as usize);
-        let span = TextSpan {
-            start: at,
-            end: at + offset(word.len()),
-        };
+        let span = TextSpan::at(at, word.len());
         let code = (Rc::from(word.trim_end()), span);
         all.push(Allowance {
             code,
@@ -66,7 +64,7 @@ fn in_comment(text: &str, token: &SyntaxToken) -> Vec<Allowance> {
 /// nothing else in the line, the next line with code and all expressions that begin there.
 fn allowed_text(text: &str, comment: &SyntaxToken) -> TextSpan {
     let at = usize::from(comment.text_range().start());
-    let mut start = text[..at].rfind('\n').map_or(0, |newline| newline + 1);
+    let mut start = line_start(text, at);
     let is_alone = text[start..at].trim().is_empty();
     loop {
         let end = text[start..]
@@ -125,18 +123,12 @@ fn offset(at: usize) -> u32 {
 pub(crate) fn allow(program: &Program, report: &mut Report) -> Vec<(Span, Allowance)> {
     let files = program.modules.iter().filter(|module| !module.is_component);
     let all = files.flat_map(|module| {
-        let source = module.source;
-        let at = move |span: TextSpan| Span {
-            source,
-            start: span.start,
-            end: span.end,
-        };
         module
             .allowances
             .iter()
-            .map(move |one| (at(one.code.1), one.clone()))
+            .map(move |one| (one.code.1.in_source(module.source), one.clone(), false))
     });
-    let mut all: Vec<(Span, Allowance, bool)> = all.map(|(span, one)| (span, one, false)).collect();
+    let mut all: Vec<(Span, Allowance, bool)> = all.collect();
     if all.is_empty() {
         return Vec::new();
     }
@@ -166,19 +158,10 @@ pub(super) fn check(program: &Program, report: &mut Report) {
     let idle = allow(program, report);
     for module in program.modules.iter().filter(|module| !module.is_component) {
         for one in module.allowances.iter().filter(|one| !one.has_reason) {
-            let span = Span {
-                source: module.source,
-                start: one.code.1.start,
-                end: one.code.1.end,
-            };
-            report.warn(|_| {
-                Diagnostic::warning(
-                    codes::NO_REASON,
-                    span,
-                    format!("{} is allowed without a reason", one.code.0),
-                )
-                .with_help(format!("add a reason: `# allow {}: …`", one.code.0))
-            });
+            let span = one.code.1.in_source(module.source);
+            let message = format!("{} is allowed without a reason", one.code.0);
+            let help = format!("add a reason: `# allow {}: …`", one.code.0);
+            warn(report, codes::NO_REASON, span, message, help);
         }
     }
     for (span, one) in idle {

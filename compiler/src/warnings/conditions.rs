@@ -2,7 +2,7 @@
 
 use super::warn;
 use crate::codes;
-use crate::hir::{DefKind, Expr, ExprId, Item, Module, Piece, Program};
+use crate::hir::{DefKind, Expr, ExprId, Item, Piece, Program, is_comparison};
 use crate::report::Report;
 
 /// Reports constant conditions, except in tests.
@@ -12,8 +12,10 @@ pub(super) fn find(program: &Program, index: u16, report: &mut Report) {
     for expr in &module.exprs {
         match expr {
             Expr::If { condition, .. } => found.push(*condition),
-            Expr::List(items) | Expr::Record(items) => of_items(items, &mut found),
-            Expr::Construct { items, .. } | Expr::With { items, .. } => of_items(items, &mut found),
+            Expr::List(items)
+            | Expr::Record(items)
+            | Expr::Construct { items, .. }
+            | Expr::With { items, .. } => of_items(items, &mut found),
             _ => {}
         }
     }
@@ -36,7 +38,7 @@ pub(super) fn find(program: &Program, index: u16, report: &mut Report) {
     }
     for condition in found
         .into_iter()
-        .filter(|condition| is_fixed(module, *condition))
+        .filter(|condition| is_fixed(program, index, *condition))
     {
         let span = program.expr_span(index, condition);
         let message = "the condition is always true or always false".to_owned();
@@ -70,47 +72,22 @@ fn of_items(items: &[Item], found: &mut Vec<ExprId>) {
 }
 
 /// True if an expression has no names, or compares a value with itself.
-fn is_fixed(module: &Module, expr: ExprId) -> bool {
-    let at = |expr: ExprId| &module.exprs[expr.0 as usize];
-    match at(expr) {
+fn is_fixed(program: &Program, module: u16, expr: ExprId) -> bool {
+    let fixed = |part: &ExprId| is_fixed(program, module, *part);
+    match program.expr(module, expr) {
         Expr::Binary { op, left, right } => {
-            (op.compares() && is_same(module, *left, *right))
-                || (is_fixed(module, *left) && is_fixed(module, *right))
+            (is_comparison(*op) && program.same_path(module, *left, *right))
+                || (fixed(left) && fixed(right))
         }
-        Expr::Unary { operand, .. } => is_fixed(module, *operand),
+        Expr::Unary { operand, .. } => fixed(operand),
         Expr::Interpolation(pieces) => pieces.iter().all(|piece| match piece {
             Piece::Text(_) => true,
-            Piece::Value(value) => is_fixed(module, *value),
+            Piece::Value(value) => fixed(value),
         }),
         Expr::List(items) => items
             .iter()
-            .all(|item| matches!(item, Item::Element(element) if is_fixed(module, *element))),
-        Expr::None
-        | Expr::Bool(_)
-        | Expr::Int(_)
-        | Expr::Str(_)
-        | Expr::Ip(_)
-        | Expr::Cidr(_)
-        | Expr::Bytes(_)
-        | Expr::Duration(_)
-        | Expr::Percent(_) => true,
-        _ => false,
-    }
-}
-
-/// True for two equal paths.
-fn is_same(module: &Module, a: ExprId, b: ExprId) -> bool {
-    match (&module.exprs[a.0 as usize], &module.exprs[b.0 as usize]) {
-        (Expr::Local(x), Expr::Local(y)) => x == y,
-        (Expr::Def(x), Expr::Def(y)) => x == y,
-        (
-            Expr::Field {
-                base: x, name: m, ..
-            },
-            Expr::Field {
-                base: y, name: n, ..
-            },
-        ) => m == n && is_same(module, *x, *y),
-        _ => false,
+            .all(|item| matches!(item, Item::Element(element) if fixed(element))),
+        Expr::Script(_) | Expr::Record(_) | Expr::Construct { .. } => false,
+        other => other.is_literal(),
     }
 }

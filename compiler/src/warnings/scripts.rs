@@ -2,11 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use kit_lang::Span;
-
 use super::warn;
 use crate::codes;
-use crate::hir::{DefKind, Expr, ExprId, Item, Program};
+use crate::hir::{DefKind, Expr, ExprId, Item, Program, TextSpan};
+use crate::names::words_of;
 use crate::report::Report;
 
 /// The maximum number of constants between a `with` and its script.
@@ -73,7 +72,9 @@ pub(super) fn find(program: &Program, index: u16, variables: &Variables<'_>, rep
         let Base::Script(of, script, text) = base_of(program, index, *base, MAX_STEPS) else {
             continue;
         };
-        let words = known.entry((of, script)).or_insert_with(|| words_of(text));
+        let words = known
+            .entry((of, script))
+            .or_insert_with(|| words_of(text).collect());
         unused_variables(program, index, items, words, report);
     }
     for read in &module.in_scripts {
@@ -83,11 +84,7 @@ pub(super) fn find(program: &Program, index: u16, variables: &Variables<'_>, rep
         {
             continue;
         }
-        let span = Span {
-            source: module.source,
-            start: read.span.start,
-            end: read.span.end,
-        };
+        let span = read.span.in_source(module.source);
         let message = format!("the script has no variable `{name}`");
         let help = format!("pass the value to the script: `with {{ {name} = … }}`");
         warn(report, codes::ONLY_TEXT, span, message, help);
@@ -108,14 +105,7 @@ fn unused_variables(
                 if words.contains(name) {
                     continue;
                 }
-                let end = span
-                    .start
-                    .saturating_add(u32::try_from(name.len()).unwrap_or(u32::MAX));
-                let span = Span {
-                    source: program.module(index).source,
-                    start: span.start,
-                    end,
-                };
+                let span = program.span(index, TextSpan::at(span.start, name.len()));
                 let help = match report
                     .nearest(name, words.iter().copied().filter(|word| is_variable(word)))
                 {
@@ -161,10 +151,4 @@ fn base_of(program: &Program, module: u16, expr: ExprId, steps: u32) -> Base<'_>
 fn is_variable(word: &str) -> bool {
     word.bytes()
         .all(|byte| byte.is_ascii_uppercase() || byte.is_ascii_digit() || byte == b'_')
-}
-
-fn words_of(text: &str) -> Words<'_> {
-    text.split(|c: char| !c.is_ascii_alphanumeric() && c != '_')
-        .filter(|word| !word.is_empty())
-        .collect()
 }

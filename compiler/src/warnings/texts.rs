@@ -1,19 +1,14 @@
 //! Names in strings that look like interpolations: `$name`, `{name}`.
 
-use kit_lang::Span;
-
 use super::warn;
 use crate::codes;
 use crate::hir::{Module, Program};
+use crate::names::is_word_char;
 use crate::report::Report;
 
 pub(super) fn find(program: &Program, module: &Module, text: &str, report: &mut Report) {
     for (name, span) in &module.only_text {
-        let span = Span {
-            source: module.source,
-            start: span.start,
-            end: span.end,
-        };
+        let span = span.in_source(module.source);
         let name = program.names.text(*name);
         let written = text
             .get(span.start as usize..span.end as usize)
@@ -21,7 +16,7 @@ pub(super) fn find(program: &Program, module: &Module, text: &str, report: &mut 
         let rest = text.get(span.end as usize..).unwrap_or_default();
         let field = rest
             .strip_prefix('.')
-            .map(|field| &field[..field.find(|c: char| !is_word(c)).unwrap_or(field.len())]);
+            .map(|field| &field[..field.find(|c| !is_word_char(c)).unwrap_or(field.len())]);
         let field = field
             .filter(|field| !field.is_empty())
             .map_or_else(String::new, |field| format!(".{field}"));
@@ -34,8 +29,4 @@ pub(super) fn find(program: &Program, module: &Module, text: &str, report: &mut 
             format!("use `${{{name}{field}}}`"),
         );
     }
-}
-
-fn is_word(c: char) -> bool {
-    c.is_ascii_alphanumeric() || c == '_'
 }

@@ -18,11 +18,7 @@ pub(super) fn find(
 ) {
     for unused in &module.unused {
         let name = program.names.text(unused.name);
-        let span = Span {
-            source: module.source,
-            start: unused.span.start,
-            end: unused.span.end,
-        };
+        let span = unused.span.in_source(module.source);
         match unused.kind {
             UnusedKind::Declared(kind) => {
                 if !is_root && !module.is_component && !name.starts_with('_') {

@@ -16,7 +16,7 @@ type Member = (DefRef, u32);
 impl Evaluator<'_> {
     /// Reports IP addresses of two members, in all groups together.
     pub(super) fn duplicate_addresses(&mut self) {
-        let mut all: Vec<(IpAddr, DefRef, u32)> = Vec::new();
+        let mut all: Vec<(IpAddr, Member)> = Vec::new();
         let groups: Vec<DefRef> = self.groups.keys().copied().collect();
         for def in groups {
             let Ok(population) = self.population(def) else {
@@ -26,26 +26,18 @@ impl Evaluator<'_> {
                 if let Some(member) = self.member_value(def, index)
                     && let Data::Ip(ip) = member.ip.data
                 {
-                    all.push((ip, def, index));
+                    all.push((ip, (def, index)));
                 }
             }
         }
         // Equal addresses stay in the order of the file.
         all.sort_unstable();
         let mut reported = Vec::new();
-        let mut first = 0;
-        for at in 1..all.len() {
-            if all[at].0 != all[first].0 {
-                first = at;
-                continue;
+        for equal in all.chunk_by(|a, b| a.0 == b.0) {
+            let (ip, first) = equal[0];
+            for (_, member) in &equal[1..] {
+                self.duplicate_address(ip, first, *member, &mut reported);
             }
-            let ((ip, group, index), (_, first_group, first_index)) = (all[at], all[first]);
-            self.duplicate_address(
-                ip,
-                (first_group, first_index),
-                (group, index),
-                &mut reported,
-            );
         }
     }
 
@@ -69,16 +61,13 @@ impl Evaluator<'_> {
         reported.push(span);
         // In instances of a component, both members have the same place.
         let mut places = vec![(first_span, &first_name)];
-        places.extend(
-            self.created_within(first.0.module)
-                .into_iter()
-                .map(|span| (span, &first_name)),
-        );
-        places.extend(
-            self.created_within(second.0.module)
-                .into_iter()
-                .map(|span| (span, &name)),
-        );
+        for ((group, _), name) in [(first, &first_name), (second, &name)] {
+            places.extend(
+                self.created_within(group.module)
+                    .into_iter()
+                    .map(|span| (span, name)),
+            );
+        }
         self.report.push(|_| {
             let message = format!("{first_name} and {name} have the same IP address {ip}");
             let mut error = Diagnostic::error(codes::IP_TWICE, span, message);

@@ -1,12 +1,12 @@
 //! The `cluster` block.
 
-use kit_lang::{Diagnostic, Span};
+use kit_lang::Diagnostic;
 
 use super::super::{Evaluator, LeaderGroup, Mode};
 use super::Expanded;
-use crate::codes;
-use crate::hir::{Expr, Item};
+use crate::hir::{Expr, Item, TextSpan};
 use crate::value::{Data, Origin};
+use crate::{codes, diagnostics};
 
 /// The maximum length of a cluster name, in bytes. It is part of tags and host names.
 const MAX_CLUSTER_NAME: usize = 40;
@@ -21,17 +21,12 @@ impl Evaluator<'_> {
             self.missing_cluster();
             return expanded;
         };
-        let keyword = |start: u32| Span {
-            source: module.source,
-            start,
-            end: start + 7,
-        };
-        let first = keyword(cluster.span.start);
+        let first = program.span(0, cluster.keyword);
         for second in module.clusters.iter().skip(1) {
             self.report.push(|_| {
                 Diagnostic::error(
                     codes::CLUSTER_COUNT,
-                    keyword(second.span.start),
+                    program.span(0, second.keyword),
                     "the file has two `cluster` blocks",
                 )
                 .with_label(first, "first block")
@@ -48,9 +43,8 @@ impl Evaluator<'_> {
             let found = self.eval(0, *value);
             match program.names.text(*name) {
                 "name" => {
-                    if let Some(Data::Str(text)) = self
-                        .known_early(&found, 0, *value, "the name of the cluster")
-                        .map(|name| name.data)
+                    if let Some(Data::Str(text)) =
+                        self.known_early(&found, 0, *value, "the name of the cluster")
                     {
                         let span = self.origin_span(found.origin);
                         self.check_label(&text, MAX_CLUSTER_NAME, span, "name of a cluster");
@@ -98,13 +92,8 @@ impl Evaluator<'_> {
             ("provider", expanded.provider.is_none()),
         ];
         for (field, _) in missing.into_iter().filter(|(_, is_missing)| *is_missing) {
-            self.report.push(|_| {
-                Diagnostic::error(
-                    codes::MISSING_FIELD,
-                    first,
-                    format!("missing field `{field}` of the cluster"),
-                )
-            });
+            self.report
+                .push(|_| diagnostics::missing_cluster_field(first, field));
         }
         expanded
     }
@@ -119,11 +108,7 @@ impl Evaluator<'_> {
         {
             return;
         }
-        let span = Span {
-            source: module.source,
-            start: 0,
-            end: 0,
-        };
+        let span = self.program.span(0, TextSpan::default());
         self.report.push(|_| {
             Diagnostic::error(
                 codes::CLUSTER_COUNT,

@@ -3,9 +3,10 @@
 use super::super::{ErrorSite, Evaluator};
 use super::Expanded;
 use crate::codes;
-use crate::hir::{Binding, DefKind, DefRef, ExprId, Item, TestDecl};
+use crate::hir::{DefRef, ExprId, Item, Refinement, TestDecl};
 use crate::names::Name;
-use crate::value::{Data, Value};
+use crate::types::Ty;
+use crate::value::Value;
 
 impl<'a> Evaluator<'a> {
     /// Evaluates all declarations with the parameters of a test, and then the test.
@@ -14,12 +15,10 @@ impl<'a> Evaluator<'a> {
             return self.expand();
         };
         self.in_test = true;
-        let by_name = &self.program.module(0).by_name;
         let param = |item: &Item| match item {
-            Item::Field { name, value, .. } => match by_name.get(name)? {
-                Binding::Def(index) => Some((*index, *value)),
-                Binding::Module(..) => None,
-            },
+            Item::Field { name, value, .. } => {
+                Some((self.program.find_def(0, *name)?.index, *value))
+            }
             _ => None,
         };
         self.given_by_test = test.parameters.iter().filter_map(param).collect();
@@ -29,41 +28,30 @@ impl<'a> Evaluator<'a> {
     }
 
     fn test(&mut self, test: &'a TestDecl) {
-        let outer = std::mem::replace(&mut self.base, self.stack.len());
+        let outer = self.enter_body();
         let mut names: Vec<Name> = Vec::with_capacity(test.lets.len());
         for declared in &test.lets {
-            let value = self.eval(0, declared.value);
-            let value = match &declared.ty {
-                Some(ty) => self.coerce(value, ty, &ErrorSite::default()),
-                None => value,
-            };
+            let value = self.eval_as(0, declared.value, declared.ty.as_ref());
             self.stack.push(value);
             names.push(declared.name);
         }
         self.requires(0, &test.items, &names, None);
-        self.stack.truncate(self.base);
-        self.base = outer;
+        self.leave_body(outer);
     }
 
     /// The value of a parameter in a test.
-    pub(crate) fn param_of_test(&mut self, def: DefRef, test_value: ExprId) -> Value {
+    pub(crate) fn param_of_test(
+        &mut self,
+        def: DefRef,
+        test_value: ExprId,
+        ty: &Ty,
+        refinement: Option<&Refinement>,
+    ) -> Value {
         let program = self.program;
-        let DefKind::Param { ty, refinement, .. } = &program.def(def).kind else {
-            return Value::new(Data::Error, Self::def_origin(def));
-        };
         let value = self.eval(def.module, test_value);
-        let site = ErrorSite {
-            mismatch: codes::PARAM_TYPE,
-            refinement: codes::PARAM_REFINED,
-            span: Some(program.expr_span(def.module, test_value)),
-            ..ErrorSite::default()
-        };
+        let span = program.expr_span(def.module, test_value);
+        let site = ErrorSite::new(codes::PARAM_TYPE, codes::PARAM_REFINED, Some(span));
         let value = self.coerce(value, ty, &site);
-        self.refined(
-            value,
-            refinement.as_ref(),
-            &site,
-            program.names.text(program.def(def).name),
-        )
+        self.refined(value, refinement, &site, program.def_name(def))
     }
 }

@@ -6,12 +6,12 @@ use indexmap::IndexMap;
 use kit_lang::Diagnostic;
 
 use super::roles::is_for_members;
-use super::{Entry, GroupState, MemberSlot, Population};
+use super::{Entry, GroupState, Population};
 use crate::codes;
 use crate::eval::eval_stack::Task;
-use crate::eval::{Evaluator, MAX_ELEMENTS};
-use crate::hir::{DefKind, DefRef, Expr, ExprId, Item, MemberDecl, MemberId};
-use crate::names::{Name, own};
+use crate::eval::{Evaluator, MAX_ELEMENTS, Slot};
+use crate::hir::{DefRef, Expr, ExprId, Item, MemberDecl, MemberId};
+use crate::names::own;
 use crate::value::{Data, Origin, Value};
 
 /// The maximum length of a member's ID or a resource's key, in bytes. With the cluster's name it is
@@ -33,34 +33,12 @@ const MAX_COUNT: i64 = 100_000;
 
 /// Machines, counts and members of groups.
 impl<'a> Evaluator<'a> {
-    pub(crate) fn group_items(&self, def: DefRef) -> &'a [Item] {
-        match &self.program.def(def).kind {
-            DefKind::Group { items, .. } => items,
-            _ => &[],
-        }
-    }
-
-    /// The expression of a field that a group sets.
-    pub(crate) fn group_field_expr(&self, def: DefRef, wanted: Name) -> Option<ExprId> {
-        self.group_items(def).iter().find_map(|item| match item {
-            Item::Field { name, value, .. } if *name == wanted => Some(*value),
-            _ => None,
-        })
-    }
-
     pub(super) fn count_field(&self, def: DefRef) -> Option<ExprId> {
-        self.group_field_expr(def, own::COUNT)
+        self.program.group_field(def, own::COUNT)
     }
 
     pub(super) fn state(&mut self, def: DefRef) -> &mut GroupState<'a> {
         self.groups.entry(def).or_default()
-    }
-
-    fn eval_isolated(&mut self, module: u16, expr: ExprId) -> Value {
-        let outer = self.isolate(module);
-        let value = self.eval(module, expr);
-        self.restore(outer);
-        value
     }
 
     /// The machine configuration of a group. Members can change its fields.
@@ -68,20 +46,20 @@ impl<'a> Evaluator<'a> {
         if let Some(machine) = &self.state(def).machine {
             return machine.clone();
         }
-        let origin = Self::def_origin(def);
+        let origin = Origin::def(def);
         if std::mem::replace(&mut self.state(def).machine_is_open, true) {
             // The checker has reported most of these cycles.
             if !self.report.has_errors() {
                 self.cycle(Task::Machine(def));
             }
-            return Value::new(Data::Error, origin);
+            return Value::error(origin);
         }
-        self.begin(Task::Machine(def));
-        let machine = match self.group_field_expr(def, own::MACHINE) {
-            Some(expr) => self.eval_isolated(def.module, expr),
-            None => Value::new(Data::Error, origin),
+        let outer = self.begin(Task::Machine(def));
+        let machine = match self.program.group_field(def, own::MACHINE) {
+            Some(expr) => self.eval(def.module, expr),
+            None => Value::error(origin),
         };
-        self.end();
+        self.end(outer);
         self.state(def).machine = Some(machine.clone());
         machine
     }
@@ -89,16 +67,13 @@ impl<'a> Evaluator<'a> {
     /// The number of machines of a group. For a range it is the maximum, so that rules hold for the
     /// largest cluster.
     pub(crate) fn group_count(&mut self, def: DefRef) -> Value {
-        let origin = Self::def_origin(def);
+        let origin = Origin::def(def);
         if let Some(count) = &self.state(def).count {
             return count.clone();
         }
         let Some(expr) = self.count_field(def) else {
             return match self.population(def) {
-                Ok(population) => Value::new(
-                    Data::Int(i64::try_from(population.entries.len()).unwrap_or(i64::MAX)),
-                    origin,
-                ),
+                Ok(population) => Value::new(Data::count(population.entries.len()), origin),
                 Err(other) => Value::new(other.data, origin),
             };
         };
@@ -106,9 +81,9 @@ impl<'a> Evaluator<'a> {
             return self.group_cycle(def);
         }
         self.state(def).population_is_open = true;
-        self.begin(Task::Group(def));
-        let mut count = self.eval_isolated(def.module, expr);
-        self.end();
+        let outer = self.begin(Task::Group(def));
+        let mut count = self.eval(def.module, expr);
+        self.end(outer);
         self.state(def).population_is_open = false;
         match count.data {
             Data::Runtime(_) => {
@@ -137,7 +112,7 @@ impl<'a> Evaluator<'a> {
                     error = error.with_label(mention.span, mention.text);
                 }
                 self.report.push(|_| error);
-                count = Value::new(Data::Error, count.origin);
+                count = Value::error(count.origin);
             }
             Data::Range(min, max) if 0 <= min && min <= max && max <= MAX_COUNT => {
                 self.state(def).min_count = Some(min);
@@ -169,7 +144,7 @@ impl<'a> Evaluator<'a> {
     /// are.
     pub(super) fn has_range(&mut self, def: DefRef) -> Value {
         let Some(expr) = self.count_field(def) else {
-            return Value::new(Data::Bool(false), Self::def_origin(def));
+            return Value::new(Data::Bool(false), Origin::def(def));
         };
         let data = match self.group_count(def).data {
             Data::Int(_) => Data::Bool(self.state(def).min_count.is_some()),
@@ -183,7 +158,7 @@ impl<'a> Evaluator<'a> {
 
     fn group_cycle(&mut self, def: DefRef) -> Value {
         self.cycle(Task::Group(def));
-        Value::new(Data::Error, Self::def_origin(def))
+        Value::error(Origin::def(def))
     }
 
     /// The members of a group, or the value that they depend on if it is unknown or an error.
@@ -195,12 +170,10 @@ impl<'a> Evaluator<'a> {
             return Err(self.group_cycle(def));
         }
         self.state(def).population_is_open = true;
-        self.begin(Task::Group(def));
+        let outer = self.begin(Task::Group(def));
         let mut population = Population::default();
-        let outer = self.isolate(def.module);
-        let flow = self.populate(def, self.group_items(def), &mut population);
-        self.restore(outer);
-        self.end();
+        let flow = self.populate(def, self.program.group_items(def), &mut population);
+        self.end(outer);
         self.duplicate_hosts(def, &population);
         let result = flow.map(|()| Rc::new(population));
         let members = result
@@ -208,9 +181,14 @@ impl<'a> Evaluator<'a> {
             .map_or(0, |population| population.entries.len());
         let state = self.state(def);
         state.population_is_open = false;
-        state.members = vec![MemberSlot::New; members];
+        state.members = vec![Slot::New; members];
         state.population = Some(result.clone());
         result
+    }
+
+    /// The members of a group, if they are evaluated already.
+    pub(super) fn known_population(&self, def: DefRef) -> Option<&Population<'a>> {
+        self.groups.get(&def)?.population.as_ref()?.as_deref().ok()
     }
 
     fn populate(
@@ -244,7 +222,7 @@ impl<'a> Evaluator<'a> {
                     }
                 }
                 Item::Entry { .. } | Item::Element(_) | Item::Error => {
-                    return Err(Value::new(Data::Error, Self::def_origin(def)));
+                    return Err(Value::error(Origin::def(def)));
                 }
                 Item::Field { .. } | Item::Require(_) => {}
             }
@@ -264,10 +242,7 @@ impl<'a> Evaluator<'a> {
             MemberId::Name(name) => self.program.names.shared(*name),
             MemberId::Computed(expr) => {
                 let value = self.eval(module, *expr);
-                match self
-                    .known_early(&value, module, *expr, "the ID of a member")
-                    .map(|known| known.data)
-                {
+                match self.known_early(&value, module, *expr, "the ID of a member") {
                     Some(Data::Str(text)) => text,
                     _ => return Err(value),
                 }
@@ -282,7 +257,7 @@ impl<'a> Evaluator<'a> {
             self.report.error(codes::TOO_MUCH, span, || {
                 format!("more than {MAX_ELEMENTS} members")
             });
-            return Err(Value::new(Data::Error, Self::def_origin(def)));
+            return Err(Value::error(Origin::def(def)));
         }
         let index = u32::try_from(population.entries.len()).unwrap_or(u32::MAX);
         match population.by_id.entry(id.clone()) {

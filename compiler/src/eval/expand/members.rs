@@ -4,7 +4,8 @@ use std::rc::Rc;
 
 use kit_lang::Span;
 
-use super::{Entry, MemberSlot, MemberValue};
+use super::{Entry, MemberValue};
+use crate::check::GroupInfo;
 use crate::codes;
 use crate::eval::eval_stack::Task;
 use crate::eval::{Evaluator, Slot};
@@ -22,50 +23,46 @@ impl<'a> Evaluator<'a> {
             return Some(Rc::clone(config));
         }
         // The type can be known although the configuration is not.
-        let kind = self
-            .checked
-            .group(self.program.written_def(def))
-            .and_then(|info| info.machine)?;
+        let kind = self.group_info(def)?.machine?;
         let open = if matches!(machine.data, Data::Unknown(_)) {
             machine.data
         } else {
             Data::Error
         };
-        let fields = vec![Value::new(open, machine.origin); self.program.schema(kind).fields.len()];
+        let fields = self.filled_fields(kind, Value::new(open, machine.origin));
         Some(Rc::new(ResourceConfig { def: kind, fields }))
+    }
+
+    /// The facts that the checker has found about a group.
+    pub(super) fn group_info(&self, def: DefRef) -> Option<&'a GroupInfo> {
+        self.checked.group(self.program.written_def(def))
     }
 
     /// The fields of a member.
     pub(crate) fn member_value(&mut self, def: DefRef, index: u32) -> Option<Rc<MemberValue>> {
-        if let Some(MemberSlot::Done(value)) = self
-            .groups
-            .get(&def)
-            .and_then(|state| state.members.get(index as usize))
-        {
+        if let Some(value) = self.known_member(def, index) {
             return Some(value.clone());
         }
         let population = self.population(def).ok()?;
         // The machine can use the IPs of members, so it comes before the slot is open.
         let machine = self.group_machine(def);
         match self.state(def).members.get(index as usize)? {
-            MemberSlot::Done(value) => return Some(value.clone()),
-            MemberSlot::Open => {
+            Slot::Done(value) => return Some(value.clone()),
+            Slot::Open => {
                 self.cycle(Task::Member(def, index));
                 return None;
             }
-            MemberSlot::New => {}
+            Slot::New => {}
         }
-        self.state(def).members[index as usize] = MemberSlot::Open;
-        self.begin(Task::Member(def, index));
+        self.state(def).members[index as usize] = Slot::Open;
+        let outer = self.begin(Task::Member(def, index));
         let entry = &population.entries[index as usize];
-        let outer_context = self.isolate(def.module);
         if let Some(env) = &entry.env {
             self.stack.extend_from_slice(env);
         }
         let value = Rc::new(self.member_fields(def, &machine, (index, entry)));
-        self.restore(outer_context);
-        self.end();
-        self.state(def).members[index as usize] = MemberSlot::Done(value.clone());
+        self.end(outer);
+        self.state(def).members[index as usize] = Slot::Done(value.clone());
         Some(value)
     }
 
@@ -80,38 +77,32 @@ impl<'a> Evaluator<'a> {
         let what = Task::Ip(def, index);
         if self.is_open(what) {
             self.cycle(what);
-            let error = Value::new(Data::Error, Self::def_origin(def));
+            let error = Value::error(Origin::def(def));
             self.state(def).ips.insert(index, error.clone());
             return Some(error);
         }
-        self.begin(what);
-        let outer_context = self.isolate(def.module);
+        let outer = self.begin(what);
         if let Some(env) = &entry.env {
             self.stack.extend_from_slice(env);
         }
         let ip = self.eval(def.module, written);
-        self.restore(outer_context);
-        self.end();
+        self.end(outer);
         // A cycle may have set an error.
         Some(self.state(def).ips.entry(index).or_insert(ip).clone())
     }
 
     /// The place of the ID of a member.
     pub(crate) fn member_span(&self, def: DefRef, index: u32) -> Option<Span> {
-        let population = self.groups.get(&def)?.population.as_ref()?.as_ref().ok()?;
+        let population = self.known_population(def)?;
         Some(self.program.span(
             def.module,
             population.entries.get(index as usize)?.decl.span,
         ))
     }
 
-    /// True if all fields of a member are evaluated.
-    fn is_done(&self, def: DefRef, index: u32) -> bool {
-        let members = self.groups.get(&def).map(|state| &state.members);
-        matches!(
-            members.and_then(|members| members.get(index as usize)),
-            Some(MemberSlot::Done(_))
-        )
+    /// The fields of a member, if all of them are evaluated.
+    fn known_member(&self, def: DefRef, index: u32) -> Option<&Rc<MemberValue>> {
+        self.groups.get(&def)?.members.get(index as usize)?.value()
     }
 
     fn member_fields(
@@ -121,16 +112,13 @@ impl<'a> Evaluator<'a> {
         (index, entry): (u32, &Entry<'a>),
     ) -> MemberValue {
         let program = self.program;
-        let origin = Self::def_origin(def);
+        let origin = Origin::def(def);
         let described = match &machine.data {
             Data::Config(config) => Some(config.def),
-            _ => self
-                .checked
-                .group(self.program.written_def(def))
-                .and_then(|info| info.machine),
+            _ => self.group_info(def).and_then(|info| info.machine),
         };
         let Some(kind) = described else {
-            let error = Value::new(Data::Error, origin);
+            let error = Value::error(origin);
             // The IP is needed to find duplicates.
             let ip = Item::field(&entry.decl.items, own::IP);
             let ip = ip.map_or_else(|| error.clone(), |ip| self.eval(def.module, ip));
@@ -156,15 +144,15 @@ impl<'a> Evaluator<'a> {
             overrides: Vec::new(),
         };
         for (position, (field, own)) in schema.fields.iter().zip(&mut field_values).enumerate() {
-            let is_given = !matches!(own.data, Data::Missing);
+            let is_given = !own.is_missing();
             let pinned = match field.name {
                 own::IP => &mut member.ip,
                 own::VOLUME => &mut member.volume,
                 _ => {
                     // `none` instead of `none` is not an override.
-                    let is_same = matches!(own.data, Data::None)
+                    let is_same = own.is_none()
                         && matches!(&machine.data, Data::Config(config)
-                            if matches!(config.fields[position].data, Data::None));
+                            if config.fields[position].is_none());
                     if is_same {
                         own.data = Data::Missing;
                     } else if is_given {
@@ -183,7 +171,7 @@ impl<'a> Evaluator<'a> {
                 (None, Data::Unknown(unknown)) => {
                     Value::new(Data::Unknown(*unknown), machine.origin)
                 }
-                (None, _) => Value::new(Data::Error, machine.origin),
+                (None, _) => Value::error(machine.origin),
             };
         }
         self.scratch = field_values;
@@ -228,11 +216,7 @@ impl<'a> Evaluator<'a> {
                 _ => self.cached_field(module, *expr, field),
             };
             if *name == own::IP
-                && let Some(error) = self
-                    .state(def)
-                    .ips
-                    .get(&index)
-                    .filter(|ip| matches!(ip.data, Data::Error))
+                && let Some(error) = self.state(def).ips.get(&index).filter(|ip| ip.is_error())
             {
                 // A cycle.
                 overrides[position] = error.clone();
@@ -243,10 +227,7 @@ impl<'a> Evaluator<'a> {
         }
         if unknown {
             // An unknown field is probably a missing one with a wrong name.
-            for field in overrides
-                .iter_mut()
-                .filter(|field| matches!(field.data, Data::Missing))
-            {
+            for field in overrides.iter_mut().filter(|field| field.is_missing()) {
                 field.data = Data::Error;
             }
         }
@@ -262,87 +243,58 @@ impl<'a> Evaluator<'a> {
     ) -> Value {
         let program = self.program;
         let text = program.names.text(name);
-        let def = resource.def;
-        match (resource.kind, text) {
-            (ResourceKind::Group | ResourceKind::Members, "count") => self.group_count(def),
-            (ResourceKind::Group, "members") => Value::new(
-                Data::Resource(Resource {
-                    kind: ResourceKind::Members,
-                    ..resource
-                }),
-                origin,
-            ),
-            (ResourceKind::Group, "name") => Value::new(
+        let Resource { kind, def, index } = resource;
+        let part = |kind| Value::new(Data::Resource(Resource { kind, ..resource }), origin);
+        let found = match (kind, text) {
+            (ResourceKind::Group | ResourceKind::Members, "count") => Some(self.group_count(def)),
+            (ResourceKind::Group, "members") => Some(part(ResourceKind::Members)),
+            (ResourceKind::Group, "name") => Some(Value::new(
                 Data::Str(program.names.shared(program.def(def).name)),
                 origin,
-            ),
+            )),
             (ResourceKind::Group, _) => match self.population(def) {
-                Ok(population) => match population.by_id.get(text) {
-                    Some(index) => Value::new(
-                        Data::Resource(Resource {
-                            kind: ResourceKind::Member,
-                            def,
-                            index: *index,
-                        }),
-                        origin,
-                    ),
-                    None => Value::new(Data::Error, origin),
-                },
-                Err(other) => Value::new(other.data, origin),
+                Ok(population) => population
+                    .by_id
+                    .get(text)
+                    .map(|index| member_reference(def, *index, origin)),
+                Err(other) => Some(Value::new(other.data, origin)),
             },
             (ResourceKind::Member, "id") => match self.population(def) {
-                Ok(population) => match population.entries.get(resource.index as usize) {
-                    Some(entry) => Value::new(Data::Str(entry.id.clone()), origin),
-                    None => Value::new(Data::Error, origin),
-                },
-                Err(other) => Value::new(other.data, origin),
+                Ok(population) => population
+                    .entries
+                    .get(index as usize)
+                    .map(|entry| Value::new(Data::Str(entry.id.clone()), origin)),
+                Err(other) => Some(Value::new(other.data, origin)),
             },
-            (ResourceKind::Member, "machine") => Value::new(
-                Data::Resource(Resource {
-                    kind: ResourceKind::Machine,
-                    ..resource
-                }),
-                origin,
-            ),
+            (ResourceKind::Member, "machine") => Some(part(ResourceKind::Machine)),
             (ResourceKind::Member, "ip")
-                if !self.is_done(def, resource.index)
-                    && let Some(ip) = self.declared_ip(def, resource.index) =>
+                if self.known_member(def, index).is_none()
+                    && let Some(ip) = self.declared_ip(def, index) =>
             {
-                ip
+                Some(ip)
             }
-            (ResourceKind::Member, "ip") => match self.member_value(def, resource.index) {
-                Some(member) if self.is_unset_on_member(def, resource.index, name, &member.ip) => {
-                    self.missing_identity(name, origin)
-                }
-                Some(member) => member.ip.clone(),
-                None => Value::new(Data::Error, origin),
-            },
-            (ResourceKind::Member, "volume") => match self.member_value(def, resource.index) {
-                Some(member)
-                    if self.is_unset_on_member(def, resource.index, name, &member.volume) =>
-                {
-                    self.missing_identity(name, origin)
-                }
-                Some(member) => match &member.volume.data {
-                    Data::Config(_) => Value::new(
-                        Data::Resource(Resource {
-                            kind: ResourceKind::Volume,
-                            ..resource
-                        }),
-                        origin,
-                    ),
-                    other => Value::new(other.clone(), origin),
-                },
-                None => Value::new(Data::Error, origin),
-            },
-            (ResourceKind::Machine, _) => self
-                .machine_field(resource, name, origin)
-                .unwrap_or_else(|| Value::new(Data::Error, origin)),
-            (ResourceKind::Volume, _) => self
-                .volume_field(resource, name, origin)
-                .unwrap_or_else(|| Value::new(Data::Error, origin)),
-            _ => Value::new(Data::Error, origin),
-        }
+            (ResourceKind::Member, "ip" | "volume") => {
+                self.member_value(def, index).map(|member| {
+                    let value = if name == own::IP {
+                        &member.ip
+                    } else {
+                        &member.volume
+                    };
+                    match &value.data {
+                        _ if self.is_unset_on_member(def, index, name, value) => {
+                            self.missing_identity(name, origin)
+                        }
+                        _ if name == own::IP => value.clone(),
+                        Data::Config(_) => part(ResourceKind::Volume),
+                        other => Value::new(other.clone(), origin),
+                    }
+                })
+            }
+            (ResourceKind::Machine, _) => self.machine_field(resource, name, origin),
+            (ResourceKind::Volume, _) => self.volume_field(resource, name, origin),
+            _ => None,
+        };
+        found.unwrap_or_else(|| Value::error(origin))
     }
 
     fn machine_field(&mut self, resource: Resource, name: Name, origin: Origin) -> Option<Value> {
@@ -357,10 +309,10 @@ impl<'a> Evaluator<'a> {
         Some(match program.names.text(name) {
             "ip" => member.ip.clone(),
             "volume" => member.volume.clone(),
-            _ => match member.overrides.iter().find(|(at, _)| *at == position) {
-                Some((_, value)) => value.clone(),
-                None => config.fields[position].clone(),
-            },
+            _ => member
+                .override_at(position)
+                .unwrap_or(&config.fields[position])
+                .clone(),
         })
     }
 
@@ -381,17 +333,16 @@ impl<'a> Evaluator<'a> {
     /// True if a member lacks an IP or volume that it sets according to its type: the value is
     /// `none`.
     fn is_unset_on_member(&mut self, def: DefRef, index: u32, field: Name, value: &Value) -> bool {
-        if self.is_presence_test || !matches!(value.data, Data::None) {
+        if self.is_presence_test || !value.is_none() {
             return false;
         }
         let population = self.population(def).ok();
-        let id = population
-            .as_ref()
-            .and_then(|population| population.entries.get(index as usize))
-            .map(|entry| &entry.id);
-        let id = id.and_then(|id| self.program.names.find(id));
-        self.checked
-            .group(self.program.written_def(def))
+        let id = population.and_then(|population| {
+            self.program
+                .names
+                .find(&population.entries.get(index as usize)?.id)
+        });
+        self.group_info(def)
             .is_some_and(|info| info.owns(id, field))
     }
 
@@ -400,7 +351,7 @@ impl<'a> Evaluator<'a> {
         self.report.error(codes::MAY_BE_NONE, span, || {
             format!("the `{field}` of this member is `none`")
         });
-        Value::new(Data::Error, origin)
+        Value::error(origin)
     }
 
     /// `managers.members["m1"]`
@@ -414,14 +365,7 @@ impl<'a> Evaluator<'a> {
     ) -> Value {
         match self.population(def) {
             Ok(population) => match population.by_id.get(id) {
-                Some(index) => Value::new(
-                    Data::Resource(Resource {
-                        kind: ResourceKind::Member,
-                        def,
-                        index: *index,
-                    }),
-                    origin,
-                ),
+                Some(index) => member_reference(def, *index, origin),
                 None => {
                     let keys = population.by_id.keys().map(|key| &**key);
                     let message =
@@ -440,26 +384,20 @@ impl<'a> Evaluator<'a> {
         origin: Origin,
     ) -> Result<Vec<(Value, Value)>, Value> {
         if resource.kind != ResourceKind::Members {
-            return Err(Value::new(Data::Error, origin));
+            return Err(Value::error(origin));
         }
         if self.count_field(resource.def).is_some() {
             let (span, group) = (self.origin_span(origin), self.program.path_of(resource.def));
             self.report.error(codes::POPULATION, span, || {
                 format!("the group `{group}` has a count, so its machines cannot be iterated")
             });
-            return Err(Value::new(Data::Error, origin));
+            return Err(Value::error(origin));
         }
         let population = self.population(resource.def)?;
-        let all = population.entries.iter().enumerate().map(|(index, entry)| {
-            let index = u32::try_from(index).unwrap_or(u32::MAX);
-            let member = Data::Resource(Resource {
-                kind: ResourceKind::Member,
-                def: resource.def,
-                index,
-            });
+        let all = (0..).zip(&population.entries).map(|(index, entry)| {
             (
                 Value::new(Data::Str(entry.id.clone()), origin),
-                Value::new(member, origin),
+                member_reference(resource.def, index, origin),
             )
         });
         Ok(all.collect())
@@ -469,12 +407,8 @@ impl<'a> Evaluator<'a> {
     pub(crate) fn address(&self, resource: Resource) -> String {
         let name = self.program.path_of(resource.def);
         let member = || {
-            let population = self
-                .groups
-                .get(&resource.def)
-                .and_then(|state| state.population.as_ref());
-            let id = population
-                .and_then(|known| known.as_ref().ok())
+            let id = self
+                .known_population(resource.def)
                 .and_then(|known| known.entries.get(resource.index as usize));
             id.map_or_else(String::new, |entry| format!("{name}.{}", entry.id))
         };
@@ -488,14 +422,21 @@ impl<'a> Evaluator<'a> {
                             ..
                         }) => entries
                             .get_index(resource.index as usize)
-                            .map(|(key, _)| key.clone()),
+                            .map(|(key, _)| &**key),
                         _ => None,
                     };
-                format!("{name}[\"{}\"]", described.unwrap_or_else(|| "".into()))
+                format!("{name}[\"{}\"]", described.unwrap_or_default())
             }
             ResourceKind::Member => member(),
             ResourceKind::Machine => format!("{}.machine", member()),
             ResourceKind::Volume => format!("{}.volume", member()),
         }
     }
+}
+
+fn member_reference(group: DefRef, index: u32, origin: Origin) -> Value {
+    Value::new(
+        Data::Resource(Resource::new(ResourceKind::Member, group, index)),
+        origin,
+    )
 }

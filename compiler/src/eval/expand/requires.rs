@@ -30,15 +30,14 @@ impl<'a> Evaluator<'a> {
         used: Option<Span>,
     ) {
         self.missing_fields(fields, def, origin, used);
-        let outer = std::mem::replace(&mut self.base, self.stack.len());
+        let outer = self.enter_body();
         self.stack.extend_from_slice(fields);
         let (requires, names) = self.requires_of(def);
         let outer_quiet = self.is_quiet;
         self.is_quiet |= fields.iter().any(Value::has_runtime_value);
         self.requires(def.module, requires, &names, Some(origin));
         self.is_quiet = outer_quiet;
-        self.stack.truncate(self.base);
-        self.base = outer;
+        self.leave_body(outer);
     }
 
     /// The rules of a resource type or a role, and the names of the variables that they use.
@@ -68,9 +67,8 @@ impl<'a> Evaluator<'a> {
         used: Option<Span>,
     ) {
         let program = self.program;
-        let is_missing = |(field, value): &(&FieldTy, &Value)| {
-            !field.is_runtime && !field.may_be_absent() && matches!(value.data, Data::Missing)
-        };
+        let is_missing =
+            |(field, value): &(&FieldTy, &Value)| !field.may_be_absent() && value.is_missing();
         let mut missing = program
             .schema(def)
             .fields
@@ -87,12 +85,8 @@ impl<'a> Evaluator<'a> {
         let kind = program.path_of(def);
         let missing = missing.map(|(field, _)| field);
         self.report.push(|_| {
-            let error = diagnostics::missing_fields(program, span, &kind, missing);
-            if used == span {
-                error
-            } else {
-                error.with_label(used, "used here")
-            }
+            diagnostics::missing_fields(program, span, &kind, missing)
+                .maybe_label((used != span).then_some((used, "used here")))
         });
     }
 

@@ -25,12 +25,10 @@ impl Evaluator<'_> {
                 used: Some(self.origin_span(*used)),
             })
             .collect();
-        let Some((first, _)) = cycle.first() else {
-            return;
-        };
+        let (first, _) = cycle[0];
         let message = format!(
             "`{}` needs a value that is known only after its creation",
-            self.address(*first)
+            steps[0].name
         );
         let declared = self.program.def_span(first.def);
         self.report
@@ -41,11 +39,7 @@ impl Evaluator<'_> {
         let mut needs = Needs::new();
         for (def, group) in &self.groups {
             let found = needs
-                .entry(Resource {
-                    kind: ResourceKind::Group,
-                    def: *def,
-                    index: 0,
-                })
+                .entry(Resource::new(ResourceKind::Group, *def, 0))
                 .or_default();
             let members = group.members.iter().filter_map(|member| member.value());
             let own = members
@@ -63,11 +57,8 @@ impl Evaluator<'_> {
                 collect(value, found);
             }
         }
-        for (module, slots) in self.slots.iter().enumerate() {
-            for (index, slot) in slots.iter().enumerate() {
-                let (Ok(module), Ok(index)) = (u16::try_from(module), u32::try_from(index)) else {
-                    continue;
-                };
+        for (module, slots) in (0..=u16::MAX).zip(&self.slots) {
+            for (index, slot) in (0..).zip(slots) {
                 let def = DefRef { module, index };
                 let Slot::Done(value) = slot else { continue };
                 if !matches!(self.program.def(def).kind, DefKind::Resource { .. }) {
@@ -79,11 +70,7 @@ impl Evaluator<'_> {
                             collect(
                                 value,
                                 needs
-                                    .entry(Resource {
-                                        kind: ResourceKind::Entry,
-                                        def,
-                                        index,
-                                    })
+                                    .entry(Resource::new(ResourceKind::Entry, def, index))
                                     .or_default(),
                             );
                         }
@@ -91,11 +78,7 @@ impl Evaluator<'_> {
                     _ => collect(
                         value,
                         needs
-                            .entry(Resource {
-                                kind: ResourceKind::Resource,
-                                def,
-                                index: 0,
-                            })
+                            .entry(Resource::new(ResourceKind::Resource, def, 0))
                             .or_default(),
                     ),
                 }
@@ -109,13 +92,10 @@ impl Evaluator<'_> {
 fn collect(value: &Value, found: &mut Vec<(Resource, Origin)>) {
     let mut needs = |resource: Resource| {
         // A group and its members are one node.
-        let whole = match resource.kind {
-            ResourceKind::Resource | ResourceKind::Entry => resource,
-            _ => Resource {
-                kind: ResourceKind::Group,
-                index: 0,
-                ..resource
-            },
+        let whole = if resource.is_of_group() {
+            Resource::new(ResourceKind::Group, resource.def, 0)
+        } else {
+            resource
         };
         if !found.iter().any(|(known, _)| *known == whole) {
             found.push((whole, value.origin));
@@ -146,7 +126,7 @@ fn cycle(needs: &Needs) -> Option<Vec<(Resource, Origin)>> {
     for start in needs.keys() {
         // The path from `start`, each resource with the number of visited dependencies. Each
         // resource is visited once.
-        let mut path = vec![(*start, Evaluator::def_origin(start.def), 0)];
+        let mut path = vec![(*start, Origin::def(start.def), 0)];
         let mut on_path = BTreeSet::from([*start]);
         while let Some((resource, _, followed)) = path.last_mut() {
             let next = needs

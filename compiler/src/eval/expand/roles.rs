@@ -13,7 +13,7 @@ use crate::eval::{ErrorSite, Evaluator, LeaderGroup};
 use crate::hir::{DefKind, DefRef, Expr, ExprId, Item, Program, ROLE_VARIABLES};
 use crate::names::{Name, own};
 use crate::types::Ty;
-use crate::value::{Data, Origin, ResourceConfig, Unknown, Value};
+use crate::value::{Data, Origin, Unknown, Value};
 use crate::walk::parts_of_expr;
 
 /// The slots of some [`ROLE_VARIABLES`].
@@ -39,11 +39,8 @@ impl<'a> Evaluator<'a> {
         let span = program.def_span(def);
         let machine = self.group_machine(def);
         let has_errors = matches!(program.def(def).kind, DefKind::Group { role: None, .. })
-            || self
-                .checked
-                .group(program.written_def(def))
-                .is_some_and(|info| info.has_errors);
-        if self.group_field_expr(def, own::MACHINE).is_none() && !has_errors {
+            || self.group_info(def).is_some_and(|info| info.has_errors);
+        if self.program.group_field(def, own::MACHINE).is_none() && !has_errors {
             self.report.error(codes::MISSING_FIELD, span, || {
                 format!("missing field `machine` of `{}`", program.path_of(def))
             });
@@ -52,7 +49,7 @@ impl<'a> Evaluator<'a> {
             self.same_provider(config.def, machine.origin, provider);
         }
         let population = self.population(def);
-        let has_members = self.group_items(def).iter().any(is_for_members);
+        let has_members = self.program.group_items(def).iter().any(is_for_members);
         match (self.count_field(def), has_members) {
             (Some(count), true) => {
                 let count = program.expr_span(def.module, count);
@@ -85,6 +82,7 @@ impl<'a> Evaluator<'a> {
             }
         }
         for item in self
+            .program
             .group_items(def)
             .iter()
             .filter(|item| item.has(Item::is_require))
@@ -125,7 +123,7 @@ impl<'a> Evaluator<'a> {
         for (field, value) in program.schema(config.def).fields.iter().zip(&config.fields) {
             // A host has a volume by default. Its rule about the IP reports the count.
             let is_pinned = matches!(field.name, own::IP | own::VOLUME) && field.default.is_none();
-            if !is_pinned || matches!(value.data, Data::None) || value.is_unresolved() {
+            if !is_pinned || value.is_none() || value.is_unresolved() {
                 continue;
             }
             let (span, declared) = (self.origin_span(value.origin), program.def_span(def));
@@ -146,7 +144,8 @@ impl<'a> Evaluator<'a> {
     }
 
     fn machine_span(&self, def: DefRef) -> Option<Span> {
-        self.group_field_expr(def, own::MACHINE)
+        self.program
+            .group_field(def, own::MACHINE)
             .map(|expr| self.program.expr_span(def.module, expr))
     }
 
@@ -181,13 +180,11 @@ impl<'a> Evaluator<'a> {
         let outer_loop = self.begin_loop(bottom, invariants);
         let mut changed_before = pinned;
         let named = self
-            .checked
-            .group(program.written_def(def))
+            .group_info(def)
             .and_then(|info| info.machine_named.as_ref());
         let is_quiet = self.is_quiet || base.iter().any(Value::has_runtime_value);
         let outer_quiet = std::mem::replace(&mut self.is_quiet, is_quiet);
-        for index in 0..count {
-            let index = u32::try_from(index).unwrap_or(u32::MAX);
+        for index in (0..).take(count) {
             let Some(member) = self.member_value(def, index) else {
                 continue;
             };
@@ -255,11 +252,7 @@ impl<'a> Evaluator<'a> {
         self.check_identity_is_known(def, index, own::IP, &member.ip);
         self.check_identity_is_known(def, index, own::VOLUME, &member.volume);
         for (name, position) in login_fields {
-            let own = member
-                .overrides
-                .iter()
-                .find(|(at, _)| at == position)
-                .map(|(_, value)| value);
+            let own = member.override_at(*position);
             self.check_identity_is_known(def, index, *name, own.unwrap_or(&base[*position]));
         }
     }
@@ -267,11 +260,8 @@ impl<'a> Evaluator<'a> {
     /// Reports missing fields of the machine that is on the stack.
     fn check_fields_are_set(&mut self, def: DefRef, kind: DefRef, origin: Origin) {
         let schema = self.program.schema(kind);
-        let fields = schema.fields.iter().zip(&self.stack[self.base..]);
-        if fields
-            .into_iter()
-            .any(|(field, value)| !field.is_runtime && matches!(value.data, Data::Missing))
-        {
+        let mut fields = schema.fields.iter().zip(&self.stack[self.base..]);
+        if fields.any(|(field, value)| !field.is_runtime && value.is_missing()) {
             let fields = self.stack[self.base..].to_vec();
             self.missing_fields(&fields, kind, origin, self.machine_span(def));
         }
@@ -283,7 +273,7 @@ impl<'a> Evaluator<'a> {
             return;
         };
         let fields = self.stack[self.base..].to_vec();
-        let machine = Data::Config(Rc::new(ResourceConfig { def: kind, fields }));
+        let machine = Data::config(kind, fields);
         let mut machine = Value::new(machine, self.span_origin(span));
         let site = ErrorSite {
             span: Some(span),
@@ -313,7 +303,7 @@ impl<'a> Evaluator<'a> {
             return;
         };
         let expr = Item::field(&entry.decl.items, field);
-        if let Some(expr) = expr.or_else(|| self.group_field_expr(def, own::MACHINE)) {
+        if let Some(expr) = expr.or_else(|| self.program.group_field(def, own::MACHINE)) {
             let what = format!("the {} of a member", self.program.names.text(field));
             self.known_early(value, def.module, expr, &what);
         }
@@ -323,9 +313,9 @@ impl<'a> Evaluator<'a> {
     fn role(&mut self, def: DefRef, role: DefRef) {
         let program = self.program;
         let schema = program.schema(role);
-        let origin = Self::def_origin(def);
-        let mut fields = vec![Value::new(Data::Missing, origin); schema.fields.len()];
-        for item in self.group_items(def) {
+        let origin = Origin::def(def);
+        let mut fields = self.filled_fields(role, Value::new(Data::Missing, origin));
+        for item in self.program.group_items(def) {
             let Item::Field { name, value, .. } = item else {
                 continue;
             };
@@ -339,7 +329,7 @@ impl<'a> Evaluator<'a> {
                 self.check_hook(&mut fields[position]);
             }
         }
-        let outer = std::mem::replace(&mut self.base, self.stack.len());
+        let outer = self.enter_body();
         let (requires, names) = self.requires_of(role);
         let used = *self
             .used_by_role
@@ -351,8 +341,7 @@ impl<'a> Evaluator<'a> {
         self.missing_fields(&fields, role, origin, None);
         self.stack.extend_from_slice(&fields);
         self.requires(role.module, requires, &names, Some(origin));
-        self.stack.truncate(self.base);
-        self.base = outer;
+        self.leave_body(outer);
         if let Some(state) = self.groups.get_mut(&def) {
             state.role = fields;
         }
@@ -407,14 +396,11 @@ impl<'a> Evaluator<'a> {
     /// The values of [`crate::hir::ROLE_VARIABLES`] for a group. Those without a bit in `used` are
     /// missing.
     fn role_variables(&mut self, def: DefRef, used: u64) -> [Value; ROLE_VARIABLES.len()] {
-        let origin = Self::def_origin(def);
+        let origin = Origin::def(def);
         let missing = Value::new(Data::Missing, origin);
         let is_used = |slot: u32| used & (1 << slot) != 0;
         // With a duplicate ID, the number of members is not certain.
-        let unknown = self
-            .state(def)
-            .has_duplicate
-            .then(|| Value::new(Data::Error, origin));
+        let unknown = self.state(def).has_duplicate.then(|| Value::error(origin));
         let count = unknown.clone().unwrap_or_else(|| self.group_count(def));
         let members = match unknown {
             Some(unknown) => unknown,
@@ -426,7 +412,7 @@ impl<'a> Evaluator<'a> {
                 Value::new(Data::Bool(true), origin)
             }
             LeaderGroup::Group(..) | LeaderGroup::None => Value::new(Data::Bool(false), origin),
-            LeaderGroup::Unknown => Value::new(Data::Error, origin),
+            LeaderGroup::Unknown => Value::error(origin),
         };
         let machines = if is_used(MACHINES) {
             self.machine_records(def)
@@ -476,7 +462,7 @@ impl<'a> Evaluator<'a> {
             Data::List(records) => records
                 .first()
                 .cloned()
-                .unwrap_or_else(|| Value::new(Data::Error, machines.origin)),
+                .unwrap_or_else(|| Value::error(machines.origin)),
             _ => machines,
         };
         self.state(def).first_machine = Some(first.clone());
@@ -492,7 +478,7 @@ impl<'a> Evaluator<'a> {
     /// True if a field of the machine of a group, or of one of its members, meets a condition. The
     /// origin is that field.
     fn any_machine(&mut self, def: DefRef, field: &str, meets: impl Fn(&Value) -> bool) -> Value {
-        let no = Value::new(Data::Bool(false), Self::def_origin(def));
+        let no = Value::new(Data::Bool(false), Origin::def(def));
         let Some((config, field)) = self.machine_config(def).zip(self.program.names.find(field))
         else {
             return no;
@@ -503,13 +489,10 @@ impl<'a> Evaluator<'a> {
         let members = self
             .population(def)
             .map_or(0, |population| population.entries.len());
-        let own = (0..members).filter_map(|index| {
-            let member = self.member_value(def, u32::try_from(index).ok()?)?;
-            member
-                .overrides
-                .iter()
-                .find(|(at, _)| *at == position)
-                .map(|(_, value)| value.clone())
+        let own = (0..).take(members).filter_map(|index| {
+            self.member_value(def, index)?
+                .override_at(position)
+                .cloned()
         });
         let values: Vec<Value> = own.chain(config.fields.get(position).cloned()).collect();
         match values.iter().find(|value| meets(value)) {
@@ -523,12 +506,12 @@ impl<'a> Evaluator<'a> {
     fn role_defaults(&mut self, role: DefRef, fields: &mut [Value], origin: Origin) {
         for (field, value) in self.program.schema(role).fields.iter().zip(fields) {
             match field.default {
-                Some(default) if matches!(value.data, Data::Missing) => {
+                Some(default) if value.is_missing() => {
                     let found = self.eval(default.module, default.expr);
                     let found = self.field_value(found, field);
                     *value = self.as_default(found);
                 }
-                None if matches!(value.data, Data::Missing) && matches!(field.ty, Ty::Opt(_)) => {
+                None if value.is_missing() && matches!(field.ty, Ty::Opt(_)) => {
                     *value = self.absent(field, origin);
                 }
                 _ => {}
@@ -538,9 +521,9 @@ impl<'a> Evaluator<'a> {
 
     /// Records for the rules of roles: one machine for each network of a group.
     fn machine_records(&mut self, def: DefRef) -> Value {
-        let origin = Self::def_origin(def);
+        let origin = Origin::def(def);
         let program = self.program;
-        let error = || Value::new(Data::Error, origin);
+        let error = || Value::error(origin);
         let names = ["id", "network", "cidr"].map(|text| program.names.find(text));
         let [Some(id), Some(network), Some(cidr)] = names else {
             return error();
@@ -568,13 +551,8 @@ impl<'a> Evaluator<'a> {
             };
             let text = |text: &str| Value::new(Data::Str(text.into()), origin);
             let fields = vec![(id, text(&group)), (network, text("")), (cidr, addresses)];
-            return Value::new(
-                Data::List(Rc::new(vec![Value::new(
-                    Data::Record(Rc::new(fields)),
-                    origin,
-                )])),
-                origin,
-            );
+            let record = Value::new(Data::Record(Rc::new(fields)), origin);
+            return Value::new(Data::list([record]), origin);
         };
         let mut machines = Vec::new();
         if self.count_field(def).is_some() {
@@ -589,11 +567,7 @@ impl<'a> Evaluator<'a> {
                 let Some(member) = self.member_value(def, index) else {
                     return error();
                 };
-                let own = member
-                    .overrides
-                    .iter()
-                    .find(|(at, _)| *at == position)
-                    .map(|(_, value)| value);
+                let own = member.override_at(position);
                 let mut place = own.unwrap_or(&config.fields[position]).clone();
                 if matches!(place.data, Data::Resource(resource) if !known.insert(resource)) {
                     continue;
@@ -626,7 +600,7 @@ impl<'a> Evaluator<'a> {
 
     /// Records for the rules of roles: all members of a group.
     fn member_records(&mut self, def: DefRef) -> Value {
-        let origin = Self::def_origin(def);
+        let origin = Origin::def(def);
         let population = match self.population(def) {
             Ok(population) => population,
             Err(other) => return Value::new(other.data, origin),
@@ -634,12 +608,11 @@ impl<'a> Evaluator<'a> {
         let program = self.program;
         let names = ["id", "ip", "volume"].map(|text| program.names.find(text));
         let [Some(id), Some(ip), Some(volume)] = names else {
-            return Value::new(Data::Error, origin);
+            return Value::error(origin);
         };
         let mut records = Vec::with_capacity(population.entries.len());
-        for (index, entry) in population.entries.iter().enumerate() {
-            let Some(member) = self.member_value(def, u32::try_from(index).unwrap_or(u32::MAX))
-            else {
+        for (index, entry) in (0..).zip(&population.entries) {
+            let Some(member) = self.member_value(def, index) else {
                 continue;
             };
             let here = self.span_origin(program.span(def.module, entry.decl.span));

@@ -1,7 +1,7 @@
 //! The limit on autoscaled groups and stateful services: the cluster state has a record for each,
 //! and a fixed size. Other groups need none.
 
-use kit_lang::{Diagnostic, Span};
+use kit_lang::Diagnostic;
 
 use super::super::Evaluator;
 use crate::codes;
@@ -30,12 +30,7 @@ impl Evaluator<'_> {
         let Some((fitting, def)) = first_too_many else {
             return;
         };
-        let name = self.program.def(def).name_span;
-        let span = Span {
-            source: self.program.module(def.module).source,
-            start: name.start,
-            end: name.end,
-        };
+        let span = self.program.def_span(def);
         let message = format!(
             "groups with a range and stateful services need {bytes} bytes of the cluster state, and the limit is {MAX_BYTES}: only the first {fitting} groups fit"
         );

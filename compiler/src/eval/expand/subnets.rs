@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use ipnet::IpNet;
-use kit_lang::{Diagnostic, Span};
+use kit_lang::Diagnostic;
 
 use super::super::Evaluator;
 use crate::codes;
@@ -77,14 +77,6 @@ impl Evaluator<'_> {
         }
     }
 
-    /// Returns the place of a subnet in the user's files. That of an `aws.Network` is the network.
-    fn subnet_span(&self, subnet: &Subnet) -> Span {
-        let is_std = self.program.module(subnet.origin.module).is_std;
-        self.created_at(subnet.origin.module)
-            .filter(|_| is_std)
-            .unwrap_or_else(|| self.origin_span(subnet.origin))
-    }
-
     fn check_zone(&mut self, subnet: &Subnet, region: &str) {
         let Some(Data::Str(zone)) = self.config_field(&subnet.config, "zone") else {
             return;
@@ -94,7 +86,11 @@ impl Evaluator<'_> {
             .is_some_and(|rest| rest.starts_with(|first: char| !first.is_ascii_digit()))
         {
             let message = format!("the zone {zone} is not in the provider's region, {region}");
-            let error = Diagnostic::error(codes::REQUIRE_FAILED, self.subnet_span(subnet), message);
+            let error = Diagnostic::error(
+                codes::REQUIRE_FAILED,
+                self.user_span(subnet.origin),
+                message,
+            );
             self.report.push(|_| {
                 error.with_help(format!("use a zone such as {region}a, or another `region`"))
             });
@@ -125,8 +121,11 @@ impl Evaluator<'_> {
                     let message = format!(
                         "subnets of a VPC must not overlap: {first_name} has {outer}, and {name} has {inner}"
                     );
-                    let error =
-                        Diagnostic::error(codes::REQUIRE_FAILED, self.subnet_span(second), message);
+                    let error = Diagnostic::error(
+                        codes::REQUIRE_FAILED,
+                        self.user_span(second.origin),
+                        message,
+                    );
                     self.report.push(|_| error);
                 }
             }
@@ -163,9 +162,7 @@ impl Evaluator<'_> {
             let message = format!(
                 "{machines} machines do not fit into the subnets of {name}, which have {addresses} addresses"
             );
-            let span = self
-                .program
-                .span(def.module, self.program.def(*def).name_span);
+            let span = self.program.def_span(*def);
             let help = "use fewer machines, a larger `subnet`, or more `zones`; EC2 reserves five addresses of each subnet";
             self.report
                 .push(|_| Diagnostic::error(codes::REQUIRE_FAILED, span, message).with_help(help));
@@ -189,19 +186,12 @@ impl Evaluator<'_> {
         let cidrs: Vec<Option<IpNet>> = match &existing?.1.data {
             Data::Map(existing) => existing
                 .values()
-                .map(|cidr| {
-                    if let Data::Cidr(cidr) = cidr.data {
-                        Some(cidr)
-                    } else {
-                        None
-                    }
+                .map(|cidr| match cidr.data {
+                    Data::Cidr(cidr) => Some(cidr),
+                    _ => None,
                 })
                 .collect(),
-            Data::None
-                if !self
-                    .config_field(config, "zones")
-                    .is_some_and(|it| matches!(it, Data::Unknown(_))) =>
-            {
+            Data::None if !matches!(self.config_field(config, "zones"), Some(Data::Unknown(_))) => {
                 let has_machines = |it: &&Subnet| {
                     self.config_field(&it.config, "machines") != Some(Data::Bool(false))
                 };
