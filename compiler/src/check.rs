@@ -197,8 +197,8 @@ pub(crate) struct Checker<'a> {
     /// Groups whose machine is being checked.
     open_groups: Vec<DefRef>,
     open_components: Vec<DefRef>,
-    /// Declared volumes of members.
-    paired: Vec<(ExprId, Span)>,
+    /// Declared volumes of members, each with the module of its expression.
+    paired: Vec<(u16, ExprId, Span)>,
     depth: u32,
 }
 
@@ -797,13 +797,10 @@ impl Checker<'_> {
             return;
         }
         let span = self.expr_span(value);
-        let Some((_, first)) = self
-            .paired
-            .iter()
-            .find(|(known, _)| self.program.same_path(self.module, *known, value))
-            .copied()
-        else {
-            self.paired.push((value, span));
+        let module = self.module;
+        let is_same = |(of, known, _): &&(u16, ExprId, Span)| *of == module && program.same_path(module, *known, value);
+        let Some(&(.., first)) = self.paired.iter().find(is_same) else {
+            self.paired.push((module, value, span));
             return;
         };
         self.reject(value, |span| diagnostics::volume_twice(span, first));
