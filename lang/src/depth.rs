@@ -22,7 +22,7 @@ pub(crate) fn open_brackets(text: &str) -> Result<usize, usize> {
     let mut at = 0;
     while let Some(byte) = bytes.get(at).copied() {
         // Most of a text.
-        if is_word(byte) || matches!(byte, b' ' | b'\t' | b'.') {
+        if crate::plain_token::is_word_byte(byte) || matches!(byte, b' ' | b'\t' | b'.') {
             at += 1;
             continue;
         }
@@ -70,10 +70,6 @@ pub(crate) fn open_brackets(text: &str) -> Result<usize, usize> {
         at += 1;
     }
     Ok(frames.len())
-}
-
-fn is_word(byte: u8) -> bool {
-    byte.is_ascii_alphanumeric() || byte == b'_'
 }
 
 /// Closes the innermost of these brackets, and what is open in it. Only a brace closes a brace.

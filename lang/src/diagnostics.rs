@@ -3,7 +3,7 @@
 
 use crate::codes;
 use crate::diagnostic::{Code, Diagnostic};
-use crate::keywords::{KEYWORDS, KeywordClass};
+use crate::keywords::declaration_keywords;
 use crate::literal;
 use crate::plain_token;
 use crate::source::{SourceId, Span};
@@ -15,17 +15,17 @@ const MAX_QUOTED: usize = 40;
 
 /// The diagnostic of a syntax error in `text`.
 pub(crate) fn diagnostic(error: &SyntaxError, text: &str, source: SourceId) -> Diagnostic {
-    let span = |start: usize, end: usize| {
-        let offset = |at: usize| u32::try_from(at).unwrap_or(u32::MAX);
-        Span {
-            source,
-            start: offset(start),
-            end: offset(end),
-        }
-    };
+    let span = |start: usize, end: usize| Span::from_bytes(source, start..end);
     let (start, end) = (error.start, error.end);
     let own = text.get(start..end).unwrap_or_default();
-    let new = |code: Code, message: String| Diagnostic::error(code, span(start, end), message);
+    let new = |code: Code, message: &str| Diagnostic::error(code, span(start, end), message);
+    let expected_here = |code, what| {
+        new(
+            code,
+            &format!("expected {what}, found {}", found(text, start, end)),
+        )
+    };
+    let hinted = |diagnostic| with_hint(diagnostic, text, start, end);
     match &error.problem {
         Problem::Expected(expected) => {
             // `let a` in a block was read as the field `let`.
@@ -58,10 +58,7 @@ pub(crate) fn diagnostic(error: &SyntaxError, text: &str, source: SourceId) -> D
                 .with_fix(at, constant, true);
             }
             let (code, what) = expectation(*expected);
-            let diagnostic = new(
-                code,
-                format!("expected {what}, found {}", found(text, start, end)),
-            );
+            let diagnostic = expected_here(code, what);
             if let Some((code, advice)) = hint_after_word(text, start) {
                 return Diagnostic {
                     code,
@@ -74,10 +71,10 @@ pub(crate) fn diagnostic(error: &SyntaxError, text: &str, source: SourceId) -> D
                 Expected::Equals if own == ":" && before.ends_with('"') => diagnostic
                     .with_help("use `name = value`; only keys of maps can have quotes")
                     .with_fix(span(start, end), " =", true),
-                Expected::Value | Expected::Equals => with_hint(diagnostic, text, start, end, span),
+                Expected::Value | Expected::Equals => hinted(diagnostic),
                 Expected::Comma if own == "=" => diagnostic.with_help(UNCLOSED_BEFORE),
                 Expected::Comma => {
-                    let diagnostic = with_hint(diagnostic, text, start, end, span);
+                    let diagnostic = hinted(diagnostic);
                     let is_certain = !own.starts_with(char::is_alphabetic)
                         || text[end..].trim_start().starts_with('=');
                     match diagnostic.help {
@@ -87,7 +84,7 @@ pub(crate) fn diagnostic(error: &SyntaxError, text: &str, source: SourceId) -> D
                         }
                     }
                 }
-                Expected::Then if own == "=" => with_hint(diagnostic, text, start, end, span),
+                Expected::Then if own == "=" => hinted(diagnostic),
                 Expected::Then | Expected::Else => {
                     diagnostic.with_help("use `if condition then a else b`")
                 }
@@ -105,7 +102,7 @@ pub(crate) fn diagnostic(error: &SyntaxError, text: &str, source: SourceId) -> D
                     if matches!(own, "and" | "or")
                         && !text[end..].trim_start().starts_with('"') =>
                 {
-                    with_hint(diagnostic, text, start, end, span)
+                    hinted(diagnostic)
                 }
                 Expected::Message => {
                     diagnostic.with_help("`else \"…\"` is shown if the condition is false")
@@ -127,21 +124,18 @@ pub(crate) fn diagnostic(error: &SyntaxError, text: &str, source: SourceId) -> D
             };
             if own.starts_with([')', ']', '}']) {
                 let message = format!("{} closes no bracket", quoted(own));
-                return new(codes::UNMATCHED, message)
+                return new(codes::UNMATCHED, &message)
                     .with_help("remove it, or open the bracket before it");
             }
             if *place == ErrorContext::BelowDeclaration
                 && let Some(brace) = indented_closing_brace(text, start)
             {
-                let message = "`}` ends the declaration, but indented lines follow".to_owned();
+                let message = "`}` ends the declaration, but indented lines follow";
                 return Diagnostic::error(codes::UNMATCHED, span(brace, brace + 1), message)
                     .with_label(span(start, end), "outside of the declaration")
                     .with_help("remove one `}`");
             }
-            let diagnostic = new(
-                code,
-                format!("expected {what}, found {}", found(text, start, end)),
-            );
+            let diagnostic = expected_here(code, what);
             if let Some((code, advice)) = hint_after_word(text, start) {
                 return Diagnostic {
                     code,
@@ -162,7 +156,7 @@ pub(crate) fn diagnostic(error: &SyntaxError, text: &str, source: SourceId) -> D
                 }
                 ErrorContext::Yaml => diagnostic
                     .with_help("a list is `name = [a, b]`, and a map is `name = { key = value }`"),
-                _ => with_hint(diagnostic, text, start, end, span),
+                _ => hinted(diagnostic),
             }
         }
         Problem::Unclosed { end: before } => {
@@ -174,7 +168,7 @@ pub(crate) fn diagnostic(error: &SyntaxError, text: &str, source: SourceId) -> D
             let at = text
                 .get(..*before)
                 .map_or(*before, |before| before.trim_end().len());
-            new(codes::UNCLOSED, format!("`{own}` is not closed"))
+            new(codes::UNCLOSED, &format!("`{own}` is not closed"))
                 .with_label(span(at, at), format!("expected `{closing}`"))
         }
         Problem::UnterminatedString
@@ -182,35 +176,29 @@ pub(crate) fn diagnostic(error: &SyntaxError, text: &str, source: SourceId) -> D
         {
             new(
                 codes::UNTERMINATED_STRING,
-                "the string has no opening quote".to_owned(),
+                "the string has no opening quote",
             )
         }
-        Problem::UnterminatedString => new(
-            codes::UNTERMINATED_STRING,
-            "the string is not closed".to_owned(),
-        )
-        .with_help("a string ends on its line with `\"`; a quote in it is `\\\"`"),
+        Problem::UnterminatedString => new(codes::UNTERMINATED_STRING, "the string is not closed")
+            .with_help("a string ends on its line with `\"`; a quote in it is `\\\"`"),
         Problem::UnterminatedScript => new(
             codes::UNTERMINATED_STRING,
-            "the script is not closed: expected `\"\"\"`".to_owned(),
+            "the script is not closed: expected `\"\"\"`",
         ),
-        Problem::MultilineString if own.starts_with("<<") => new(
-            codes::UNTERMINATED_STRING,
-            "heredocs are not supported".to_owned(),
-        )
-        .with_help("use sh\"\"\"…\"\"\" for a script, or `\\n` for a line break in a string"),
-        Problem::MultilineString => new(
-            codes::UNTERMINATED_STRING,
-            "a string cannot span lines".to_owned(),
-        )
-        .with_help("use `\\n` for a line break, or sh\"\"\"…\"\"\" for a script"),
+        Problem::MultilineString if own.starts_with("<<") => {
+            new(codes::UNTERMINATED_STRING, "heredocs are not supported").with_help(
+                "use sh\"\"\"…\"\"\" for a script, or `\\n` for a line break in a string",
+            )
+        }
+        Problem::MultilineString => new(codes::UNTERMINATED_STRING, "a string cannot span lines")
+            .with_help("use `\\n` for a line break, or sh\"\"\"…\"\"\" for a script"),
         Problem::BadEscape => new(
             codes::BAD_ESCAPE,
-            format!("unknown escape sequence {}", quoted(own)),
+            &format!("unknown escape sequence {}", quoted(own)),
         )
         .with_help(r#"escape sequences are \" \\ \n \r \t \${ and \u{…}; a backslash is \\"#),
         Problem::Literal(problem) => {
-            let mut diagnostic = new(problem.code, problem.message.clone());
+            let mut diagnostic = new(problem.code, &problem.message);
             diagnostic.help.clone_from(&problem.help);
             match &problem.instead {
                 Some((literal, safe)) => {
@@ -219,12 +207,11 @@ pub(crate) fn diagnostic(error: &SyntaxError, text: &str, source: SourceId) -> D
                 None => diagnostic,
             }
         }
-        Problem::ChainedComparison { first } => new(
-            codes::CHAINED_COMPARISON,
-            "comparisons cannot be chained".to_owned(),
-        )
-        .with_label(span(*first, first + 1), "the first comparison")
-        .with_help("use `a < b && b < c`, or `b in 1..=3`"),
+        Problem::ChainedComparison { first } => {
+            new(codes::CHAINED_COMPARISON, "comparisons cannot be chained")
+                .with_label(span(*first, first + 1), "the first comparison")
+                .with_help("use `a < b && b < c`, or `b in 1..=3`")
+        }
         Problem::NameCase { upper } => {
             let case = if *upper {
                 "an upper-case"
@@ -233,29 +220,26 @@ pub(crate) fn diagnostic(error: &SyntaxError, text: &str, source: SourceId) -> D
             };
             new(
                 codes::NAME_CASE,
-                format!("{} must begin with {case} letter", quoted(own)),
+                &format!("{} must begin with {case} letter", quoted(own)),
             )
         }
-        Problem::DashedName => new(codes::UNEXPECTED, format!("{} contains `-`", quoted(own)))
+        Problem::DashedName => new(codes::UNEXPECTED, &format!("{} contains `-`", quoted(own)))
             .with_help(format!(
                 "use `{}`; the ID of a member can be a string: `\"{own}\"`",
                 own.replace('-', "_")
             )),
         Problem::ReservedName => new(
             codes::UNEXPECTED,
-            format!("{} is a keyword, not a name", quoted(own)),
+            &format!("{} is a keyword, not a name", quoted(own)),
         ),
-        Problem::MergeConflict => new(
-            codes::MERGE_CONFLICT,
-            "unresolved merge conflict".to_owned(),
-        )
-        .with_help("keep one version, and remove the lines `<<<<<<<`, `=======` and `>>>>>>>`"),
+        Problem::MergeConflict => new(codes::MERGE_CONFLICT, "unresolved merge conflict")
+            .with_help("keep one version, and remove the lines `<<<<<<<`, `=======` and `>>>>>>>`"),
         Problem::TooDeep => new(
             codes::TOO_DEEP,
-            format!("more than {} nested brackets", crate::depth::MAX_DEPTH),
+            &format!("more than {} nested brackets", crate::depth::MAX_DEPTH),
         )
         .with_help("close open brackets, or name a part with `let`"),
-        Problem::TooLong => new(codes::TOO_DEEP, "the expression is too long".to_owned())
+        Problem::TooLong => new(codes::TOO_DEEP, "the expression is too long")
             .with_help("name parts of it with `let`, or use a list with `for`"),
     }
 }
@@ -265,30 +249,25 @@ const UNCLOSED_BEFORE: &str =
     "arguments have no names; use `==` to compare, or close the bracket before a field";
 
 fn expectation(expected: Expected) -> (Code, &'static str) {
-    match expected {
-        Expected::Value => (codes::EXPECTED_VALUE, "a value"),
-        Expected::Name => (codes::EXPECTED_PART, "a name"),
-        Expected::Type => (codes::EXPECTED_PART, "a type"),
-        Expected::Annotation => (codes::EXPECTED_PART, "`:` and a type"),
-        Expected::Role => (
-            codes::EXPECTED_PART,
-            "`:` and a role such as `swarm.Worker`",
-        ),
-        Expected::Equals => (codes::EXPECTED_PART, "`=`"),
-        Expected::Block => (codes::EXPECTED_PART, "`{`"),
-        Expected::In => (codes::EXPECTED_PART, "`in`"),
-        Expected::Arrow => (codes::EXPECTED_PART, "`=>`"),
-        Expected::Comma => (codes::EXPECTED_SEPARATOR, "`,`"),
-        Expected::Path => (
-            codes::EXPECTED_PART,
-            "a module such as `std/aws`, or a file such as `\"./net.kit\"`",
-        ),
-        Expected::Params => (codes::EXPECTED_PART, "`(` and parameters"),
-        Expected::Angle => (codes::EXPECTED_PART, "`>`"),
-        Expected::Then => (codes::EXPECTED_PART, "`then`"),
-        Expected::Else => (codes::EXPECTED_PART, "`else`"),
-        Expected::Message => (codes::MISSING_MESSAGE, "`else` and a message"),
-    }
+    let part = match expected {
+        Expected::Value => return (codes::EXPECTED_VALUE, "a value"),
+        Expected::Comma => return (codes::EXPECTED_SEPARATOR, "`,`"),
+        Expected::Message => return (codes::MISSING_MESSAGE, "`else` and a message"),
+        Expected::Name => "a name",
+        Expected::Type => "a type",
+        Expected::Annotation => "`:` and a type",
+        Expected::Role => "`:` and a role such as `swarm.Worker`",
+        Expected::Equals => "`=`",
+        Expected::Block => "`{`",
+        Expected::In => "`in`",
+        Expected::Arrow => "`=>`",
+        Expected::Path => "a module such as `std/aws`, or a file such as `\"./net.kit\"`",
+        Expected::Params => "`(` and parameters",
+        Expected::Angle => "`>`",
+        Expected::Then => "`then`",
+        Expected::Else => "`else`",
+    };
+    (codes::EXPECTED_PART, part)
 }
 
 /// The text that was found: a token, or the end of the line.
@@ -310,9 +289,7 @@ fn quoted(text: &str) -> String {
 }
 
 fn is_declaration(word: &str) -> bool {
-    KEYWORDS
-        .iter()
-        .any(|keyword| keyword.class == KeywordClass::Declaration && keyword.word == word)
+    declaration_keywords().any(|keyword| keyword == word)
 }
 
 /// Common text of other languages: its error code, advice, and the replacement that `kitc fix`
@@ -543,13 +520,9 @@ fn with_unit(text: &str, unit: &str, start: usize) -> Option<(usize, String)> {
 }
 
 /// Adds the hint for the text found, or the declaration with a similar name.
-fn with_hint(
-    diagnostic: Diagnostic,
-    text: &str,
-    start: usize,
-    end: usize,
-    span: impl Fn(usize, usize) -> Span,
-) -> Diagnostic {
+fn with_hint(diagnostic: Diagnostic, text: &str, start: usize, end: usize) -> Diagnostic {
+    let source = diagnostic.span.source;
+    let span = |start, end| Span::from_bytes(source, start..end);
     let rest = text.get(start..).unwrap_or_default();
     let word = text.get(start..end).unwrap_or_default();
     let is_word = word.starts_with(|first: char| first.is_ascii_alphabetic());
@@ -589,16 +562,8 @@ fn with_hint(
         };
     }
     if diagnostic.code == codes::EXPECTED_DECLARATION && is_word {
-        let declarations = KEYWORDS
-            .iter()
-            .filter(|keyword| keyword.class == KeywordClass::Declaration);
-        let nearest = declarations
-            .map(|keyword| {
-                (
-                    strsim::damerau_levenshtein(keyword.word, word),
-                    keyword.word,
-                )
-            })
+        let nearest = declaration_keywords()
+            .map(|keyword| (strsim::damerau_levenshtein(keyword, word), keyword))
             .min();
         if let Some((_, meant)) =
             nearest.filter(|(distance, _)| (1..=word.len().min(4) / 2).contains(distance))

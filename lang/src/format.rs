@@ -34,15 +34,13 @@ pub(crate) fn layout(parsed: &Parse, text: &str) -> String {
     let mut formatter = Formatter {
         text,
         out: String::with_capacity(text.len() + text.len() / 8),
-        scratch: String::new(),
-        level: 0,
-        continued: false,
-        equals: None,
+        ..Formatter::default()
     };
     formatter.file(&parsed.green);
     formatter.out
 }
 
+#[derive(Default)]
 struct Formatter<'text> {
     text: &'text str,
     out: String,

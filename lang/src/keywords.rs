@@ -25,6 +25,14 @@ pub struct Keyword {
     pub description: &'static str,
 }
 
+/// Returns the keywords that begin a declaration.
+pub(crate) fn declaration_keywords() -> impl Iterator<Item = &'static str> {
+    KEYWORDS
+        .iter()
+        .filter(|keyword| keyword.class == KeywordClass::Declaration)
+        .map(|keyword| keyword.word)
+}
+
 macro_rules! keywords {
     ($($word:literal $kind:ident $class:ident $description:literal,)*) => {
         /// All keywords, grouped by kind.

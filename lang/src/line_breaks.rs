@@ -1,6 +1,7 @@
 //! Positions where a long line can be broken: before operators and keywords that join the parts of
 //! an expression.
 
+use crate::ast::{token, token_of};
 use crate::precedence;
 use crate::syntax_kind::{SyntaxKind, SyntaxNode, SyntaxToken};
 
@@ -47,10 +48,7 @@ pub(crate) fn of(node: &SyntaxNode) -> Option<LineBreaks> {
 
 /// Returns the operator of a binary expression.
 fn operator(node: &SyntaxNode) -> Option<SyntaxToken> {
-    let mut tokens = node
-        .children_with_tokens()
-        .filter_map(|element| element.into_token());
-    tokens.find(|token| precedence::of(token.kind()).is_some())
+    token_of(node, |kind| precedence::of(kind).is_some())
 }
 
 fn precedence_of(node: &SyntaxNode) -> Option<precedence::Precedence> {
@@ -130,12 +128,6 @@ fn is_match_value(node: &SyntaxNode) -> bool {
         inner = outer;
     }
     false
-}
-
-fn token(node: &SyntaxNode, kind: SyntaxKind) -> Option<SyntaxToken> {
-    node.children_with_tokens()
-        .filter_map(|element| element.into_token())
-        .find(|token| token.kind() == kind)
 }
 
 fn start(token: &SyntaxToken) -> usize {

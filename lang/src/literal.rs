@@ -94,6 +94,10 @@ impl LiteralProblem {
         }
     }
 
+    fn bad_number(message: String) -> LiteralProblem {
+        LiteralProblem::new(codes::BAD_NUMBER, message)
+    }
+
     fn help(self, help: impl Into<String>) -> LiteralProblem {
         LiteralProblem {
             help: Some(help.into()),
@@ -158,10 +162,9 @@ pub fn read(text: &str) -> Result<LiteralValue, LiteralProblem> {
         Ok(amount) => amount.unsigned_abs(),
         Err(_) if digits > 0 => return Err(range("9223372036854775807")),
         Err(_) => {
-            return Err(LiteralProblem::new(
-                codes::BAD_NUMBER,
-                format!("`{text}` is not a number"),
-            ));
+            return Err(LiteralProblem::bad_number(format!(
+                "`{text}` is not a number"
+            )));
         }
     };
     let scaled = |size: u64| {
@@ -196,16 +199,11 @@ fn bad_unit(text: &str, number: &str, unit: &str) -> LiteralProblem {
         .bytes()
         .all(|byte| byte == b'_' || byte.is_ascii_digit())
     {
-        let problem = LiteralProblem::new(
-            codes::BAD_NUMBER,
-            format!("`{text}`: `_` is not allowed in numbers"),
-        );
+        let problem =
+            LiteralProblem::bad_number(format!("`{text}`: `_` is not allowed in numbers"));
         return problem.instead(text.replace('_', ""));
     }
-    let problem = LiteralProblem::new(
-        codes::BAD_NUMBER,
-        format!("`{text}`: unknown unit `{unit}`"),
-    );
+    let problem = LiteralProblem::bad_number(format!("`{text}`: unknown unit `{unit}`"));
     match canonical_unit(unit) {
         _ if unit == "m" => problem.help(format!(
             "use `{number}min` for minutes, or `{number}MiB` for bytes"
@@ -218,11 +216,11 @@ fn bad_unit(text: &str, number: &str, unit: &str) -> LiteralProblem {
 /// The unit that a common other spelling means, such as `gb` or `seconds`.
 fn canonical_unit(unit: &str) -> Option<&'static str> {
     let lower = unit.to_ascii_lowercase();
-    let bytes = BYTE_UNITS
+    let mut bytes = BYTE_UNITS
         .iter()
         .map(|(unit, _)| *unit)
         .filter(|unit| unit.len() == 3);
-    let of_bytes = bytes.into_iter().find(|unit| {
+    let of_bytes = bytes.find(|unit| {
         let letter = unit[..1].to_ascii_lowercase();
         ["", "b", "i", "ib"]
             .iter()
@@ -287,17 +285,14 @@ fn address(text: &str) -> Result<LiteralValue, LiteralProblem> {
 fn bad_address(text: &str, address: &str) -> LiteralProblem {
     let parts: Vec<&str> = address.split('.').collect();
     if text == address && parts.len() == 2 && !address.contains(':') {
-        let problem = LiteralProblem::new(
-            codes::BAD_NUMBER,
-            format!("`{text}`: fractions are not supported"),
-        );
+        let problem = LiteralProblem::bad_number(format!("`{text}`: fractions are not supported"));
         return match whole_in_smaller_unit(parts[0], parts[1]) {
             Some(literal) => problem.instead(literal),
             None => problem.help("use a whole number, or a percentage such as `25%`"),
         };
     }
     if parts.len() == 1 && !address.contains(':') {
-        let problem = LiteralProblem::new(codes::BAD_NUMBER, format!("`{text}` is not a network"));
+        let problem = LiteralProblem::bad_number(format!("`{text}` is not a network"));
         return problem.help("a network is `10.0.0.0/16`; to divide, use `.div()`: `6.div(2)`");
     }
     let problem = LiteralProblem::new(codes::BAD_ADDRESS, format!("`{text}` is not an IP address"));
@@ -308,12 +303,9 @@ fn bad_address(text: &str, address: &str) -> LiteralProblem {
         return problem.help(format!("an address has no port: `{host}`"));
     }
     // Some programs read a leading zero as octal.
-    let plain: Vec<&str> = parts
+    let plain = parts
         .iter()
         .map(|part| part.trim_start_matches('0'))
-        .collect();
-    let plain = plain
-        .iter()
         .map(|part| if part.is_empty() { "0" } else { part })
         .collect::<Vec<_>>()
         .join(".");

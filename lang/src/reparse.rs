@@ -8,10 +8,10 @@
 use std::iter::successors;
 use std::ops::Range;
 
-use rowan::{NodeOrToken, TextRange};
+use rowan::TextRange;
 
 use crate::depth;
-use crate::keywords::{KEYWORDS, KeywordClass};
+use crate::keywords::declaration_keywords;
 use crate::parse::{Parse, parse};
 use crate::syntax_error::{Problem, SyntaxError, SyntaxErrors};
 use crate::syntax_kind::{SyntaxElement, SyntaxKind, SyntaxNode};
@@ -195,37 +195,22 @@ fn declarations(old: &Parse, old_text: &str, new_text: &str, change: Change) -> 
         let mut at = 0;
         let behind = children.iter().position(|child| {
             let begins = at == now.len();
-            at += usize::from(match child {
-                NodeOrToken::Node(node) => node.text_len(),
-                NodeOrToken::Token(token) => token.text_len(),
-            });
+            at += usize::from(child.text_len());
             begins && child.kind() == SyntaxKind::LET.into()
         })?;
         children.truncate(behind);
     }
-    let mut errors = SyntaxErrors::default();
-    errors.kept.extend(
-        old.errors
-            .kept
-            .iter()
-            .filter(|error| error.start < start)
-            .cloned(),
-    );
-    errors
-        .kept
-        .extend(again.errors.kept.iter().map(|error| error.moved(0, start)));
-    let after = old
-        .errors
-        .kept
-        .iter()
-        .filter(|error| !is_last && error.start >= end);
-    errors
-        .kept
-        .extend(after.map(|error| error.moved(change.old_end, change.new_end)));
-    errors.count = errors.kept.len();
-    (errors.count <= crate::MAX_DIAGNOSTICS).then(|| Parse {
+    let old_errors = || old.errors.kept.iter();
+    let above = old_errors().filter(|error| error.start < start).cloned();
+    let within = again.errors.kept.iter().map(|error| error.moved(0, start));
+    let below = old_errors()
+        .filter(|error| !is_last && error.start >= end)
+        .map(|error| error.moved(change.old_end, change.new_end));
+    let kept: Vec<SyntaxError> = above.chain(within).chain(below).collect();
+    let count = kept.len();
+    (count <= crate::MAX_DIAGNOSTICS).then(|| Parse {
         green: old.green.splice_children(first..last, children),
-        errors,
+        errors: SyntaxErrors { kept, count },
     })
 }
 
@@ -264,9 +249,7 @@ pub(crate) fn begins_declaration(line: &str) -> bool {
             name.len() < rest.len()
                 && name
                     .starts_with(|one: char| one.is_ascii_alphabetic() || matches!(one, '_' | '"'))
-                && KEYWORDS
-                    .iter()
-                    .any(|one| one.class == KeywordClass::Declaration && one.word == word)
+                && declaration_keywords().any(|keyword| keyword == word)
         }
     }
 }

@@ -1,5 +1,6 @@
 //! Source files, and positions in them.
 
+use std::ops::Range;
 use std::sync::OnceLock;
 
 use crate::codes;
@@ -32,6 +33,20 @@ impl Span {
             start: range.start().into(),
             end: range.end().into(),
         }
+    }
+
+    /// Converts a range of bytes.
+    pub fn from_bytes(source: SourceId, bytes: Range<usize>) -> Span {
+        Span {
+            source,
+            start: offset(bytes.start),
+            end: offset(bytes.end),
+        }
+    }
+
+    /// Returns the range of bytes, to index the text of the file.
+    pub fn bytes(self) -> Range<usize> {
+        self.start as usize..self.end as usize
     }
 }
 
@@ -138,11 +153,7 @@ fn offset(at: usize) -> u32 {
 /// gives an error and an empty text.
 pub fn decode(bytes: &[u8], source: SourceId) -> (String, Option<Diagnostic>) {
     if bytes.len() > MAX_SOURCE_BYTES {
-        let span = Span {
-            source,
-            start: 0,
-            end: 0,
-        };
+        let span = Span::from_bytes(source, 0..0);
         let message = format!(
             "the file has {} bytes; a Kit file has at most {MAX_SOURCE_BYTES}",
             bytes.len()
@@ -161,11 +172,7 @@ pub fn decode(bytes: &[u8], source: SourceId) -> (String, Option<Diagnostic>) {
             let byte = bytes.get(start).copied().unwrap_or_default();
             let text = String::from_utf8_lossy(bytes).into_owned();
             let end = start + char::REPLACEMENT_CHARACTER.len_utf8();
-            let span = Span {
-                source,
-                start: offset(start),
-                end: offset(end.min(text.len())),
-            };
+            let span = Span::from_bytes(source, start..end.min(text.len()));
             let message = format!("the file is not UTF-8: byte {byte:#04x} begins no character");
             let help = "save the file as UTF-8; letters with accents are two bytes there, not one";
             (

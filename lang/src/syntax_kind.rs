@@ -206,11 +206,6 @@ syntax_kinds! {
 }
 
 impl SyntaxKind {
-    /// Returns the kind with a number.
-    pub(crate) fn from_number(number: u32) -> Option<SyntaxKind> {
-        ALL.get(usize::try_from(number).ok()?).copied()
-    }
-
     /// True for whitespace, newlines and comments, which do not affect the meaning.
     pub fn is_trivia(self) -> bool {
         self <= SyntaxKind::DOC_COMMENT
@@ -242,7 +237,9 @@ impl rowan::Language for Kit {
     type Kind = SyntaxKind;
 
     fn kind_from_raw(raw: rowan::SyntaxKind) -> SyntaxKind {
-        SyntaxKind::from_number(raw.0.into()).unwrap_or(SyntaxKind::UNKNOWN)
+        ALL.get(usize::from(raw.0))
+            .copied()
+            .unwrap_or(SyntaxKind::UNKNOWN)
     }
 
     fn kind_to_raw(kind: SyntaxKind) -> rowan::SyntaxKind {

@@ -123,6 +123,7 @@ struct Bracket {
     line: Line,
 }
 
+#[derive(Default)]
 pub(crate) struct TreeBuilder<'text> {
     /// The text that the grammar read.
     text: &'text str,
@@ -156,19 +157,7 @@ impl<'text> TreeBuilder<'text> {
         TreeBuilder {
             text,
             original,
-            green: GreenBuilder::new(),
-            at: 0,
-            frames: Vec::new(),
-            operators: Vec::new(),
-            pending_if: None,
-            brackets: Vec::new(),
-            last: (0, 0),
-            too_long: None,
-            line: Line::default(),
-            errors: SyntaxErrors::default(),
-            reported_to: None,
-            is_unbalanced: false,
-            misaligned: None,
+            ..TreeBuilder::default()
         }
     }
 
@@ -199,7 +188,7 @@ impl<'text> TreeBuilder<'text> {
             }
             Part::Literal | Part::MultilineString => {
                 self.operand_begins();
-                self.green.start_node(SyntaxKind::LITERAL_EXPR.into());
+                self.green.start_node(SyntaxKind::LITERAL_EXPR);
             }
             Part::Token(_) | Part::Name | Part::Value => {}
             Part::Expr => {
@@ -224,15 +213,10 @@ impl<'text> TreeBuilder<'text> {
                 );
             }
             Part::Suffix(outer, inner) => {
-                match self.expr() {
-                    Some(ExprFrame { operand, .. }) => {
-                        let operand = *operand;
-                        self.green.start_node_at(operand, outer.into());
-                    }
-                    None => self.green.start_node(outer.into()),
-                }
+                let operand = self.operand().unwrap_or(self.green.checkpoint());
+                self.green.start_node_at(operand, outer);
                 if let Some(inner) = inner {
-                    self.green.start_node(inner.into());
+                    self.green.start_node(inner);
                 }
                 self.push(FrameKind::Suffix(inner.is_some()), start);
             }
@@ -240,7 +224,7 @@ impl<'text> TreeBuilder<'text> {
                 let condition = self.pending_if.take();
                 if let Some(condition) = &condition {
                     self.green
-                        .start_node_at(condition.checkpoint, SyntaxKind::IF.into());
+                        .start_node_at(condition.checkpoint, SyntaxKind::IF);
                 } else if !self.parent_is(SyntaxKind::FOR) {
                     self.report(
                         Problem::Unexpected(ErrorContext::AfterItem),
@@ -248,33 +232,27 @@ impl<'text> TreeBuilder<'text> {
                         start + 1,
                     );
                 }
-                self.green.start_node(SyntaxKind::ELEMENT_BLOCK.into());
+                self.green.start_node(SyntaxKind::ELEMENT_BLOCK);
                 self.push(FrameKind::ElementBlock(condition.is_some()), start);
             }
             Part::Missing(expected) => self.missing(expected),
             Part::MissingClose => self.missing_close(),
             Part::MissingQuote => {
                 let opened = self.frames.last().map_or(start, |frame| frame.start);
-                let is_script = self.parent_is(SyntaxKind::SCRIPT);
-                let problem = if is_script {
-                    Problem::UnterminatedScript
+                if self.parent_is(SyntaxKind::SCRIPT) {
+                    self.report(
+                        Problem::UnterminatedScript,
+                        opened,
+                        opened + "sh\"\"\"".len(),
+                    );
                 } else {
-                    Problem::UnterminatedString
-                };
-                self.report(
-                    problem,
-                    opened,
-                    if is_script {
-                        opened + "sh\"\"\"".len()
-                    } else {
-                        start
-                    },
-                );
+                    self.report(Problem::UnterminatedString, opened, start);
+                }
                 // The text may hold closing brackets.
                 self.is_unbalanced = true;
             }
             Part::Unexpected(_) => {
-                self.green.start_node(SyntaxKind::ERROR.into());
+                self.green.start_node(SyntaxKind::ERROR);
                 self.push(FrameKind::Unexpected, start);
             }
         }
@@ -478,7 +456,7 @@ impl<'text> TreeBuilder<'text> {
         if end <= self.at {
             return;
         }
-        self.green.token(kind.into(), &self.original[self.at..end]);
+        self.green.token(kind, &self.original[self.at..end]);
         match kind {
             SyntaxKind::NEWLINE => {
                 self.line = Line {
@@ -561,16 +539,15 @@ impl<'text> TreeBuilder<'text> {
                 start, is_union, ..
             }) if kind == PIPE => {
                 if !std::mem::replace(is_union, true) {
-                    self.green.start_node_at(*start, UNION_TYPE.into());
+                    self.green.start_node_at(*start, UNION_TYPE);
                 }
                 self.token(kind, end);
             }
             Some(FrameKind::Type { atom, .. }) if kind == QUESTION => {
-                self.green.start_node_at(*atom, OPTIONAL_TYPE.into());
+                self.green.start_node_at(*atom, OPTIONAL_TYPE);
                 self.token(kind, end);
                 self.green.finish_node();
-                let height = self.frames.last().map_or(0, |frame| frame.height);
-                self.raise(height + 1);
+                self.raise(self.height() + 1);
             }
             // `sh` and the quotes after it are one token.
             Some(FrameKind::Node(SCRIPT)) if kind == IDENT => {
@@ -609,16 +586,15 @@ impl<'text> TreeBuilder<'text> {
 
     fn finish_field_access(&mut self) {
         self.green.finish_node();
-        let height = self.frames.last().map_or(0, |frame| frame.height);
-        self.raise(height + 1);
+        self.raise(self.height() + 1);
     }
 
     fn plain_value(&mut self, end: usize) {
         if !self.text[self.at..].starts_with('"') {
-            self.green.start_node(SyntaxKind::LITERAL_EXPR.into());
+            self.green.start_node(SyntaxKind::LITERAL_EXPR);
             return self.literal(end);
         }
-        self.green.start_node(SyntaxKind::STRING.into());
+        self.green.start_node(SyntaxKind::STRING);
         self.token(SyntaxKind::QUOTE, self.at + 1);
         self.token(SyntaxKind::STRING_TEXT, end - 1);
         self.token(SyntaxKind::QUOTE, end);
@@ -656,7 +632,7 @@ impl<'text> TreeBuilder<'text> {
             // A declaration.
             (self.is_unbalanced, self.misaligned) = (false, None);
         }
-        self.green.start_node(kind.into());
+        self.green.start_node(kind);
         self.push(FrameKind::Node(kind), start);
     }
 
@@ -676,6 +652,11 @@ impl<'text> TreeBuilder<'text> {
         self.raise(frame.height + nodes);
     }
 
+    /// The height of the current frame.
+    fn height(&self) -> u32 {
+        self.frames.last().map_or(0, |frame| frame.height)
+    }
+
     /// Notes that the current node contains one of this height.
     fn raise(&mut self, height: u32) {
         if height > MAX_HEIGHT && self.too_long.is_none() {
@@ -693,13 +674,13 @@ impl<'text> TreeBuilder<'text> {
 
 /// The tree of a text that is refused as a whole: tokens without structure.
 pub(crate) fn unparsed(text: &str, problem: Problem, at: usize) -> (GreenNode, SyntaxErrors) {
-    let mut green = GreenBuilder::new();
-    green.start_node(SyntaxKind::FILE.into());
-    green.start_node(SyntaxKind::ERROR.into());
+    let mut green = GreenBuilder::default();
+    green.start_node(SyntaxKind::FILE);
+    green.start_node(SyntaxKind::ERROR);
     let mut start = 0;
     while start < text.len() {
         let (kind, length) = plain_token::first(&text[start..]);
-        green.token(kind.into(), &text[start..start + length]);
+        green.token(kind, &text[start..start + length]);
         start += length;
     }
     green.finish_node();
@@ -732,8 +713,8 @@ struct GreenBuilder {
     nodes: Vec<Option<GreenNode>>,
 }
 
-impl GreenBuilder {
-    fn new() -> Self {
+impl Default for GreenBuilder {
+    fn default() -> Self {
         Self {
             parents: Vec::new(),
             children: Vec::new(),
@@ -741,8 +722,11 @@ impl GreenBuilder {
             nodes: vec![None; RECENT],
         }
     }
+}
 
-    fn token(&mut self, kind: rowan::SyntaxKind, text: &str) {
+impl GreenBuilder {
+    fn token(&mut self, kind: SyntaxKind, text: &str) {
+        let kind = kind.into();
         let recent = &mut self.tokens[slot(kind, text.bytes().map(usize::from))];
         let token = match recent {
             // Most tokens are so short that a call of `memcmp` would be slower.
@@ -756,14 +740,14 @@ impl GreenBuilder {
         Checkpoint(self.children.len())
     }
 
-    fn start_node(&mut self, kind: rowan::SyntaxKind) {
+    fn start_node(&mut self, kind: SyntaxKind) {
         self.start_node_at(self.checkpoint(), kind);
     }
 
     /// Starts a node that contains everything after `checkpoint`, which must be in the current
     /// node.
-    fn start_node_at(&mut self, checkpoint: Checkpoint, kind: rowan::SyntaxKind) {
-        self.parents.push((kind, checkpoint));
+    fn start_node_at(&mut self, checkpoint: Checkpoint, kind: SyntaxKind) {
+        self.parents.push((kind.into(), checkpoint));
     }
 
     fn finish_node(&mut self) {

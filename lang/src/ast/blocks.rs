@@ -1,8 +1,7 @@
 //! Items of blocks and lists: fields, members, elements, `for`, `if`.
 
 use crate::ast::{
-    AstNode, Expr, Name, Require, StringExpr, ast_enum, ast_nodes, child, children, names,
-    nth_child, token_of,
+    AstNode, Expr, Name, Require, StringExpr, ast_enum, ast_nodes, children, names, token_of,
 };
 use crate::source::{SourceId, Span};
 use crate::syntax_kind::{SyntaxKind, SyntaxNode};
@@ -15,11 +14,25 @@ ast_nodes! {
     /// `name = value` or `"key" = value`
     Field = FIELD,
     /// `member m1 { … }` or `member "m${n}" { … }`
-    Member = MEMBER,
+    Member = MEMBER {
+        /// Returns the block with the fields.
+        block: Block[0],
+    },
     /// `for x in xs if c { … }`
-    For = FOR,
+    For = FOR {
+        /// Returns the repeated items of a block.
+        block: Block[0],
+        /// Returns the repeated elements of a list.
+        element_block: ElementBlock[0],
+    },
     /// `if c { … }`
-    If = IF,
+    If = IF {
+        condition: Expr[0],
+        /// Returns the conditional items of a block.
+        block: Block[0],
+        /// Returns the conditional elements of a list.
+        element_block: ElementBlock[0],
+    },
 }
 
 ast_enum! {
@@ -79,6 +92,12 @@ impl Block {
     /// Returns the fields that are directly in the block.
     pub fn fields(&self) -> impl Iterator<Item = Field> + use<> {
         children(self.syntax())
+    }
+
+    /// Returns the first field with this name that is directly in the block.
+    pub fn field(&self, name: &str) -> Option<Field> {
+        self.fields()
+            .find(|field| field.key().is_some_and(|key| key.is(name)))
     }
 }
 
@@ -170,11 +189,6 @@ impl Member {
     pub fn id(&self) -> Option<FieldKey> {
         key(self.syntax())
     }
-
-    /// Returns the block with the fields.
-    pub fn block(&self) -> Option<Block> {
-        child(self.syntax())
-    }
 }
 
 impl For {
@@ -193,16 +207,6 @@ impl For {
         self.after(SyntaxKind::IF_KW)
     }
 
-    /// Returns the repeated items of a block.
-    pub fn block(&self) -> Option<Block> {
-        child(self.syntax())
-    }
-
-    /// Returns the repeated elements of a list.
-    pub fn element_block(&self) -> Option<ElementBlock> {
-        child(self.syntax())
-    }
-
     /// Returns the expression after a keyword.
     fn after(&self, keyword: SyntaxKind) -> Option<Expr> {
         let mut found = false;
@@ -219,21 +223,5 @@ impl For {
             }
         }
         None
-    }
-}
-
-impl If {
-    pub fn condition(&self) -> Option<Expr> {
-        nth_child(self.syntax(), 0)
-    }
-
-    /// Returns the conditional items of a block.
-    pub fn block(&self) -> Option<Block> {
-        child(self.syntax())
-    }
-
-    /// Returns the conditional elements of a list.
-    pub fn element_block(&self) -> Option<ElementBlock> {
-        child(self.syntax())
     }
 }

@@ -5,28 +5,64 @@ use crate::ast::{
     ast_nodes, child, children, name, nth_child, token,
 };
 use crate::source::{SourceId, Span};
-use crate::syntax_kind::{SyntaxKind, SyntaxToken};
+use crate::syntax_kind::{SyntaxKind, SyntaxNode, SyntaxToken};
 
 ast_nodes! {
     File = FILE,
     /// `use std/aws`
     Use = USE,
     /// `param name: T = default where … else "…"`
-    Param = PARAM,
+    Param = PARAM {
+        /// Returns the type annotation.
+        ty: Type[0],
+        /// Returns the default value after `=`, if there is one.
+        default: Expr[0],
+        /// Returns `where … else "…"`, if there is one.
+        refinement: Refinement[0],
+    },
     /// `let name = value` or `let name: T = value`
-    Let = LET,
+    Let = LET {
+        /// Returns the type annotation.
+        ty: Type[0],
+        /// Returns the value after `=`.
+        value: Expr[0],
+    },
     /// `type Name = T where … else "…"`
-    TypeDecl = TYPE_DECL,
+    TypeDecl = TYPE_DECL {
+        /// Returns the type annotation.
+        ty: Type[0],
+        /// Returns `where … else "…"`, if there is one.
+        refinement: Refinement[0],
+    },
     /// `fn name(a: T): R = body`
-    Fn = FN,
+    Fn = FN {
+        /// Returns the type of the result.
+        result: Type[0],
+        body: Expr[0],
+    },
     /// `a: T`, of a function or a data source with parameters.
-    FnParam = FN_PARAM,
+    FnParam = FN_PARAM {
+        /// Returns the type annotation.
+        ty: Type[0],
+        /// Returns the default value after `=`, if there is one.
+        default: Expr[0],
+    },
     /// `cluster { … }`
-    Cluster = CLUSTER,
+    Cluster = CLUSTER {
+        /// Returns the block with the fields.
+        block: Block[0],
+    },
     /// `resource name = value`
-    Resource = RESOURCE,
+    Resource = RESOURCE {
+        /// Returns the value after `=`.
+        value: Expr[0],
+    },
     /// `group name: role.Type { … }`
-    Group = GROUP,
+    Group = GROUP {
+        role: TypePath[0],
+        /// Returns the block with fields and members.
+        block: Block[0],
+    },
     /// `component Name { declarations }`
     Component = COMPONENT,
     /// The declarations of a component.
@@ -36,13 +72,27 @@ ast_nodes! {
     /// The entries of metadata.
     MetadataBlock = METADATA_BLOCK,
     /// `ambient? name: T`, `name(args): T` or `name { … }`
-    MetadataEntry = METADATA_ENTRY,
+    MetadataEntry = METADATA_ENTRY {
+        /// Returns the type annotation.
+        ty: Type[0],
+    },
     /// `require condition else "message"`, or the same with `prefer`
-    Require = REQUIRE,
+    Require = REQUIRE {
+        condition: Expr[0],
+        /// Returns the message for a false condition.
+        message: Expr[1],
+    },
     /// `output name = value`
-    Output = OUTPUT,
+    Output = OUTPUT {
+        /// Returns the type annotation.
+        ty: Type[0],
+        /// Returns the value after `=`.
+        value: Expr[0],
+    },
     /// `test "name" with { … } { … }`
-    Test = TEST,
+    Test = TEST {
+        name: StringExpr[0],
+    },
     /// `extern resource Name { … }`
     ExternResource = EXTERN_RESOURCE,
     /// `extern role Name { … }`
@@ -50,9 +100,21 @@ ast_nodes! {
     /// The fields that an extern or a record type declares.
     FieldDecls = FIELD_DECLS,
     /// `live? name: T = default where … else "…"`
-    FieldDecl = FIELD_DECL,
+    FieldDecl = FIELD_DECL {
+        /// Returns the type annotation.
+        ty: Type[0],
+        /// Returns the default value after `=`, if there is one.
+        default: Expr[0],
+        /// Returns `where … else "…"`, if there is one.
+        refinement: Refinement[0],
+    },
     /// `where condition else "message"`
-    Refinement = REFINEMENT,
+    Refinement = REFINEMENT {
+        /// Returns the condition on `it`.
+        condition: Expr[0],
+        /// Returns the message for a false condition.
+        message: Expr[1],
+    },
 }
 
 ast_enum! {
@@ -214,93 +276,18 @@ macro_rules! named {
 }
 named! { Param Let TypeDecl Fn FnParam Resource Group Component Metadata MetadataEntry Output ExternResource ExternRole FieldDecl }
 
-macro_rules! typed {
-    ($($node:ident)*) => {$(
-        impl $node {
-            /// Returns the type annotation.
-            pub fn ty(&self) -> Option<Type> {
-                child(self.syntax())
-            }
-        }
-    )*};
-}
-typed! { Param Let TypeDecl FnParam Output FieldDecl MetadataEntry }
-
-macro_rules! valued {
-    ($($node:ident)*) => {$(
-        impl $node {
-            /// Returns the value after `=`.
-            pub fn value(&self) -> Option<Expr> {
-                child(self.syntax())
-            }
-        }
-    )*};
-}
-valued! { Let Resource Output }
-
-macro_rules! defaulted {
-    ($($node:ident)*) => {$(
-        impl $node {
-            /// Returns the default value after `=`, if there is one.
-            pub fn default(&self) -> Option<Expr> {
-                child(self.syntax())
-            }
-        }
-    )*};
-}
-defaulted! { Param FieldDecl FnParam }
-
-macro_rules! refined {
-    ($($node:ident)*) => {$(
-        impl $node {
-            /// Returns `where … else "…"`, if there is one.
-            pub fn refinement(&self) -> Option<Refinement> {
-                child(self.syntax())
-            }
-        }
-    )*};
-}
-refined! { Param FieldDecl TypeDecl }
-
 impl Fn {
     /// Returns the parameters.
     pub fn params(&self) -> impl Iterator<Item = FnParam> + use<> {
         fn_params(self.syntax())
     }
-
-    /// Returns the type of the result.
-    pub fn result(&self) -> Option<Type> {
-        child(self.syntax())
-    }
-
-    pub fn body(&self) -> Option<Expr> {
-        child(self.syntax())
-    }
 }
 
 /// Returns the parameters in the parentheses of a node.
-fn fn_params(node: &crate::syntax_kind::SyntaxNode) -> impl Iterator<Item = FnParam> + use<> {
+fn fn_params(node: &SyntaxNode) -> impl Iterator<Item = FnParam> + use<> {
     node.children()
         .filter(|child| child.kind() == SyntaxKind::FN_PARAMS)
         .flat_map(|list| list.children().filter_map(FnParam::cast))
-}
-
-impl Cluster {
-    /// Returns the block with the fields.
-    pub fn block(&self) -> Option<Block> {
-        child(self.syntax())
-    }
-}
-
-impl Group {
-    pub fn role(&self) -> Option<TypePath> {
-        child(self.syntax())
-    }
-
-    /// Returns the block with fields and members.
-    pub fn block(&self) -> Option<Block> {
-        child(self.syntax())
-    }
 }
 
 impl Component {
@@ -362,34 +349,9 @@ impl Require {
             .first_token()
             .is_some_and(|token| token.text() == "prefer")
     }
-
-    pub fn condition(&self) -> Option<Expr> {
-        nth_child(self.syntax(), 0)
-    }
-
-    /// Returns the message for a false condition.
-    pub fn message(&self) -> Option<Expr> {
-        nth_child(self.syntax(), 1)
-    }
-}
-
-impl Refinement {
-    /// Returns the condition on `it`.
-    pub fn condition(&self) -> Option<Expr> {
-        nth_child(self.syntax(), 0)
-    }
-
-    /// Returns the message for a false condition.
-    pub fn message(&self) -> Option<Expr> {
-        nth_child(self.syntax(), 1)
-    }
 }
 
 impl Test {
-    pub fn name(&self) -> Option<StringExpr> {
-        child(self.syntax())
-    }
-
     /// Returns the parameters of the test: `with { … }`.
     pub fn given(&self) -> Option<Block> {
         if self.is_given() {

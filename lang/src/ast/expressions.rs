@@ -2,7 +2,7 @@
 
 use crate::ast::{
     AstNode, Block, Element, LiteralExpr, Name, Script, StringExpr, ast_enum, ast_nodes, child,
-    children, name, names, nth_child, token_of, tokens,
+    children, name, names, token_of, tokens,
 };
 use crate::source::{SourceId, Span};
 use crate::syntax_kind::{SyntaxKind, SyntaxToken};
@@ -11,35 +11,82 @@ ast_nodes! {
     /// `name`
     NameExpr = NAME_EXPR,
     /// `{ … }`: a record, or a map if the keys are strings.
-    RecordExpr = RECORD_EXPR,
+    RecordExpr = RECORD_EXPR {
+        block: Block[0],
+    },
     /// `[ … ]`
     ListExpr = LIST_EXPR,
     /// `( … )`
-    ParenExpr = PAREN_EXPR,
+    ParenExpr = PAREN_EXPR {
+        /// Returns the expression in the parentheses.
+        inner: Expr[0],
+    },
     /// `aws.Machine { … }`
-    ConstructExpr = CONSTRUCT_EXPR,
+    ConstructExpr = CONSTRUCT_EXPR {
+        type_path: TypePath[0],
+        /// Returns the fields.
+        block: Block[0],
+    },
     /// `aws.Machine`
     TypePath = TYPE_PATH,
     /// `!a`, `-a`
-    UnaryExpr = UNARY_EXPR,
+    UnaryExpr = UNARY_EXPR {
+        operand: Expr[0],
+    },
     /// `a + b`
-    BinaryExpr = BINARY_EXPR,
+    BinaryExpr = BINARY_EXPR {
+        /// Returns the left operand.
+        left: Expr[0],
+        /// Returns the right operand.
+        right: Expr[1],
+    },
     /// `a.name`
-    FieldExpr = FIELD_EXPR,
+    FieldExpr = FIELD_EXPR {
+        /// Returns the expression before the dot.
+        base: Expr[0],
+    },
     /// `f(a, b)`
-    CallExpr = CALL_EXPR,
+    CallExpr = CALL_EXPR {
+        /// Returns the called expression: a name, or a field expression for methods and data
+        /// sources.
+        callee: Expr[0],
+        /// Returns the parentheses with the arguments.
+        arg_list: ArgList[0],
+    },
     /// `(a, b)` of a call.
     ArgList = ARG_LIST,
     /// `a["key"]`
-    IndexExpr = INDEX_EXPR,
+    IndexExpr = INDEX_EXPR {
+        /// Returns the expression before the brackets.
+        base: Expr[0],
+        /// Returns the expression in the brackets.
+        index: Expr[1],
+    },
     /// `a with { … }`
-    WithExpr = WITH_EXPR,
+    WithExpr = WITH_EXPR {
+        /// Returns the value that is copied.
+        base: Expr[0],
+        /// Returns the changed fields.
+        block: Block[0],
+    },
     /// `if c then a else b`
-    IfExpr = IF_EXPR,
+    IfExpr = IF_EXPR {
+        condition: Expr[0],
+        /// Returns the value after `then`.
+        then_value: Expr[1],
+        /// Returns the value after `else`.
+        else_value: Expr[2],
+    },
     /// `match a { p => b }`
-    MatchExpr = MATCH_EXPR,
+    MatchExpr = MATCH_EXPR {
+        /// Returns the matched value.
+        scrutinee: Expr[0],
+    },
     /// `p | q => b`
-    MatchArm = MATCH_ARM,
+    MatchArm = MATCH_ARM {
+        pattern: Pattern[0],
+        value: Expr[0],
+    },
     /// `p | q`, or `_`
     Pattern = PATTERN,
 }
@@ -81,41 +128,15 @@ ast_enum! {
     }
 }
 
-impl Expr {}
-
 impl NameExpr {
     pub fn name(&self) -> Option<Name> {
         name(self.syntax())
     }
 }
 
-impl RecordExpr {
-    pub fn block(&self) -> Option<Block> {
-        child(self.syntax())
-    }
-}
-
 impl ListExpr {
     pub fn elements(&self) -> impl Iterator<Item = Element> + use<> {
         children(self.syntax())
-    }
-}
-
-impl ParenExpr {
-    /// Returns the expression in the parentheses.
-    pub fn inner(&self) -> Option<Expr> {
-        child(self.syntax())
-    }
-}
-
-impl ConstructExpr {
-    pub fn type_path(&self) -> Option<TypePath> {
-        child(self.syntax())
-    }
-
-    /// Returns the fields.
-    pub fn block(&self) -> Option<Block> {
-        child(self.syntax())
     }
 }
 
@@ -150,10 +171,6 @@ impl UnaryExpr {
             SyntaxKind::MINUS => Some(UnaryOp::Negate),
             _ => None,
         })
-    }
-
-    pub fn operand(&self) -> Option<Expr> {
-        child(self.syntax())
     }
 }
 
@@ -239,24 +256,9 @@ impl BinaryExpr {
         self.op_token()
             .map(|token| Span::new(source, token.text_range()))
     }
-
-    /// Returns the left operand.
-    pub fn left(&self) -> Option<Expr> {
-        nth_child(self.syntax(), 0)
-    }
-
-    /// Returns the right operand.
-    pub fn right(&self) -> Option<Expr> {
-        nth_child(self.syntax(), 1)
-    }
 }
 
 impl FieldExpr {
-    /// Returns the expression before the dot.
-    pub fn base(&self) -> Option<Expr> {
-        child(self.syntax())
-    }
-
     /// Returns the name of the field.
     pub fn field(&self) -> Option<Name> {
         name(self.syntax())
@@ -264,85 +266,20 @@ impl FieldExpr {
 }
 
 impl CallExpr {
-    /// Returns the called expression: a name, or a field expression for methods and data sources.
-    pub fn callee(&self) -> Option<Expr> {
-        child(self.syntax())
-    }
-
     /// Returns the arguments.
     pub fn args(&self) -> impl Iterator<Item = Expr> + use<> {
         child::<ArgList>(self.syntax())
             .into_iter()
             .flat_map(|list| children(list.syntax()))
     }
-
-    /// Returns the parentheses with the arguments.
-    pub fn arg_list(&self) -> Option<ArgList> {
-        child(self.syntax())
-    }
-}
-
-impl IndexExpr {
-    /// Returns the expression before the brackets.
-    pub fn base(&self) -> Option<Expr> {
-        nth_child(self.syntax(), 0)
-    }
-
-    /// Returns the expression in the brackets.
-    pub fn index(&self) -> Option<Expr> {
-        nth_child(self.syntax(), 1)
-    }
-}
-
-impl WithExpr {
-    /// Returns the value that is copied.
-    pub fn base(&self) -> Option<Expr> {
-        child(self.syntax())
-    }
-
-    /// Returns the changed fields.
-    pub fn block(&self) -> Option<Block> {
-        child(self.syntax())
-    }
-}
-
-impl IfExpr {
-    pub fn condition(&self) -> Option<Expr> {
-        nth_child(self.syntax(), 0)
-    }
-
-    /// Returns the value after `then`.
-    pub fn then_value(&self) -> Option<Expr> {
-        nth_child(self.syntax(), 1)
-    }
-
-    /// Returns the value after `else`.
-    pub fn else_value(&self) -> Option<Expr> {
-        nth_child(self.syntax(), 2)
-    }
 }
 
 impl MatchExpr {
-    /// Returns the matched value.
-    pub fn scrutinee(&self) -> Option<Expr> {
-        child(self.syntax())
-    }
-
     pub fn arms(&self) -> impl Iterator<Item = MatchArm> + use<> {
         self.syntax()
             .children()
             .filter(|node| node.kind() == SyntaxKind::MATCH_ARMS)
             .flat_map(|arms| arms.children().filter_map(MatchArm::cast))
-    }
-}
-
-impl MatchArm {
-    pub fn pattern(&self) -> Option<Pattern> {
-        child(self.syntax())
-    }
-
-    pub fn value(&self) -> Option<Expr> {
-        child(self.syntax())
     }
 }
 

@@ -76,25 +76,37 @@ impl std::fmt::Display for Name {
     }
 }
 
+/// Defines the types of nodes. In braces, `right: Expr[1]` defines the method `right`, which
+/// returns the second child of type `Expr`.
 macro_rules! ast_nodes {
-    ($($(#[$doc:meta])* $name:ident = $kind:ident,)*) => {$(
+    ($(
+        $(#[$doc:meta])* $name:ident = $kind:ident
+        $({ $($(#[$part_doc:meta])* $part:ident: $type:ident[$index:literal],)* })?,
+    )*) => {$(
         $(#[$doc])*
         #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-        pub struct $name(crate::syntax_kind::SyntaxNode);
+        pub struct $name(crate::SyntaxNode);
 
         impl crate::ast::AstNode for $name {
-            fn can_cast(kind: crate::syntax_kind::SyntaxKind) -> bool {
-                kind == crate::syntax_kind::SyntaxKind::$kind
+            fn can_cast(kind: crate::SyntaxKind) -> bool {
+                kind == crate::SyntaxKind::$kind
             }
 
-            fn cast(node: crate::syntax_kind::SyntaxNode) -> Option<Self> {
+            fn cast(node: crate::SyntaxNode) -> Option<Self> {
                 Self::can_cast(node.kind()).then_some($name(node))
             }
 
-            fn syntax(&self) -> &crate::syntax_kind::SyntaxNode {
+            fn syntax(&self) -> &crate::SyntaxNode {
                 &self.0
             }
         }
+
+        $(impl $name {$(
+            $(#[$part_doc])*
+            pub fn $part(&self) -> Option<$type> {
+                crate::ast::nth_child(&self.0, $index)
+            }
+        )*})?
     )*};
 }
 
@@ -105,18 +117,18 @@ macro_rules! ast_enum {
         pub enum $name { $($(#[$variant_doc])* $variant($node),)* }
 
         impl crate::ast::AstNode for $name {
-            fn can_cast(kind: crate::syntax_kind::SyntaxKind) -> bool {
-                matches!(kind, $(crate::syntax_kind::SyntaxKind::$kind)|*)
+            fn can_cast(kind: crate::SyntaxKind) -> bool {
+                matches!(kind, $(crate::SyntaxKind::$kind)|*)
             }
 
-            fn cast(node: crate::syntax_kind::SyntaxNode) -> Option<Self> {
+            fn cast(node: crate::SyntaxNode) -> Option<Self> {
                 match node.kind() {
-                    $(crate::syntax_kind::SyntaxKind::$kind => <$node as crate::ast::AstNode>::cast(node).map($name::$variant),)*
+                    $(crate::SyntaxKind::$kind => <$node as crate::ast::AstNode>::cast(node).map($name::$variant),)*
                     _ => None,
                 }
             }
 
-            fn syntax(&self) -> &crate::syntax_kind::SyntaxNode {
+            fn syntax(&self) -> &crate::SyntaxNode {
                 match self { $($name::$variant(node) => crate::ast::AstNode::syntax(node),)* }
             }
         }
@@ -189,7 +201,7 @@ fn comment_text(text: &str) -> &str {
 }
 
 /// Returns the documentation directly above a node, without a blank line in between.
-fn doc_above(node: &SyntaxNode) -> Option<String> {
+pub fn doc_above(node: &SyntaxNode) -> Option<String> {
     let mut lines: Vec<String> = Vec::new();
     let mut newlines = 0;
     let mut before = node.prev_sibling_or_token();

@@ -1,6 +1,6 @@
 //! Strings and scripts.
 
-use crate::ast::{AstNode, Expr, ast_nodes, child, token};
+use crate::ast::{AstNode, Expr, ast_nodes, token};
 use crate::script_text::{self, ScriptText};
 use crate::string_escape;
 use crate::syntax_kind::{SyntaxKind, SyntaxToken};
@@ -9,7 +9,10 @@ ast_nodes! {
     /// `"…"`, possibly with `${…}` inside.
     StringExpr = STRING,
     /// `${expr}`
-    Interpolation = INTERPOLATION,
+    Interpolation = INTERPOLATION {
+        /// Returns the expression.
+        expr: Expr[0],
+    },
     /// `sh"""…"""`
     Script = SCRIPT,
 }
@@ -51,13 +54,6 @@ impl StringExpr {
             }
         }
         Some(text)
-    }
-}
-
-impl Interpolation {
-    /// Returns the expression.
-    pub fn expr(&self) -> Option<Expr> {
-        child(self.syntax())
     }
 }
 

@@ -2,23 +2,34 @@
 
 use crate::ast::{
     AstNode, FieldDecls, LiteralExpr, Name, StringExpr, ast_enum, ast_nodes, child, children,
-    names, nth_child, token,
+    names, token,
 };
 use crate::syntax_kind::SyntaxKind;
 
 ast_nodes! {
     /// `int`, `list<T>`, `Port`, `aws.Machine`
-    NamedType = NAMED_TYPE,
+    NamedType = NAMED_TYPE {
+        /// Returns the type in `<…>`, if there is one.
+        argument: Type[0],
+    },
     /// `T?`
-    OptionalType = OPTIONAL_TYPE,
+    OptionalType = OPTIONAL_TYPE {
+        /// Returns the type before `?`.
+        inner: Type[0],
+    },
     /// `A | B | C`
     UnionType = UNION_TYPE,
     /// `{ a: int, b: string? }`
-    RecordType = RECORD_TYPE,
+    RecordType = RECORD_TYPE {
+        fields: FieldDecls[0],
+    },
     /// `"t3.small"`, `1`
     LiteralType = LITERAL_TYPE,
     /// `(T)`
-    ParenType = PAREN_TYPE,
+    ParenType = PAREN_TYPE {
+        /// Returns the type in the parentheses.
+        inner: Type[0],
+    },
 }
 
 ast_enum! {
@@ -49,36 +60,11 @@ impl NamedType {
     pub fn name(&self) -> Option<Name> {
         names(self.syntax()).last()
     }
-
-    /// Returns the type in `<…>`, if there is one.
-    pub fn argument(&self) -> Option<Type> {
-        child(self.syntax())
-    }
-}
-
-impl OptionalType {
-    /// Returns the type before `?`.
-    pub fn inner(&self) -> Option<Type> {
-        child(self.syntax())
-    }
-}
-
-impl ParenType {
-    /// Returns the type in the parentheses.
-    pub fn inner(&self) -> Option<Type> {
-        child(self.syntax())
-    }
 }
 
 impl UnionType {
     pub fn alternatives(&self) -> impl Iterator<Item = Type> + use<> {
         children(self.syntax())
-    }
-}
-
-impl RecordType {
-    pub fn fields(&self) -> Option<FieldDecls> {
-        nth_child(self.syntax(), 0)
     }
 }
 

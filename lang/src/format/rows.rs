@@ -39,16 +39,11 @@ pub(super) fn style(kind: SyntaxKind) -> Option<Style> {
     }
 }
 
-/// Consecutive fields whose `=` are aligned.
-#[derive(Default)]
-pub(super) struct Run {
-    fields: Vec<Equals>,
-}
-
 /// State of a list of items.
 pub(super) struct Row {
     style: Style,
-    pub(super) run: Run,
+    /// Consecutive fields whose `=` are aligned.
+    pub(super) run: Vec<Equals>,
     /// Line breaks since the last item or comment.
     newlines: usize,
     /// True if there was no item and no comment yet.
@@ -63,7 +58,7 @@ impl Row {
     pub(super) fn new(style: Style) -> Row {
         Row {
             style,
-            run: Run::default(),
+            run: Vec::new(),
             newlines: 0,
             empty: true,
             after_comment: false,
@@ -226,27 +221,26 @@ impl Formatter<'_> {
             .take()
             .filter(|_| kind_of(item) == SyntaxKind::FIELD && !self.out[begin..].contains('\n'));
         match equals {
-            Some(equals) => row.run.fields.push(equals),
+            Some(equals) => row.run.push(equals),
             None => row.item_end += self.end_run(&mut row.run),
         }
     }
 
     /// Aligns the `=` of the collected fields. Returns the number of inserted spaces.
-    pub(super) fn end_run(&mut self, run: &mut Run) -> usize {
+    pub(super) fn end_run(&mut self, run: &mut Vec<Equals>) -> usize {
         let widest = run
-            .fields
             .iter()
             .map(|field| field.width)
             .max()
             .unwrap_or_default();
-        let missing: usize = run.fields.iter().map(|field| widest - field.width).sum();
+        let missing: usize = run.iter().map(|field| widest - field.width).sum();
         if missing > 0
-            && let Some(first) = run.fields.first()
+            && let Some(first) = run.first()
         {
             let begin = first.at;
             self.scratch.clear();
             let mut from = begin;
-            for field in &run.fields {
+            for field in run.iter() {
                 self.scratch.push_str(&self.out[from..field.at]);
                 self.scratch
                     .extend(std::iter::repeat_n(' ', widest - field.width));
@@ -256,7 +250,7 @@ impl Formatter<'_> {
             self.out.truncate(begin);
             self.out.push_str(&self.scratch);
         }
-        run.fields.clear();
+        run.clear();
         missing
     }
 }

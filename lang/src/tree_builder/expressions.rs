@@ -20,7 +20,7 @@ impl TreeBuilder<'_> {
     }
 
     /// The start of the current operand.
-    fn operand(&mut self) -> Option<Checkpoint> {
+    pub(super) fn operand(&mut self) -> Option<Checkpoint> {
         self.expr().map(|expr| expr.operand)
     }
 
@@ -57,7 +57,7 @@ impl TreeBuilder<'_> {
         match kind {
             SyntaxKind::MINUS | SyntaxKind::BANG if expects_operand => {
                 let checkpoint = self.green.checkpoint();
-                self.green.start_node(SyntaxKind::UNARY_EXPR.into());
+                self.green.start_node(SyntaxKind::UNARY_EXPR);
                 self.push_operator(OperatorKind::Prefix, checkpoint, 0, start);
             }
             SyntaxKind::IF_KW if expects_operand => {
@@ -68,8 +68,7 @@ impl TreeBuilder<'_> {
             SyntaxKind::ELSE_KW => self.otherwise(start),
             SyntaxKind::DOT => {
                 if let Some(operand) = self.operand() {
-                    self.green
-                        .start_node_at(operand, SyntaxKind::FIELD_EXPR.into());
+                    self.green.start_node_at(operand, SyntaxKind::FIELD_EXPR);
                 }
                 if let Some(expr) = self.expr() {
                     expr.after_dot = true;
@@ -140,9 +139,8 @@ impl TreeBuilder<'_> {
             self.reduce();
         }
         if let Some(operand) = self.operand() {
-            let height = self.frames.last().map_or(0, |frame| frame.height);
-            self.green
-                .start_node_at(operand, SyntaxKind::BINARY_EXPR.into());
+            let height = self.height();
+            self.green.start_node_at(operand, SyntaxKind::BINARY_EXPR);
             self.push_operator(OperatorKind::Binary(precedence), operand, height, start);
         }
     }
@@ -159,7 +157,7 @@ impl TreeBuilder<'_> {
         match operator.kind {
             OperatorKind::Condition => {
                 self.green
-                    .start_node_at(operator.checkpoint, SyntaxKind::IF_EXPR.into());
+                    .start_node_at(operator.checkpoint, SyntaxKind::IF_EXPR);
                 self.expected(Expected::Then);
             }
             OperatorKind::Then => self.expected(Expected::Else),
@@ -187,10 +185,7 @@ impl TreeBuilder<'_> {
     }
 
     pub(super) fn reduce_until(&mut self, kind: OperatorKind) {
-        while let Some(top) = self.top() {
-            if top == kind {
-                break;
-            }
+        while self.top().is_some_and(|top| top != kind) {
             self.reduce();
         }
     }
@@ -203,14 +198,14 @@ impl TreeBuilder<'_> {
 
     /// Handles `then`, which ends the condition of the innermost `if`.
     pub(super) fn then(&mut self, start: usize) {
-        let height = self.frames.last().map_or(0, |frame| frame.height);
+        let height = self.height();
         if self.has_operator(OperatorKind::Condition) {
             self.reduce_until(OperatorKind::Condition);
             if let Some(operator) = self.operators.last_mut() {
                 operator.kind = OperatorKind::Then;
                 operator.left_height = height;
                 self.green
-                    .start_node_at(operator.checkpoint, SyntaxKind::IF_EXPR.into());
+                    .start_node_at(operator.checkpoint, SyntaxKind::IF_EXPR);
             }
         } else {
             self.reduce_all();
@@ -225,7 +220,7 @@ impl TreeBuilder<'_> {
 
     /// Handles the `else` of the innermost `if`, or the one before the message of a condition.
     pub(super) fn otherwise(&mut self, start: usize) {
-        let height = self.frames.last().map_or(0, |frame| frame.height);
+        let height = self.height();
         if self.has_operator(OperatorKind::Then) {
             self.reduce_until(OperatorKind::Then);
             if let Some(operator) = self.operators.last_mut() {
@@ -255,18 +250,13 @@ impl TreeBuilder<'_> {
 
     /// True if the current expression belongs to a `require` or a `where`.
     pub(super) fn expr_belongs_to_condition(&self) -> bool {
+        let parent = self.frames.iter().rev().nth(1).map(|frame| &frame.kind);
         matches!(
-            self.parent_of_expr(),
-            Some(SyntaxKind::REQUIRE | SyntaxKind::REFINEMENT)
+            parent,
+            Some(FrameKind::Node(
+                SyntaxKind::REQUIRE | SyntaxKind::REFINEMENT
+            ))
         )
-    }
-
-    /// The node that contains the current expression.
-    pub(super) fn parent_of_expr(&self) -> Option<SyntaxKind> {
-        match self.frames.iter().rev().nth(1)?.kind {
-            FrameKind::Node(kind) => Some(kind),
-            _ => None,
-        }
     }
 
     pub(super) fn leave_expr(&mut self) {
@@ -298,7 +288,7 @@ impl TreeBuilder<'_> {
     pub(super) fn resolve_pending_if(&mut self) {
         if let Some(condition) = self.pending_if.take() {
             self.green
-                .start_node_at(condition.checkpoint, SyntaxKind::IF_EXPR.into());
+                .start_node_at(condition.checkpoint, SyntaxKind::IF_EXPR);
             self.green.finish_node();
             self.expected(Expected::Then);
         }
