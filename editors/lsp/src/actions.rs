@@ -16,6 +16,7 @@ use lsp_types::{
 use crate::diagnostics::to_lsp;
 use crate::server::RequestError;
 use crate::state::State;
+use crate::text::to_u32;
 use crate::view::View;
 
 /// Applies every fix that `kitc check --fix` applies.
@@ -34,36 +35,32 @@ pub(crate) fn options() -> CodeActionOptions {
     }
 }
 
-/// A code action, before it is filtered by the kinds that the client requested.
-pub(crate) struct Action {
-    pub(crate) title: String,
-    pub(crate) kind: CodeActionKind,
-    pub(crate) edits: BTreeMap<Url, Vec<TextEdit>>,
-    pub(crate) solves: Vec<lsp_types::Diagnostic>,
-    pub(crate) is_preferred: bool,
+fn action(
+    title: impl Into<String>,
+    kind: CodeActionKind,
+    edits: BTreeMap<Url, Vec<TextEdit>>,
+) -> CodeAction {
+    CodeAction {
+        title: title.into(),
+        kind: Some(kind),
+        edit: Some(WorkspaceEdit::new(edits.into_iter().collect())),
+        ..CodeAction::default()
+    }
 }
 
-impl Action {
-    /// Creates an action that edits only the viewed document. Each edit is (start byte, end byte,
-    /// new text).
-    pub(crate) fn in_document(
-        view: &View,
-        title: impl Into<String>,
-        kind: CodeActionKind,
-        edits: Vec<(u32, u32, String)>,
-    ) -> Self {
-        let edits = edits.into_iter().map(|(start, end, text)| TextEdit {
-            range: view.range(start, end),
-            new_text: text,
-        });
-        Self {
-            title: title.into(),
-            kind,
-            edits: BTreeMap::from([(view.document.url.clone(), edits.collect())]),
-            solves: Vec::new(),
-            is_preferred: false,
-        }
-    }
+/// Creates an action that edits only the viewed document. Each edit is (start byte, end byte, new
+/// text).
+fn in_document(
+    view: &View,
+    title: String,
+    kind: CodeActionKind,
+    edits: Vec<(u32, u32, String)>,
+) -> CodeAction {
+    let edits = edits
+        .into_iter()
+        .map(|(start, end, text)| TextEdit::new(view.range(start, end), text));
+    let url = view.document.url.clone();
+    action(title, kind, [(url, edits.collect())].into())
 }
 
 pub(crate) fn actions(
@@ -73,7 +70,7 @@ pub(crate) fn actions(
     let view = View::new(state, &params.text_document.uri)?;
     let (start, end) = view.bytes(params.range);
     let mut all = Vec::new();
-    let here: Vec<Diagnostic> = view
+    let here: Vec<&Diagnostic> = view
         .program
         .found
         .diagnostics
@@ -81,10 +78,9 @@ pub(crate) fn actions(
         .filter(|found| {
             found.span.source == view.source() && found.span.start <= end && start <= found.span.end
         })
-        .cloned()
         .collect();
     for found in &here {
-        let solved = to_lsp(found, &view.program, view.encoding, &mut state.pages);
+        let solved = to_lsp(found, &view.program, &mut state.pages);
         all.extend(suggested(&view, found, &solved));
         all.extend(allow(&view, found, &solved));
     }
@@ -102,34 +98,22 @@ pub(crate) fn actions(
                 || kind.as_str().starts_with(&format!("{}.", only.as_str()))
         })
     };
-    let offered = all
-        .into_iter()
-        .filter(|action| wanted(&action.kind))
-        .map(|action| {
-            CodeActionOrCommand::CodeAction(CodeAction {
-                title: action.title,
-                kind: Some(action.kind),
-                diagnostics: (!action.solves.is_empty()).then_some(action.solves),
-                edit: Some(WorkspaceEdit {
-                    changes: Some(action.edits.into_iter().collect()),
-                    ..WorkspaceEdit::default()
-                }),
-                is_preferred: action.is_preferred.then_some(true),
-                ..CodeAction::default()
-            })
-        });
-    Ok(Some(offered.collect()))
+    all.retain(|action| action.kind.as_ref().is_some_and(wanted));
+    Ok(Some(all.into_iter().map(Into::into).collect()))
 }
 
 /// The fix suggested by a diagnostic.
-fn suggested(view: &View, found: &Diagnostic, solved: &lsp_types::Diagnostic) -> Option<Action> {
+fn suggested(
+    view: &View,
+    found: &Diagnostic,
+    solved: &lsp_types::Diagnostic,
+) -> Option<CodeAction> {
     let fix = found.fix.as_deref()?;
-    Some(Action {
-        title: fix.title.clone(),
-        kind: CodeActionKind::QUICKFIX,
-        edits: edits(view, fix.edits.iter())?,
-        solves: vec![solved.clone()],
-        is_preferred: fix.safe,
+    let edits = edits(view, fix.edits.iter())?;
+    Some(CodeAction {
+        diagnostics: Some(vec![solved.clone()]),
+        is_preferred: fix.safe.then_some(true),
+        ..action(&fix.title, CodeActionKind::QUICKFIX, edits)
     })
 }
 
@@ -151,7 +135,7 @@ fn edits<'e>(
 }
 
 /// All fixes marked safe. If two overlap, the first one wins.
-fn fix_all(view: &View) -> Option<Action> {
+fn fix_all(view: &View) -> Option<CodeAction> {
     let mut taken: Vec<&Edit> = Vec::new();
     for found in &view.program.found.diagnostics {
         let Some(fix) = found.fix.as_deref().filter(|fix| fix.safe) else {
@@ -170,24 +154,18 @@ fn fix_all(view: &View) -> Option<Action> {
     if taken.is_empty() {
         return None;
     }
-    Some(Action {
-        title: "apply all safe fixes".to_owned(),
-        kind: FIX_ALL,
-        edits: edits(view, taken.into_iter())?,
-        solves: Vec::new(),
-        is_preferred: false,
-    })
+    let edits = edits(view, taken.into_iter())?;
+    Some(action("apply all safe fixes", FIX_ALL, edits))
 }
 
 /// Adds an `# allow CODE` comment that suppresses a warning on its line.
-fn allow(view: &View, found: &Diagnostic, solved: &lsp_types::Diagnostic) -> Option<Action> {
+fn allow(view: &View, found: &Diagnostic, solved: &lsp_types::Diagnostic) -> Option<CodeAction> {
     let code = found.code.as_str();
     // Warnings about `allow` comments cannot be suppressed by another one.
     if found.severity != Severity::Warning || matches!(code, "KIT6010" | "KIT6011" | "KIT6012") {
         return None;
     }
-    let line = view.document.lines.line_of(found.span.start);
-    let (start, end) = view.document.lines.bounds(view.text(), line)?;
+    let (start, end) = view.line_at(found.span.start)?;
     let comment = format!("# allow {code}: intended");
     let edit = if is_in_text(view, start) {
         // A line above would become part of the script, so append the comment to this line. If the
@@ -199,17 +177,16 @@ fn allow(view: &View, found: &Diagnostic, solved: &lsp_types::Diagnostic) -> Opt
                 .all(|token| !token.kind().is_comment());
         is_free.then(|| (end, end, format!(" {comment}")))?
     } else {
-        let written = view.slice(start, end);
-        let indent = &written[..written.len() - written.trim_start().len()];
+        let indent = view.indent_at(start)?;
         (start, start, format!("{indent}{comment}\n"))
     };
-    let mut action = Action::in_document(
+    let mut action = in_document(
         view,
         format!("allow {code} here"),
         CodeActionKind::QUICKFIX,
         vec![edit],
     );
-    action.solves = vec![solved.clone()];
+    action.diagnostics = Some(vec![solved.clone()]);
     Some(action)
 }
 
@@ -230,7 +207,7 @@ fn is_in_text(view: &View, at: u32) -> bool {
 }
 
 /// Adds the required fields that are missing from the record around a position.
-fn missing_fields(view: &View, at: u32, here: &[Diagnostic]) -> Option<Action> {
+fn missing_fields(view: &View, at: u32, here: &[&Diagnostic]) -> Option<CodeAction> {
     let index = view.index()?;
     let token = view.token_at(at)?;
     let mut owners = token.parent_ancestors().filter(|node| {
@@ -255,10 +232,9 @@ fn missing_fields(view: &View, at: u32, here: &[Diagnostic]) -> Option<Action> {
     let edit = insertion(view, &block, &texts)?;
     let names: Vec<&str> = missing.iter().map(|field| field.name.as_str()).collect();
     let title = format!("add {}", names.join(", "));
-    let mut action = Action::in_document(view, title, CodeActionKind::QUICKFIX, vec![edit]);
+    let mut action = in_document(view, title, CodeActionKind::QUICKFIX, vec![edit]);
     let place = view.span_of(&owner);
-    let solved = here.iter().any(|found| found.span == place);
-    action.is_preferred = solved;
+    action.is_preferred = here.iter().any(|found| found.span == place).then_some(true);
     Some(action)
 }
 
@@ -276,12 +252,9 @@ pub(crate) fn insertion(
     let end = u32::from(close.text_range().start());
     let start = u32::from(node.text_range().start()) + 1;
     let inside = view.slice(start, end);
-    let content_end = start + u32::try_from(inside.trim_end().len()).unwrap_or(0);
+    let content_end = start + to_u32(inside.trim_end().len());
     if inside.contains('\n') {
-        let line = view.document.lines.line_of(start);
-        let (line_start, line_end) = view.document.lines.bounds(view.text(), line)?;
-        let written = view.slice(line_start, line_end);
-        let indent = &written[..written.len() - written.trim_start().len()];
+        let indent = view.indent_at(start)?;
         let lines: String = fields
             .iter()
             .map(|field| format!("\n{indent}  {field}"))

@@ -1,33 +1,22 @@
 //! Call hierarchy: callers and callees of a function.
 
-use kit_compiler::SymbolKind;
+use kit_compiler::{SymbolKind, Use};
+use kit_lang::SourceId;
 use kit_lang::ast::{AstNode as _, Decl};
-use kit_lang::{SourceId, Span};
 use lsp_types::{
     CallHierarchyIncomingCall, CallHierarchyIncomingCallsParams, CallHierarchyItem,
-    CallHierarchyOutgoingCall, CallHierarchyOutgoingCallsParams, CallHierarchyPrepareParams, Range,
+    CallHierarchyOutgoingCall, Range,
 };
 
 use crate::labels;
 use crate::program::Program;
 use crate::server::RequestError;
 use crate::state::State;
-use crate::text::Encoding;
 use crate::view::View;
 use crate::workspace::{DeclarationSite, programs, references_to};
 
-pub(crate) fn prepare(
-    state: &mut State,
-    params: CallHierarchyPrepareParams,
-) -> Result<Option<Vec<CallHierarchyItem>>, RequestError> {
-    let (view, offset) = View::at(state, &params.text_document_position_params)?;
-    let function = view.use_at(offset).and_then(|name| {
-        let named = view.index()?.named(&name.symbol);
-        (named.kind == SymbolKind::Function).then_some(named.declared?)
-    });
-    Ok(function
-        .and_then(|span| declared_at(&view.program, span, view.encoding))
-        .map(|item| vec![item]))
+pub(crate) fn prepare(view: &View, offset: u32) -> Option<Vec<CallHierarchyItem>> {
+    Some(vec![function(view, view.use_at(offset)?)?])
 }
 
 pub(crate) fn incoming(
@@ -47,11 +36,9 @@ pub(crate) fn incoming(
     for call in calls {
         let program = programs
             .iter()
-            .find(|one| one.urls.get(&one.subject) == Some(&call.location.uri));
+            .find(|one| one.url() == Some(&call.location.uri));
         let Some(program) = program else { continue };
-        let Some(from) =
-            enclosing_declaration(program, program.subject, call.bytes.0, view.encoding)
-        else {
+        let Some(from) = enclosing_declaration(program, program.subject, call.bytes.0) else {
             continue;
         };
         match all.iter_mut().find(|known| known.from == from) {
@@ -65,25 +52,15 @@ pub(crate) fn incoming(
     Ok(Some(all))
 }
 
-pub(crate) fn outgoing(
-    state: &mut State,
-    params: CallHierarchyOutgoingCallsParams,
-) -> Result<Option<Vec<CallHierarchyOutgoingCall>>, RequestError> {
-    let view = View::new(state, &params.item.uri)?;
-    let Some(index) = view.index() else {
-        return Ok(None);
-    };
-    let (start, end) = view.bytes(params.item.range);
+pub(crate) fn outgoing(view: &View, range: Range) -> Option<Vec<CallHierarchyOutgoingCall>> {
+    let index = view.index()?;
+    let (start, end) = view.bytes(range);
     let mut all: Vec<CallHierarchyOutgoingCall> = Vec::new();
     for name in index.uses(view.source()) {
         if name.span.start < start || name.span.end > end || name.declares {
             continue;
         }
-        let is_called = index.kind(&name.symbol).0 == SymbolKind::Function;
-        let Some(declared) = index.declared(&name.symbol).filter(|_| is_called) else {
-            continue;
-        };
-        let Some(to) = declared_at(&view.program, declared, view.encoding) else {
+        let Some(to) = function(view, name) else {
             continue;
         };
         let range: Range = view.range(name.span.start, name.span.end);
@@ -95,12 +72,15 @@ pub(crate) fn outgoing(
             }),
         }
     }
-    Ok(Some(all))
+    Some(all)
 }
 
-/// The declaration of the function named at `span`.
-fn declared_at(program: &Program, span: Span, encoding: Encoding) -> Option<CallHierarchyItem> {
-    enclosing_declaration(program, span.source, span.start, encoding)
+/// The declaration of the function that a name refers to.
+fn function(view: &View, name: &Use) -> Option<CallHierarchyItem> {
+    let index = view.index()?;
+    let is_function = index.kind(&name.symbol).0 == SymbolKind::Function;
+    let declared = index.declared(&name.symbol).filter(|_| is_function)?;
+    enclosing_declaration(&view.program, declared.source, declared.start)
 }
 
 /// The declaration that encloses a position.
@@ -108,37 +88,25 @@ fn enclosing_declaration(
     program: &Program,
     source: SourceId,
     offset: u32,
-    encoding: Encoding,
 ) -> Option<CallHierarchyItem> {
     let token = crate::view::token_at(&program.tree(source)?, offset)?;
     let decl = token
         .parent_ancestors()
-        .find_map(|node| Decl::cast(node).filter(|decl| decl.name().is_some()));
-    let (node, name) = match &decl {
-        Some(decl) => (decl.syntax().clone(), decl.name()?),
-        None => return None,
-    };
+        .find_map(|node| Decl::cast(node).filter(|decl| decl.name().is_some()))?;
+    let name = decl.name()?;
     let index = program.index.as_ref()?;
     let name_span = name.span(source);
     let kind = index
         .use_at(source, name_span.start)
         .map(|found| labels::symbol(index.named(&found.symbol).kind))?;
-    let place = node.text_range();
     Some(CallHierarchyItem {
         name: name.text().to_owned(),
         kind,
         tags: None,
         detail: None,
-        uri: program.location(name_span, encoding)?.uri,
-        range: program.range(
-            Span {
-                source,
-                start: place.start().into(),
-                end: place.end().into(),
-            },
-            encoding,
-        ),
-        selection_range: program.range(name_span, encoding),
+        uri: program.location(name_span)?.uri,
+        range: program.range(decl.span(source)),
+        selection_range: program.range(name_span),
         data: None,
     })
 }

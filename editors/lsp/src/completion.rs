@@ -4,6 +4,7 @@ mod context;
 mod keywords;
 
 use kit_compiler::{Completed, Field, SymbolKind};
+use kit_lang::Span;
 use lsp_types::{
     CompletionItem, CompletionItemKind, CompletionParams, CompletionResponse, CompletionTextEdit,
     Documentation, InsertTextFormat, MarkupContent, MarkupKind, TextEdit,
@@ -42,10 +43,7 @@ pub(crate) fn complete(
                 label: text.clone(),
                 kind: Some(CompletionItemKind::ENUM_MEMBER),
                 filter_text: Some(text.clone()),
-                text_edit: Some(CompletionTextEdit::Edit(TextEdit {
-                    range,
-                    new_text: text,
-                })),
+                text_edit: Some(TextEdit::new(range, text).into()),
                 ..CompletionItem::default()
             });
             CompletionResponse::Array(items.collect())
@@ -63,10 +61,9 @@ pub(crate) fn complete(
         view: &patched,
         range,
         snippets: state.snippets,
-        wants_type: false,
+        wants_type: context.is_type || context.wanted == Wanted::Type,
         items: Vec::new(),
     };
-    list.wants_type = context.is_type || context.wanted == Wanted::Type;
     list.fill(&context, here);
     Ok(Some(CompletionResponse::Array(list.items)))
 }
@@ -126,14 +123,11 @@ impl List<'_> {
             Wanted::Value => {
                 if let Some(place) = context.base {
                     for text in index.values_wanted(place) {
-                        let item =
-                            self.item(&text, CompletionItemKind::ENUM_MEMBER, Rank::Required, None);
-                        self.items.push(item);
+                        self.add(&text, CompletionItemKind::ENUM_MEMBER, Rank::Required);
                     }
                 }
                 for name in &context.variables {
-                    let item = self.item(name, CompletionItemKind::VARIABLE, Rank::Fitting, None);
-                    self.items.push(item);
+                    self.add(name, CompletionItemKind::VARIABLE, Rank::Fitting);
                 }
                 let values = index.names_at(source, here).into_iter().filter(|name| {
                     !matches!(name.kind, SymbolKind::Type | SymbolKind::Role)
@@ -142,8 +136,7 @@ impl List<'_> {
                             || !is_of_cluster(name.kind))
                 });
                 self.names(values.collect(), Rank::Possible);
-                let item = self.item("meta", CompletionItemKind::KEYWORD, Rank::Keyword, None);
-                self.items.push(item);
+                self.add("meta", CompletionItemKind::KEYWORD, Rank::Keyword);
                 self.keywords(context.wanted);
             }
             Wanted::Type => {
@@ -184,11 +177,7 @@ impl List<'_> {
                 rank,
                 name.ty.clone(),
             );
-            item.documentation = name
-                .declared
-                .filter(|_| is_documented)
-                .and_then(|place| crate::hover::documentation_at(self.view, place))
-                .map(markdown);
+            item.documentation = self.documentation(name.declared.filter(|_| is_documented));
             let is_described =
                 matches!(name.kind, SymbolKind::ResourceType | SymbolKind::Component);
             if is_described && !self.wants_type && self.snippets {
@@ -207,16 +196,7 @@ impl List<'_> {
 
     /// Adds a field that can be read after a dot.
     fn read(&mut self, field: &Field) {
-        let mut item = self.item(
-            &field.name,
-            labels::completion(field.kind),
-            Rank::Fitting,
-            Some(field.ty.clone()),
-        );
-        item.documentation = field
-            .declared
-            .and_then(|place| crate::hover::documentation_at(self.view, place))
-            .map(markdown);
+        let mut item = self.field_item(field, Rank::Fitting);
         if field.kind == SymbolKind::Method && self.snippets {
             self.set_snippet(&mut item, &format!("{}($0)", field.name));
         }
@@ -230,22 +210,30 @@ impl List<'_> {
         } else {
             Rank::Fitting
         };
-        let mut item = self.item(
-            &field.name,
-            labels::completion(field.kind),
-            rank,
-            Some(field.ty.clone()),
-        );
-        item.documentation = field
-            .declared
-            .and_then(|place| crate::hover::documentation_at(self.view, place))
-            .map(markdown);
+        let mut item = self.field_item(field, rank);
         if self.snippets {
             self.set_snippet(&mut item, &format!("{} = $0", field.name));
         } else {
             item.text_edit = Some(self.edit(&format!("{} = ", field.name)));
         }
         self.items.push(item);
+    }
+
+    /// Adds an item that inserts its label.
+    fn add(&mut self, label: &str, kind: CompletionItemKind, rank: Rank) {
+        self.items.push(self.item(label, kind, rank, None));
+    }
+
+    fn field_item(&self, field: &Field, rank: Rank) -> CompletionItem {
+        let kind = labels::completion(field.kind);
+        CompletionItem {
+            documentation: self.documentation(field.declared),
+            ..self.item(&field.name, kind, rank, Some(field.ty.clone()))
+        }
+    }
+
+    fn documentation(&self, declared: Option<Span>) -> Option<Documentation> {
+        crate::hover::documentation_at(self.view, declared?).map(markdown)
     }
 
     fn item(
@@ -266,10 +254,7 @@ impl List<'_> {
     }
 
     fn edit(&self, text: &str) -> CompletionTextEdit {
-        CompletionTextEdit::Edit(TextEdit {
-            range: self.range,
-            new_text: text.to_owned(),
-        })
+        TextEdit::new(self.range, text.to_owned()).into()
     }
 
     /// Makes `item` insert a snippet.

@@ -10,7 +10,6 @@ use lsp_types::{
 
 use crate::pages::Pages;
 use crate::program::Program;
-use crate::text::Encoding;
 
 /// The `source` field of every diagnostic.
 const SOURCE: &str = "kitc";
@@ -19,13 +18,9 @@ const SOURCE: &str = "kitc";
 const UNNECESSARY: [&str; 3] = ["KIT6001", "KIT6002", "KIT6003"];
 
 /// Diagnostics of a document and its modules, grouped by file.
-pub(crate) fn by_file(
-    program: &Program,
-    encoding: Encoding,
-    pages: &mut Pages,
-) -> BTreeMap<Url, Vec<LspDiagnostic>> {
+pub(crate) fn by_file(program: &Program, pages: &mut Pages) -> BTreeMap<Url, Vec<LspDiagnostic>> {
     let mut all: BTreeMap<Url, Vec<LspDiagnostic>> = BTreeMap::new();
-    if let Some(subject) = program.urls.get(&program.subject) {
+    if let Some(subject) = program.url() {
         all.entry(subject.clone()).or_default();
     }
     for found in &program.found.diagnostics {
@@ -34,31 +29,26 @@ pub(crate) fn by_file(
         let place = program
             .urls
             .get(&found.span.source)
-            .or_else(|| program.urls.get(&program.subject));
+            .or_else(|| program.url());
         let Some(url) = place else { continue };
         all.entry(url.clone())
             .or_default()
-            .push(to_lsp(found, program, encoding, pages));
+            .push(to_lsp(found, program, pages));
     }
     all
 }
 
 /// Converts one diagnostic.
-pub(crate) fn to_lsp(
-    found: &Diagnostic,
-    program: &Program,
-    encoding: Encoding,
-    pages: &mut Pages,
-) -> LspDiagnostic {
+pub(crate) fn to_lsp(found: &Diagnostic, program: &Program, pages: &mut Pages) -> LspDiagnostic {
     let range = match program.urls.contains_key(&found.span.source) {
-        true => program.range(found.span, encoding),
+        true => program.range(found.span),
         false => lsp_types::Range::default(),
     };
     let related: Vec<DiagnosticRelatedInformation> = found
         .labels
         .iter()
         .filter_map(|label| {
-            let location = program.location(label.span, encoding)?;
+            let location = program.location(label.span)?;
             Some(DiagnosticRelatedInformation {
                 location,
                 message: label.message.clone(),

@@ -54,33 +54,37 @@ impl Document {
         encoding: Encoding,
     ) {
         for change in changes {
-            let (text, parsed) = match change.range {
-                None => {
-                    let parsed = kit_lang::parse(&change.text);
-                    (change.text, parsed)
-                }
+            match change.range {
+                None => self.set_text(&change.text, kit_lang::parse(&change.text)),
                 Some(range) => {
-                    let start = self.lines.offset(&self.text, range.start, encoding) as usize;
-                    let old_end =
-                        (self.lines.offset(&self.text, range.end, encoding) as usize).max(start);
-                    let mut text = String::with_capacity(self.text.len() + change.text.len());
-                    text.push_str(&self.text[..start]);
-                    text.push_str(&change.text);
-                    text.push_str(&self.text[old_end..]);
-                    let change = Change {
-                        start,
-                        old_end,
-                        new_end: start + change.text.len(),
-                    };
-                    let parsed = kit_lang::reparse(&self.parsed, &self.text, &text, change);
-                    (text, parsed)
+                    let offset = |position| self.lines.offset(&self.text, position, encoding);
+                    let start = offset(range.start);
+                    self.replace(start, offset(range.end).max(start), &change.text);
                 }
-            };
-            self.lines = Rc::new(Lines::new(&text));
-            self.text = Rc::from(text);
-            self.parsed = parsed;
+            }
         }
         self.version = version;
         self.stamp = stamp;
+    }
+
+    /// Replaces the bytes `start..end`, and parses the changed part again.
+    pub(crate) fn replace(&mut self, start: u32, end: u32, new: &str) {
+        let (start, old_end) = (start as usize, end as usize);
+        let text = [&self.text[..start], new, &self.text[old_end..]].concat();
+        let change = Change {
+            start,
+            old_end,
+            new_end: start + new.len(),
+        };
+        self.set_text(
+            &text,
+            kit_lang::reparse(&self.parsed, &self.text, &text, change),
+        );
+    }
+
+    fn set_text(&mut self, text: &str, parsed: Parse) {
+        self.lines = Rc::new(Lines::new(text));
+        self.text = Rc::from(text);
+        self.parsed = parsed;
     }
 }

@@ -1,36 +1,22 @@
 //! Folding ranges and selection ranges.
 
-use kit_lang::{SyntaxKind, SyntaxNode, SyntaxToken};
-use lsp_types::{
-    FoldingRange, FoldingRangeKind, FoldingRangeParams, SelectionRange, SelectionRangeParams,
-};
+use kit_lang::{SyntaxKind, SyntaxNode, SyntaxToken, TextRange};
+use lsp_types::{FoldingRange, FoldingRangeKind, Position, SelectionRange};
 
-use crate::server::RequestError;
-use crate::state::State;
+use crate::text::to_u32;
 use crate::view::View;
 
-pub(crate) fn folding(
-    state: &mut State,
-    params: FoldingRangeParams,
-) -> Result<Option<Vec<FoldingRange>>, RequestError> {
-    let view = View::new(state, &params.text_document.uri)?;
-    let lines = |start: u32, end: u32| {
-        (
-            view.document.lines.line_of(start),
-            view.document.lines.line_of(end),
-        )
-    };
+pub(crate) fn folding(view: &View) -> Option<Vec<FoldingRange>> {
+    let lines = &view.document.lines;
     let mut all = Vec::new();
     let mut add = |start: u32, end: u32, kind: Option<FoldingRangeKind>| {
-        let (start_line, end_line) = lines(start, end);
+        let (start_line, end_line) = (lines.line_of(start), lines.line_of(end));
         if start_line < end_line {
             all.push(FoldingRange {
                 start_line,
-                start_character: None,
                 end_line,
-                end_character: None,
                 kind,
-                collapsed_text: None,
+                ..FoldingRange::default()
             });
         }
     };
@@ -39,10 +25,8 @@ pub(crate) fn folding(
         if is_foldable(node.kind()) {
             // Keep the line with the closing bracket visible.
             let end = u32::from(place.end()).saturating_sub(1);
-            let line = view.document.lines.line_of(end);
-            let before = view
-                .document
-                .lines
+            let line = lines.line_of(end);
+            let before = lines
                 .bounds(view.text(), line.saturating_sub(1))
                 .map_or(end, |(_, last)| last);
             add(place.start().into(), before.min(end), None);
@@ -65,7 +49,7 @@ pub(crate) fn folding(
     }
     all.sort_by_key(|range| (range.start_line, range.end_line));
     all.dedup_by_key(|range| (range.start_line, range.end_line));
-    Ok(Some(all))
+    Some(all)
 }
 
 fn is_foldable(kind: SyntaxKind) -> bool {
@@ -111,42 +95,31 @@ fn comments(root: &SyntaxNode) -> Vec<(u32, u32)> {
     rows
 }
 
-pub(crate) fn selection(
-    state: &mut State,
-    params: SelectionRangeParams,
-) -> Result<Option<Vec<SelectionRange>>, RequestError> {
-    let view = View::new(state, &params.text_document.uri)?;
-    let at = |position| {
-        let offset = view.offset(position);
-        let mut places = vec![(0, u32::try_from(view.text().len()).unwrap_or(u32::MAX))];
-        if let Some(token) = view.token_at(offset) {
-            let mut inner: Vec<(u32, u32)> = Vec::new();
-            if !token.kind().is_trivia() {
-                inner.push((
-                    token.text_range().start().into(),
-                    token.text_range().end().into(),
-                ));
-            }
-            for node in token.parent_ancestors() {
-                inner.push((
-                    node.text_range().start().into(),
-                    node.text_range().end().into(),
-                ));
-            }
-            places.extend(inner.into_iter().rev());
+pub(crate) fn selections(view: &View, positions: &[Position]) -> Option<Vec<SelectionRange>> {
+    Some(positions.iter().map(|at| selection(view, *at)).collect())
+}
+
+/// The ranges around a position: its token, each node around it, and the document.
+fn selection(view: &View, position: Position) -> SelectionRange {
+    let mut places = Vec::new();
+    if let Some(token) = view.token_at(view.offset(position)) {
+        if !token.kind().is_trivia() {
+            places.push(token.text_range());
         }
-        places.dedup();
-        let mut around: Option<SelectionRange> = None;
-        for (start, end) in places {
-            around = Some(SelectionRange {
-                range: view.range(start, end),
-                parent: around.map(Box::new),
-            });
-        }
-        around.unwrap_or(SelectionRange {
-            range: view.range(offset, offset),
-            parent: None,
-        })
+        places.extend(token.parent_ancestors().map(|node| node.text_range()));
+    }
+    let whole = TextRange::up_to(to_u32(view.text().len()).into());
+    places.dedup();
+    places.retain(|place| *place != whole);
+    let mut around = SelectionRange {
+        range: view.range_of(whole),
+        parent: None,
     };
-    Ok(Some(params.positions.into_iter().map(at).collect()))
+    for place in places.into_iter().rev() {
+        around = SelectionRange {
+            range: view.range_of(place),
+            parent: Some(Box::new(around)),
+        };
+    }
+    around
 }

@@ -2,52 +2,33 @@
 
 use std::ops::Range;
 
-use lsp_types::{
-    DocumentFormattingParams, DocumentOnTypeFormattingParams, DocumentRangeFormattingParams,
-    TextEdit,
-};
+use lsp_types::{Position, TextEdit};
 
-use crate::server::RequestError;
-use crate::state::State;
+use crate::text::to_u32;
 use crate::view::View;
 
-pub(crate) fn whole(
-    state: &mut State,
-    params: DocumentFormattingParams,
-) -> Result<Option<Vec<TextEdit>>, RequestError> {
-    let view = View::new(state, &params.text_document.uri)?;
+pub(crate) fn whole(view: &View) -> Option<Vec<TextEdit>> {
     let old: Vec<&str> = view.text().split_inclusive('\n').collect();
-    Ok(formatted(&view).map(|text| edits(&view, &old, changes(&old, &text))))
+    Some(edits(view, &old, changes(&old, &formatted(view)?)))
 }
 
-pub(crate) fn range(
-    state: &mut State,
-    params: DocumentRangeFormattingParams,
-) -> Result<Option<Vec<TextEdit>>, RequestError> {
-    let view = View::new(state, &params.text_document.uri)?;
-    let (first, end) = (params.range.start.line, params.range.end);
+pub(crate) fn range(view: &View, range: lsp_types::Range) -> Option<Vec<TextEdit>> {
+    let (first, end) = (range.start.line, range.end);
     // A selection that ends at the start of a line does not include that line.
     let last = if end.character == 0 && end.line > first {
         end.line - 1
     } else {
         end.line
     };
-    Ok(formatted(&view).map(|text| within(&view, &text, first, last)))
+    Some(within(view, &formatted(view)?, first, last))
 }
 
 /// Formats the enclosing block after `}`, or the previous line after a newline.
-pub(crate) fn on_type(
-    state: &mut State,
-    params: DocumentOnTypeFormattingParams,
-) -> Result<Option<Vec<TextEdit>>, RequestError> {
-    let at = params.text_document_position;
-    let view = View::new(state, &at.text_document.uri)?;
-    let Some(text) = formatted(&view) else {
-        return Ok(None);
-    };
-    let line = at.position.line;
-    let (first, last) = if params.ch == "}" {
-        let offset = view.offset(at.position).saturating_sub(1);
+pub(crate) fn on_type(view: &View, position: Position, typed: &str) -> Option<Vec<TextEdit>> {
+    let text = formatted(view)?;
+    let line = position.line;
+    let (first, last) = if typed == "}" {
+        let offset = view.offset(position).saturating_sub(1);
         let bracket = view.root().token_at_offset(offset.into()).right_biased();
         let start = bracket
             .and_then(|bracket| bracket.parent())
@@ -56,7 +37,7 @@ pub(crate) fn on_type(
     } else {
         (line.saturating_sub(1), line.saturating_sub(1))
     };
-    Ok(Some(within(&view, &text, first, last)))
+    Some(within(view, &text, first, last))
 }
 
 /// The formatted text, or `None` if the document has syntax errors.
@@ -109,12 +90,9 @@ fn applied(old: &[&str], changes: &[Change]) -> String {
 fn edits(view: &View, old: &[&str], changes: Vec<Change>) -> Vec<TextEdit> {
     let position = |line: usize| {
         if line >= old.len() {
-            return view.position(u32::try_from(view.text().len()).unwrap_or(u32::MAX));
+            return view.position(to_u32(view.text().len()));
         }
-        lsp_types::Position {
-            line: u32::try_from(line).unwrap_or(u32::MAX),
-            character: 0,
-        }
+        Position::new(to_u32(line), 0)
     };
     let edit = |change: Change| TextEdit {
         range: lsp_types::Range {

@@ -3,27 +3,21 @@
 use kit_compiler::{Known, SymbolKind};
 use kit_lang::ast::{self, AstNode as _, Decl, Item};
 use kit_lang::{SyntaxNode, TextRange};
-use lsp_types::{InlayHint, InlayHintKind, InlayHintLabel, InlayHintParams, Position};
+use lsp_types::{InlayHint, InlayHintKind, InlayHintLabel, Position, Range};
 
 use crate::labels;
-use crate::server::RequestError;
-use crate::state::State;
 use crate::view::View;
 
 /// Maximum length of a hint in characters. Longer hints are omitted.
 const MAX_LENGTH: usize = 40;
 
-pub(crate) fn hints(
-    state: &mut State,
-    params: InlayHintParams,
-) -> Result<Option<Vec<InlayHint>>, RequestError> {
-    let view = View::new(state, &params.text_document.uri)?;
-    let (start, end) = view.bytes(params.range);
+pub(crate) fn hints(view: &View, range: Range) -> Option<Vec<InlayHint>> {
+    let (start, end) = view.bytes(range);
     let mut all = Vec::new();
     let visible = TextRange::new(start.into(), end.into());
     let mut visit = |decl: &Decl| {
         if is_shown(decl.syntax(), visible) {
-            declaration(&view, decl, visible, &mut all);
+            declaration(view, decl, visible, &mut all);
         }
     };
     for decl in view.file().declarations() {
@@ -34,7 +28,7 @@ pub(crate) fn hints(
     }
     let (first, last) = (view.position(start), view.position(end));
     all.retain(|hint| first <= hint.position && hint.position <= last);
-    Ok(Some(all))
+    Some(all)
 }
 
 /// Returns true if a node overlaps the visible range.
@@ -97,9 +91,7 @@ fn block_values(view: &View, block: Option<ast::Block>, visible: TextRange) -> V
 fn type_of(view: &View, decl: &Decl) -> Option<InlayHint> {
     let index = view.index()?;
     let name = decl.name()?;
-    let place = name.token().text_range();
-    let found = index.use_at(view.source(), place.start().into())?;
-    let named = index.named(&found.symbol);
+    let named = index.named(&view.use_of(&name)?.symbol);
     if named.kind != SymbolKind::Constant {
         return None;
     }
@@ -111,10 +103,9 @@ fn type_of(view: &View, decl: &Decl) -> Option<InlayHint> {
         matches!(decl, Decl::Let(one) if matches!(one.value(), Some(ast::Expr::Construct(_))));
     (!is_said).then(|| {
         hint(
-            view.position(place.end().into()),
+            view.position(name.span(view.source()).end),
             format!(": {ty}"),
             InlayHintKind::TYPE,
-            false,
         )
     })
 }
@@ -122,8 +113,7 @@ fn type_of(view: &View, decl: &Decl) -> Option<InlayHint> {
 /// The inferred result type of a function without one.
 fn result(view: &View, function: &ast::Fn) -> Option<InlayHint> {
     let index = view.index()?;
-    let name = function.name()?;
-    let found = index.use_at(view.source(), name.token().text_range().start().into())?;
+    let found = view.use_of(&function.name()?)?;
     let ty = index
         .signature(&found.symbol)?
         .result
@@ -132,8 +122,11 @@ fn result(view: &View, function: &ast::Fn) -> Option<InlayHint> {
         .syntax()
         .children()
         .find(|node| node.kind() == kit_lang::SyntaxKind::FN_PARAMS)?;
-    let end = view.position(params.text_range().end().into());
-    Some(hint(end, format!(": {ty}"), InlayHintKind::TYPE, false))
+    Some(hint(
+        view.end_of(&params),
+        format!(": {ty}"),
+        InlayHintKind::TYPE,
+    ))
 }
 
 /// The value of an expression, if it is a single value such as an IP or a count.
@@ -154,14 +147,13 @@ fn computed_value(view: &View, value: &ast::Expr) -> Option<InlayHint> {
         [first, .., last] => format!("= {first} … {last}"),
         [] => return None,
     };
-    let end = view.position(value.syntax().text_range().end().into());
-    (text.chars().count() <= MAX_LENGTH).then(|| hint(end, text, InlayHintKind::PARAMETER, true))
+    let end = view.end_of(value.syntax());
+    (text.chars().count() <= MAX_LENGTH).then(|| hint(end, text, InlayHintKind::PARAMETER))
 }
 
 /// The number of machines in a group with members.
 fn machines(view: &View, group: &ast::Group) -> Option<InlayHint> {
-    let name = group.name()?.token().text_range();
-    let span = view.span(name.start().into(), name.end().into());
+    let span = group.name()?.span(view.source());
     // A group with a `count` field shows the number there.
     let count = view
         .index()?
@@ -169,23 +161,22 @@ fn machines(view: &View, group: &ast::Group) -> Option<InlayHint> {
         .filter(|group| group.has_members)?
         .count?;
     let role = group.role()?;
-    let end = view.position(role.syntax().text_range().end().into());
+    let end = view.end_of(role.syntax());
     Some(hint(
         end,
         labels::count(count, "machine"),
         InlayHintKind::PARAMETER,
-        true,
     ))
 }
 
-fn hint(position: Position, label: String, kind: InlayHintKind, padded: bool) -> InlayHint {
+fn hint(position: Position, label: String, kind: InlayHintKind) -> InlayHint {
     InlayHint {
         position,
         label: InlayHintLabel::String(label),
         kind: Some(kind),
         text_edits: None,
         tooltip: None,
-        padding_left: Some(padded),
+        padding_left: Some(kind != InlayHintKind::TYPE),
         padding_right: None,
         data: None,
     }

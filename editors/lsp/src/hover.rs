@@ -1,16 +1,13 @@
 //! Hover information.
 
 use kit_compiler::{Known, SymbolKind, Use};
-use lsp_types::{Hover, HoverContents, HoverParams, MarkupContent, MarkupKind};
+use lsp_types::{Hover, HoverContents, MarkupContent, MarkupKind};
 
 use crate::labels;
-use crate::server::RequestError;
-use crate::state::State;
 use crate::view::{View, documentation};
 
-pub(crate) fn hover(state: &mut State, params: HoverParams) -> Result<Option<Hover>, RequestError> {
-    let (view, offset) = View::at(state, &params.text_document_position_params)?;
-    Ok(of_name(&view, offset).or_else(|| of_value(&view, offset)))
+pub(crate) fn hover(view: &View, offset: u32) -> Option<Hover> {
+    of_name(view, offset).or_else(|| of_value(view, offset))
 }
 
 fn of_name(view: &View, offset: u32) -> Option<Hover> {
@@ -26,7 +23,7 @@ fn of_name(view: &View, offset: u32) -> Option<Hover> {
     let mut parts = Vec::new();
     let head = match index.signature(&name.symbol) {
         Some(signature) => {
-            let label = labels::signature(&signature, |span| view.text_at(span).to_owned()).label;
+            let label = labels::signature(&signature, &view.program).label;
             if named.kind == SymbolKind::Function {
                 format!("fn {label}")
             } else {
@@ -125,7 +122,7 @@ fn of_value(view: &View, offset: u32) -> Option<Hover> {
 /// A position as text: the line, and the file if it is not the current one.
 fn place(view: &View, span: kit_lang::Span) -> String {
     let span = view.program.original_span(span);
-    let line = view.program.range(span, view.encoding).start.line + 1;
+    let line = view.program.range(span).start.line + 1;
     match view.program.sources.get(span.source) {
         Some(source) if span.source != view.source() => format!("{}, line {line}", source.name),
         _ => format!("line {line}"),

@@ -4,6 +4,8 @@ use kit_compiler::{Known, Signature, SymbolKind};
 use kit_lang::Span;
 use lsp_types::{CompletionItemKind, SymbolKind as ShownKind};
 
+use crate::program::Program;
+
 /// The keyword shown before a name.
 pub(crate) fn kind(kind: SymbolKind) -> &'static str {
     match kind {
@@ -97,9 +99,9 @@ pub(crate) struct Label {
     pub(crate) params: Vec<(usize, usize)>,
 }
 
-/// Formats a signature: `fn(a: int, b: int = 1): int`. `text` returns the source of a default
-/// value.
-pub(crate) fn signature(signature: &Signature, text: impl Fn(Span) -> String) -> Label {
+/// Formats a signature: `fn(a: int, b: int = 1): int`. `program` has the source of default
+/// values.
+pub(crate) fn signature(signature: &Signature, program: &Program) -> Label {
     let mut label = format!("{}(", signature.name);
     let mut params = Vec::new();
     for (index, param) in signature.params.iter().enumerate() {
@@ -114,7 +116,7 @@ pub(crate) fn signature(signature: &Signature, text: impl Fn(Span) -> String) ->
         label.push_str(&param.ty);
         if let Some(default) = param.default {
             label.push_str(" = ");
-            label.push_str(&text(default));
+            label.push_str(program.text_at(default));
         }
         params.push((start, label.len()));
     }

@@ -1,25 +1,17 @@
 //! Code lenses: how many losses a group of managers survives.
 
 use kit_compiler::GroupDescription;
-use lsp_types::{CodeLens, CodeLensParams, Command};
+use lsp_types::{CodeLens, Command};
 
 use crate::labels;
-use crate::server::RequestError;
-use crate::state::State;
 use crate::view::View;
 
 /// The role whose members vote in the Raft quorum.
 const VOTERS: &str = "swarm.Manager";
 
-pub(crate) fn lenses(
-    state: &mut State,
-    params: CodeLensParams,
-) -> Result<Option<Vec<CodeLens>>, RequestError> {
-    let view = View::new(state, &params.text_document.uri)?;
-    let Some(index) = view.index() else {
-        return Ok(None);
-    };
-    let own = index
+pub(crate) fn lenses(view: &View) -> Option<Vec<CodeLens>> {
+    let own = view
+        .index()?
         .groups()
         .into_iter()
         .filter(|group| view.program.original_span(group.span).source == view.source());
@@ -38,7 +30,7 @@ pub(crate) fn lenses(
             data: None,
         })
     });
-    Ok(Some(lenses.collect()))
+    Some(lenses.collect())
 }
 
 fn title(group: &GroupDescription) -> Option<String> {

@@ -10,6 +10,7 @@ use crate::queue::Queue;
 use crate::server::{Server, capabilities};
 use crate::state::State;
 use crate::text::Encoding;
+use crate::workspace::folder_paths;
 
 /// Result of a session.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -56,15 +57,14 @@ pub fn serve(connection: &Connection, pages: Pages) -> Ended {
     let mut state = State::new(encoding, pages, folders(&params));
     state.snippets = takes_snippets(&params.capabilities);
     state.has_grammar = has_grammar(&params.capabilities);
-    let mut server = Server::new(state, connection.sender.clone(), &params.capabilities);
-    server.register_file_watchers();
+    let mut server = Server::new(state, connection.sender.clone());
+    server.register_file_watchers(&params.capabilities);
     let mut queue = Queue::new(connection.receiver.clone());
     let mut shut_down = false;
     loop {
-        let mut cancelled = Vec::new();
-        let message = queue.next(&mut cancelled);
-        for response in cancelled {
-            server.answer(response);
+        let message = queue.next();
+        for response in queue.cancelled.drain(..) {
+            server.send(response);
         }
         match message {
             None if queue.is_closed() => {
@@ -80,7 +80,7 @@ pub fn serve(connection: &Connection, pages: Pages) -> Ended {
             }
             Some(Message::Request(request)) if shut_down => {
                 let refused = "the server is shut down".to_owned();
-                server.answer(Response::new_err(
+                server.send(Response::new_err(
                     request.id,
                     ErrorCode::InvalidRequest as i32,
                     refused,
@@ -88,7 +88,7 @@ pub fn serve(connection: &Connection, pages: Pages) -> Ended {
             }
             Some(Message::Request(request)) if request.method == "shutdown" => {
                 shut_down = true;
-                server.answer(Response::new_ok(request.id, ()));
+                server.send(Response::new_ok(request.id, ()));
             }
             Some(Message::Request(request)) => server.request(request),
             Some(Message::Notification(notification)) if !shut_down => {
@@ -96,12 +96,11 @@ pub fn serve(connection: &Connection, pages: Pages) -> Ended {
                 // Check only after the last of several pending changes. Publish diagnostics before
                 // answering the next request, so that a client with constant requests still
                 // receives them.
-                let mut cancelled = Vec::new();
-                if !queue.next_is_text_change(&mut cancelled) {
+                if !queue.next_is_text_change() {
                     server.publish(queue.has_requests());
                 }
-                for response in cancelled {
-                    server.answer(response);
+                for response in queue.cancelled.drain(..) {
+                    server.send(response);
                 }
             }
             Some(Message::Notification(_) | Message::Response(_)) => {}
@@ -111,34 +110,28 @@ pub fn serve(connection: &Connection, pages: Pages) -> Ended {
 
 /// Returns true if the client highlights by its own grammar and adds semantic tokens to it.
 fn has_grammar(editor: &ClientCapabilities) -> bool {
-    let tokens = editor
+    editor
         .text_document
         .as_ref()
-        .and_then(|text| text.semantic_tokens.as_ref());
-    tokens
-        .and_then(|tokens| tokens.augments_syntax_tokens)
-        .unwrap_or(false)
+        .and_then(|text| text.semantic_tokens.as_ref()?.augments_syntax_tokens)
+        == Some(true)
 }
 
 /// Returns true if the client supports snippets in completions.
 fn takes_snippets(editor: &ClientCapabilities) -> bool {
-    let completion = editor
-        .text_document
-        .as_ref()
-        .and_then(|document| document.completion.as_ref());
-    let item = completion.and_then(|completion| completion.completion_item.as_ref());
-    item.and_then(|item| item.snippet_support).unwrap_or(false)
+    editor.text_document.as_ref().and_then(|text| {
+        text.completion
+            .as_ref()?
+            .completion_item
+            .as_ref()?
+            .snippet_support
+    }) == Some(true)
 }
 
 /// The workspace folders at startup.
 #[allow(deprecated, reason = "older clients send only `root_uri`")]
 fn folders(params: &InitializeParams) -> Vec<PathBuf> {
-    let named = params
-        .workspace_folders
-        .iter()
-        .flatten()
-        .map(|folder| &folder.uri);
-    let mut all: Vec<PathBuf> = named.filter_map(|uri| uri.to_file_path().ok()).collect();
+    let mut all = folder_paths(params.workspace_folders.as_deref().unwrap_or_default());
     if all.is_empty() {
         all.extend(
             params

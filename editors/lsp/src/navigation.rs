@@ -1,8 +1,7 @@
 //! Go to definition, find references, highlight.
 
 use lsp_types::{
-    DocumentHighlight, DocumentHighlightKind, DocumentHighlightParams, GotoDefinitionParams,
-    GotoDefinitionResponse, Location, ReferenceParams,
+    DocumentHighlight, DocumentHighlightKind, GotoDefinitionResponse, Location, ReferenceParams,
 };
 
 use crate::server::RequestError;
@@ -10,30 +9,14 @@ use crate::state::State;
 use crate::view::View;
 use crate::workspace::{DeclarationSite, references_to};
 
-pub(crate) fn definition(
-    state: &mut State,
-    params: GotoDefinitionParams,
-) -> Result<Option<GotoDefinitionResponse>, RequestError> {
-    let (view, offset) = View::at(state, &params.text_document_position_params)?;
-    let declared = view
-        .use_at(offset)
-        .and_then(|name| view.program.declared(&name.symbol));
-    Ok(declared
-        .and_then(|span| view.location(span))
-        .map(GotoDefinitionResponse::Scalar))
+pub(crate) fn definition(view: &View, offset: u32) -> Option<GotoDefinitionResponse> {
+    let declared = view.program.declared(&view.use_at(offset)?.symbol)?;
+    view.location(declared).map(GotoDefinitionResponse::Scalar)
 }
 
-pub(crate) fn type_definition(
-    state: &mut State,
-    params: GotoDefinitionParams,
-) -> Result<Option<GotoDefinitionResponse>, RequestError> {
-    let (view, offset) = View::at(state, &params.text_document_position_params)?;
-    let declared = view
-        .use_at(offset)
-        .and_then(|name| view.index()?.type_declared(name));
-    Ok(declared
-        .and_then(|span| view.location(span))
-        .map(GotoDefinitionResponse::Scalar))
+pub(crate) fn type_definition(view: &View, offset: u32) -> Option<GotoDefinitionResponse> {
+    let declared = view.index()?.type_declared(view.use_at(offset)?)?;
+    view.location(declared).map(GotoDefinitionResponse::Scalar)
 }
 
 pub(crate) fn references(
@@ -51,17 +34,10 @@ pub(crate) fn references(
     Ok(Some(wanted.map(|found| found.location).collect()))
 }
 
-pub(crate) fn highlight(
-    state: &mut State,
-    params: DocumentHighlightParams,
-) -> Result<Option<Vec<DocumentHighlight>>, RequestError> {
-    let (view, offset) = View::at(state, &params.text_document_position_params)?;
-    let Some(name) = view.use_at(offset) else {
-        return Ok(None);
-    };
-    if view.program.declared(&name.symbol).is_none() {
-        return Ok(None);
-    }
+pub(crate) fn highlight(view: &View, offset: u32) -> Option<Vec<DocumentHighlight>> {
+    let name = view.use_at(offset)?;
+    // Built-in names have no declaration.
+    view.program.declared(&name.symbol)?;
     let same = view
         .program
         .uses()
@@ -75,5 +51,5 @@ pub(crate) fn highlight(
             DocumentHighlightKind::READ
         }),
     });
-    Ok(Some(highlights.collect()))
+    Some(highlights.collect())
 }

@@ -1,13 +1,9 @@
 //! Completion in unfinished code: analyses the document with a placeholder name at the cursor, so
 //! that the syntax tree is complete there.
 
-use std::rc::Rc;
-
-use kit_lang::Change;
-
 use crate::documents::Document;
 use crate::state::State;
-use crate::text::Lines;
+use crate::text::to_u32;
 use crate::view::View;
 
 /// Placeholder for a value name. Must not occur in real files.
@@ -38,16 +34,7 @@ pub(crate) fn patched(state: &mut State, view: &View, offset: u32) -> Option<(Vi
     let document = &view.document;
     let (url, path) = (document.url.clone(), document.path.clone());
     let document = Document::new(url, path, document.version, state.next_stamp(), &text);
-    let program = Rc::new(state.analyse(&document));
-    let offset = start + u32::try_from(name.len()).unwrap_or(0);
-    Some((
-        View {
-            document,
-            program,
-            encoding: view.encoding,
-        },
-        offset,
-    ))
+    Some((View::analyse(state, document), start + to_u32(name.len())))
 }
 
 /// Analyses the document with one edit applied.
@@ -56,28 +43,10 @@ pub(crate) fn with_edit(
     view: &View,
     (start, end, new): &(u32, u32, String),
 ) -> View {
-    let old = &view.document;
-    let (start, old_end) = (*start as usize, *end as usize);
-    let mut text = old.text.to_string();
-    text.replace_range(start..old_end, new);
-    let change = Change {
-        start,
-        old_end,
-        new_end: start + new.len(),
-    };
-    let document = Document {
-        stamp: state.next_stamp(),
-        parsed: kit_lang::reparse(&old.parsed, &old.text, &text, change),
-        lines: Rc::new(Lines::new(&text)),
-        text: Rc::from(text),
-        ..old.clone()
-    };
-    let program = Rc::new(state.analyse(&document));
-    View {
-        document,
-        program,
-        encoding: view.encoding,
-    }
+    let mut document = view.document.clone();
+    document.stamp = state.next_stamp();
+    document.replace(*start, *end, new);
+    View::analyse(state, document)
 }
 
 /// The range of the word at an offset; may be empty.
@@ -86,10 +55,7 @@ pub(crate) fn word(text: &str, offset: u32) -> (u32, u32) {
     let is_word = |one: char| one.is_ascii_alphanumeric() || one == '_';
     let before = text.get(..at).unwrap_or_default();
     let after = text.get(at..).unwrap_or_default();
-    let start = before.len() - before.chars().rev().take_while(|one| is_word(*one)).count();
+    let start = before.trim_end_matches(is_word).len();
     let end = at + after.chars().take_while(|one| is_word(*one)).count();
-    (
-        u32::try_from(start).unwrap_or(offset),
-        u32::try_from(end).unwrap_or(offset),
-    )
+    (to_u32(start), to_u32(end))
 }

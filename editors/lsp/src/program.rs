@@ -10,21 +10,25 @@ use kit_lang::{Parse, SourceId, Span, SyntaxNode};
 use kit_loader::Joined;
 use lsp_types::{Location, Range, Url};
 
-use crate::files::Stamp;
+use crate::files::{Stamp, stamp};
+use crate::state::Open;
 use crate::text::{Encoding, Lines};
 
 /// Scope of an analysis.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Detail {
     /// Only diagnostics.
     Findings,
     /// Diagnostics, names, types and values.
+    #[default]
     Names,
 }
 
 /// Analysis result of a document and its modules.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Program {
+    /// Unit of the columns in ranges.
+    pub(crate) encoding: Encoding,
     /// Version number of the analysed text.
     pub(crate) stamp: u64,
     pub(crate) sources: Sources,
@@ -47,6 +51,26 @@ pub(crate) struct Program {
 }
 
 impl Program {
+    /// The URL of the document.
+    pub(crate) fn url(&self) -> Option<&Url> {
+        self.urls.get(&self.subject)
+    }
+
+    /// Returns true if no file that was read has changed.
+    pub(crate) fn is_current(&self, open: &Open) -> bool {
+        self.dependencies
+            .iter()
+            .all(|(path, known)| stamp(open, path) == *known)
+    }
+
+    /// The text of a span in any source.
+    pub(crate) fn text_at(&self, span: Span) -> &str {
+        self.sources
+            .text(span.source)
+            .get(span.bytes())
+            .unwrap_or_default()
+    }
+
     /// Maps a span from the index to the file that contains it.
     pub(crate) fn original_span(&self, span: Span) -> Span {
         self.joined
@@ -99,20 +123,20 @@ impl Program {
     }
 
     /// Converts a span to an LSP range.
-    pub(crate) fn range(&self, span: Span, encoding: Encoding) -> Range {
+    pub(crate) fn range(&self, span: Span) -> Range {
         let span = self.original_span(span);
         let text = self.sources.text(span.source);
         self.lines(span.source)
-            .range(text, span.start, span.end, encoding)
+            .range(text, span.start, span.end, self.encoding)
     }
 
     /// Converts a span to a URL and range; `None` if the file cannot be opened.
-    pub(crate) fn location(&self, span: Span, encoding: Encoding) -> Option<Location> {
+    pub(crate) fn location(&self, span: Span) -> Option<Location> {
         let span = self.original_span(span);
         let uri = self.urls.get(&span.source)?.clone();
         Some(Location {
             uri,
-            range: self.range(span, encoding),
+            range: self.range(span),
         })
     }
 }

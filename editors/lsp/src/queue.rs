@@ -8,6 +8,7 @@ use lsp_server::{ErrorCode, Message, RequestId, Response};
 use lsp_types::notification::{
     DidChangeTextDocument, DidCloseTextDocument, DidOpenTextDocument, Notification as _,
 };
+use serde::Deserialize as _;
 
 /// Maximum number of queued messages. The client has to wait when the queue is full.
 const MAX_WAITING: usize = 1024;
@@ -16,6 +17,8 @@ pub(crate) struct Queue {
     receiver: Receiver<Message>,
     waiting: VecDeque<Message>,
     closed: bool,
+    /// Responses to cancelled requests, which the caller takes and sends.
+    pub(crate) cancelled: Vec<Response>,
 }
 
 impl Queue {
@@ -24,16 +27,17 @@ impl Queue {
             receiver,
             waiting: VecDeque::new(),
             closed: false,
+            cancelled: Vec::new(),
         }
     }
 
     /// Waits for the next message. Returns `None` if the client disconnected or there are only
     /// cancellations to report. Responses to cancelled requests are added to `cancelled`.
-    pub(crate) fn next(&mut self, cancelled: &mut Vec<Response>) -> Option<Message> {
-        self.fill(cancelled);
-        if self.waiting.is_empty() && cancelled.is_empty() && !self.closed {
+    pub(crate) fn next(&mut self) -> Option<Message> {
+        self.fill();
+        if self.waiting.is_empty() && self.cancelled.is_empty() && !self.closed {
             match self.receiver.recv() {
-                Ok(message) => self.take(message, cancelled),
+                Ok(message) => self.take(message),
                 Err(_) => self.closed = true,
             }
         }
@@ -41,8 +45,8 @@ impl Queue {
     }
 
     /// Returns true if the next message is another document change.
-    pub(crate) fn next_is_text_change(&mut self, cancelled: &mut Vec<Response>) -> bool {
-        self.fill(cancelled);
+    pub(crate) fn next_is_text_change(&mut self) -> bool {
+        self.fill();
         let changes = [
             DidOpenTextDocument::METHOD,
             DidChangeTextDocument::METHOD,
@@ -63,46 +67,33 @@ impl Queue {
         self.closed && self.waiting.is_empty()
     }
 
-    fn fill(&mut self, cancelled: &mut Vec<Response>) {
+    fn fill(&mut self) {
         while self.waiting.len() < MAX_WAITING && !self.closed {
             match self.receiver.try_recv() {
-                Ok(message) => self.take(message, cancelled),
+                Ok(message) => self.take(message),
                 Err(TryRecvError::Empty) => break,
                 Err(TryRecvError::Disconnected) => self.closed = true,
             }
         }
     }
 
-    fn take(&mut self, message: Message, cancelled: &mut Vec<Response>) {
-        let Message::Notification(notification) = &message else {
-            self.waiting.push_back(message);
-            return;
+    fn take(&mut self, message: Message) {
+        let params = match message {
+            Message::Notification(cancel) if cancel.method == "$/cancelRequest" => cancel.params,
+            other => return self.waiting.push_back(other),
         };
-        if notification.method != "$/cancelRequest" {
-            self.waiting.push_back(message);
-            return;
-        }
-        let Some(id) = id_in(&notification.params) else {
+        let Ok(id) = RequestId::deserialize(&params["id"]) else {
             return;
         };
         let is_meant =
             |waiting: &Message| matches!(waiting, Message::Request(request) if request.id == id);
         if let Some(at) = self.waiting.iter().position(is_meant) {
             self.waiting.remove(at);
-            cancelled.push(Response::new_err(
+            self.cancelled.push(Response::new_err(
                 id,
                 ErrorCode::RequestCanceled as i32,
                 "cancelled".to_owned(),
             ));
         }
-    }
-}
-
-fn id_in(params: &serde_json::Value) -> Option<RequestId> {
-    let id = params.get("id")?;
-    match (id.as_str(), id.as_i64()) {
-        (Some(text), _) => Some(RequestId::from(text.to_owned())),
-        (None, Some(number)) => i32::try_from(number).ok().map(RequestId::from),
-        (None, None) => None,
     }
 }

@@ -23,10 +23,13 @@ pub(crate) struct Read {
 
 impl Read {
     /// A result with diagnostics only.
-    fn without_names(root: SourceId, found: Findings) -> Self {
+    fn without_names(root: SourceId, diagnostics: Vec<Diagnostic>, omitted: usize) -> Self {
         Self {
             root,
-            found,
+            found: Findings {
+                diagnostics,
+                omitted,
+            },
             index: None,
             joined: None,
             files: Vec::new(),
@@ -47,19 +50,11 @@ pub(crate) fn read(
         None => document.url.to_string(),
     };
     let next = sources.next_id();
-    let is_too_large = document.text.len() > kit_lang::MAX_SOURCE_BYTES;
-    if let Some(too_large) = is_too_large
-        .then(|| kit_lang::decode(document.text.as_bytes(), next).1)
-        .flatten()
+    if document.text.len() > kit_lang::MAX_SOURCE_BYTES
+        && let (_, Some(too_large)) = kit_lang::decode(document.text.as_bytes(), next)
     {
         let root = sources.add(name, &*document.text);
-        return Read::without_names(
-            root,
-            Findings {
-                diagnostics: vec![too_large],
-                omitted: 0,
-            },
-        );
+        return Read::without_names(root, vec![too_large], 0);
     }
     if let Some(path) = &document.path
         && let Some(tested) = kit_loader::tested(path)
@@ -76,13 +71,7 @@ pub(crate) fn read(
             .parsed
             .error_count()
             .saturating_sub(diagnostics.len());
-        return Read::without_names(
-            root,
-            Findings {
-                diagnostics,
-                omitted,
-            },
-        );
+        return Read::without_names(root, diagnostics, omitted);
     }
     checked(sources, root, document.path.as_deref(), tracked, check)
 }
@@ -137,11 +126,7 @@ fn tests(
             .into_owned()
     };
     let next = sources.next_id();
-    let start = Span {
-        source: next,
-        start: 0,
-        end: 0,
-    };
+    let start = Span::from_bytes(next, 0..0);
     let found = tracked
         .identity(tested)
         .and_then(|identity| Ok((tracked.read(&identity)?, identity)));
@@ -159,13 +144,7 @@ fn tests(
                         ..read_error
                     });
                 let root = sources.add(name, &*document.text);
-                return Read::without_names(
-                    root,
-                    Findings {
-                        diagnostics: vec![read_error],
-                        omitted: 0,
-                    },
-                );
+                return Read::without_names(root, vec![read_error], 0);
             }
         };
     let file = sources.add(tested_name, text);

@@ -8,9 +8,7 @@ use std::rc::Rc;
 use kit_compiler::SymbolKind;
 use kit_lang::{SourceId, SyntaxKind};
 use lsp_server::ErrorCode;
-use lsp_types::{
-    PrepareRenameResponse, RenameParams, TextDocumentPositionParams, TextEdit, Url, WorkspaceEdit,
-};
+use lsp_types::{PrepareRenameResponse, RenameParams, TextEdit, Url, WorkspaceEdit};
 
 use crate::program::Program;
 use crate::server::RequestError;
@@ -22,20 +20,17 @@ use crate::workspace::{DeclarationSite, programs, references_to};
 const MAX_NAMED: usize = 5;
 
 pub(crate) fn prepare(
-    state: &mut State,
-    at: TextDocumentPositionParams,
+    view: &View,
+    offset: u32,
 ) -> Result<Option<PrepareRenameResponse>, RequestError> {
-    let view = View::new(state, &at.text_document.uri)?;
-    let offset = view.offset(at.position);
     let Some(name) = view.use_at(offset) else {
         return Ok(None);
     };
-    renameable_kind(&view, offset)?;
+    let kind = renameable_kind(view, offset)?;
     let (start, end) = (name.span.start, name.span.end);
-    let kind = view.index().map(|index| index.named(&name.symbol).kind);
     // For a module path, offer the last part, which is the module's name.
     let written = view.slice(start, end);
-    let placeholder = if kind == Some(SymbolKind::Module) {
+    let placeholder = if kind == SymbolKind::Module {
         stem(written)
     } else {
         written
@@ -60,7 +55,7 @@ pub(crate) fn rename(
     if let Some(why) = name_conflict(&view, offset, &new, kind)
         .or_else(|| syntax_errors(state, &view, &place, kind))
     {
-        return Err(RequestError::new(ErrorCode::RequestFailed, why));
+        return refused(why);
     }
     let mut changes: BTreeMap<Url, Vec<TextEdit>> = BTreeMap::new();
     if !is_file_local(kind) {
@@ -68,7 +63,7 @@ pub(crate) fn rename(
             .index()
             .zip(view.use_at(offset))
             .and_then(|(index, name)| index.declared(&name.symbol));
-        let old = declared.map_or("", |declared| view.text_at(declared));
+        let old = declared.map_or("", |declared| view.program.text_at(declared));
         let unchanged = if kind == SymbolKind::Parameter {
             let files = parameter_files::rename(state, &place, old, &new);
             for (url, edit) in files.edits {
@@ -87,7 +82,7 @@ pub(crate) fn rename(
         };
         let (start, end) = found.bytes;
         let written = view.slice(start, end);
-        let here = Some(&found.location.uri) == view.program.urls.get(&view.source());
+        let here = Some(&found.location.uri) == view.program.url();
         if kind == SymbolKind::Module && here && is_path(written) {
             // With `as`, the alias is renamed by its own reference.
             if !found.declares {
@@ -103,10 +98,11 @@ pub(crate) fn rename(
         }
         changes.entry(found.location.uri).or_default().push(edit);
     }
-    Ok(Some(WorkspaceEdit {
-        changes: Some(changes.into_iter().collect()),
-        ..WorkspaceEdit::default()
-    }))
+    Ok(Some(WorkspaceEdit::new(changes.into_iter().collect())))
+}
+
+fn refused<T>(why: impl Into<String>) -> Result<T, RequestError> {
+    Err(RequestError::new(ErrorCode::RequestFailed, why))
 }
 
 fn is_path(written: &str) -> bool {
@@ -120,7 +116,6 @@ fn stem(path: &str) -> &str {
 
 /// The kind of the symbol, or an error if it cannot be renamed.
 fn renameable_kind(view: &View, offset: u32) -> Result<SymbolKind, RequestError> {
-    let refused = |why: &str| Err(RequestError::new(ErrorCode::RequestFailed, why));
     let (Some(index), Some(name)) = (view.index(), view.use_at(offset)) else {
         return refused("no name to rename here");
     };
@@ -137,7 +132,7 @@ fn renameable_kind(view: &View, offset: u32) -> Result<SymbolKind, RequestError>
     if !view.program.urls.contains_key(&declared.source) {
         return refused("cannot rename a name of a remote module");
     }
-    let written = view.text_at(declared);
+    let written = view.program.text_at(declared);
     if written == "it" || written.starts_with("where") {
         return refused("cannot rename `it`, the built-in name for the value in `where`");
     }
@@ -146,7 +141,6 @@ fn renameable_kind(view: &View, offset: u32) -> Result<SymbolKind, RequestError>
 
 /// Checks that a new name is valid for the kind of symbol.
 fn check_name(text: &str, kind: SymbolKind) -> Result<(), RequestError> {
-    let refused = |why: String| Err(RequestError::new(ErrorCode::RequestFailed, why));
     let mut all = text.chars();
     let first = all.next().unwrap_or(' ');
     if !(first.is_ascii_alphabetic() || first == '_')
@@ -176,10 +170,7 @@ fn check_name(text: &str, kind: SymbolKind) -> Result<(), RequestError> {
 
 /// Returns an error message if the name is already used in the declaring file.
 fn name_conflict(view: &View, offset: u32, new: &str, kind: SymbolKind) -> Option<String> {
-    if matches!(
-        kind,
-        SymbolKind::Field | SymbolKind::RuntimeField | SymbolKind::Member | SymbolKind::Output
-    ) {
+    if has_own_scope(kind) {
         return None;
     }
     let index = view.index()?;
@@ -190,14 +181,8 @@ fn name_conflict(view: &View, offset: u32, new: &str, kind: SymbolKind) -> Optio
     };
     let same = index.uses(source).iter().find(|name| {
         name.declares
-            && view.text_at(name.span) == new
-            && !matches!(
-                index.kind(&name.symbol).0,
-                SymbolKind::Field
-                    | SymbolKind::RuntimeField
-                    | SymbolKind::Member
-                    | SymbolKind::Output
-            )
+            && view.program.text_at(name.span) == new
+            && !has_own_scope(index.kind(&name.symbol).0)
     })?;
     let place = view.program.original_span(same.span);
     let line = view.program.lines(place.source).line_of(place.start) + 1;
@@ -273,6 +258,14 @@ fn skipped_notice(old: &str, mut files: Vec<String>) -> Option<String> {
             "`{old}` was not renamed in {files}{more}: these files may belong to another cluster"
         )
     })
+}
+
+/// Returns true if such a name cannot conflict with the declarations of its file.
+fn has_own_scope(kind: SymbolKind) -> bool {
+    matches!(
+        kind,
+        SymbolKind::Field | SymbolKind::RuntimeField | SymbolKind::Member | SymbolKind::Output
+    )
 }
 
 /// Returns true if other files cannot refer to such a symbol.

@@ -19,17 +19,18 @@ use lsp_types::{
     TextDocumentSyncSaveOptions, Url, WorkspaceFoldersServerCapabilities,
     WorkspaceServerCapabilities,
 };
-use serde::de::DeserializeOwned;
+use serde_json::{Value, from_value};
 
 use crate::diagnostics;
 use crate::documents::Document;
 use crate::requests;
 use crate::state::State;
 use crate::text::Encoding;
+use crate::workspace::folder_paths;
 
 /// Capabilities sent in the response to `initialize`.
 pub(crate) fn capabilities(encoding: Encoding) -> ServerCapabilities {
-    let mut capabilities = ServerCapabilities {
+    ServerCapabilities {
         position_encoding: Some(encoding.kind()),
         text_document_sync: Some(TextDocumentSyncCapability::Options(
             TextDocumentSyncOptions {
@@ -48,10 +49,8 @@ pub(crate) fn capabilities(encoding: Encoding) -> ServerCapabilities {
             }),
             file_operations: None,
         }),
-        ..ServerCapabilities::default()
-    };
-    requests::offer(&mut capabilities);
-    capabilities
+        ..requests::capabilities()
+    }
 }
 
 /// Server state and the connection to the client.
@@ -60,7 +59,6 @@ pub(crate) struct Server {
     sender: Sender<Message>,
     /// Last published diagnostics of each file.
     published: BTreeMap<Url, Vec<Diagnostic>>,
-    watches: bool,
 }
 
 /// Error response to a request.
@@ -80,25 +78,21 @@ impl RequestError {
 }
 
 impl Server {
-    pub(crate) fn new(state: State, sender: Sender<Message>, editor: &ClientCapabilities) -> Self {
-        let watched = editor
-            .workspace
-            .as_ref()
-            .and_then(|workspace| workspace.did_change_watched_files.as_ref());
-        let watches = watched
-            .and_then(|watched| watched.dynamic_registration)
-            .unwrap_or(false);
+    pub(crate) fn new(state: State, sender: Sender<Message>) -> Self {
         Self {
             state,
             sender,
             published: BTreeMap::new(),
-            watches,
         }
     }
 
     /// Asks the client to report changes of `.kit` and `kit.lock` files on disk.
-    pub(crate) fn register_file_watchers(&self) {
-        if !self.watches {
+    pub(crate) fn register_file_watchers(&self, editor: &ClientCapabilities) {
+        let can_watch = editor
+            .workspace
+            .as_ref()
+            .and_then(|workspace| workspace.did_change_watched_files?.dynamic_registration);
+        if can_watch != Some(true) {
             return;
         }
         let watcher = |glob: &str| FileSystemWatcher {
@@ -108,31 +102,28 @@ impl Server {
         let options = DidChangeWatchedFilesRegistrationOptions {
             watchers: vec![watcher("**/*.kit"), watcher("**/kit.lock")],
         };
-        let Ok(options) = serde_json::to_value(options) else {
-            return;
-        };
         let params = RegistrationParams {
             registrations: vec![Registration {
                 id: "watched-files".to_owned(),
                 method: DidChangeWatchedFiles::METHOD.to_owned(),
-                register_options: Some(options),
+                register_options: serde_json::to_value(options).ok(),
             }],
         };
         let id = RequestId::from("watched-files".to_owned());
-        self.send(Message::Request(Request::new(
+        self.send(Request::new(
             id,
             RegisterCapability::METHOD.to_owned(),
             params,
-        )));
+        ));
     }
 
     /// Sends a message. Ignores a closed connection: the next read reports it.
-    fn send(&self, message: Message) {
-        let _ = self.sender.send(message);
+    pub(crate) fn send(&self, message: impl Into<Message>) {
+        let _ = self.sender.send(message.into());
     }
 
-    pub(crate) fn answer(&self, response: Response) {
-        self.send(Message::Response(response));
+    fn notify<N: lsp_types::notification::Notification>(&self, params: N::Params) {
+        self.send(Notification::new(N::METHOD.to_owned(), params));
     }
 
     /// Handles a request. A panic is reported to the client, and the server continues.
@@ -157,23 +148,22 @@ impl Server {
                 )
             }
         };
-        self.answer(response);
+        self.send(response);
         for message in std::mem::take(&mut self.state.notices) {
             let params = ShowMessageParams {
                 typ: MessageType::WARNING,
                 message,
             };
-            self.send(Message::Notification(Notification::new(
-                ShowMessage::METHOD.to_owned(),
-                params,
-            )));
+            self.notify::<ShowMessage>(params);
         }
     }
 
     pub(crate) fn notification(&mut self, notification: Notification) {
-        let method = notification.method.clone();
-        if catch_unwind(AssertUnwindSafe(|| self.handle_notification(notification))).is_err() {
-            self.recover(&method);
+        let Notification { method, params } = notification;
+        match catch_unwind(AssertUnwindSafe(|| self.update_state(&method, params))) {
+            Ok(Ok(())) => {}
+            Ok(Err(error)) => self.log(format!("invalid parameters of {method}: {error}")),
+            Err(_) => self.recover(&method),
         }
     }
 
@@ -190,114 +180,65 @@ impl Server {
             typ: MessageType::ERROR,
             message,
         };
-        self.send(Message::Notification(Notification::new(
-            LogMessage::METHOD.to_owned(),
-            params,
-        )));
+        self.notify::<LogMessage>(params);
     }
 
-    fn handle_notification(&mut self, notification: Notification) {
-        match notification.method.as_str() {
+    fn update_state(&mut self, method: &str, params: Value) -> serde_json::Result<()> {
+        let state = &mut self.state;
+        match method {
             DidOpenTextDocument::METHOD => {
-                let Some(params) = self.read::<lsp_types::DidOpenTextDocumentParams>(notification)
-                else {
-                    return;
-                };
-                let opened = params.text_document;
-                let path = self.state.path_of(&opened.uri);
-                let stamp = self.state.next_stamp();
-                self.state.forget_program(&opened.uri);
-                self.state.open.insert(Document::new(
-                    opened.uri,
-                    path,
-                    opened.version,
-                    stamp,
-                    &opened.text,
-                ));
+                let opened =
+                    from_value::<lsp_types::DidOpenTextDocumentParams>(params)?.text_document;
+                let path = state.path_of(&opened.uri);
+                let stamp = state.next_stamp();
+                state.forget_program(&opened.uri);
+                let document = Document::new(opened.uri, path, opened.version, stamp, &opened.text);
+                state.open.insert(document);
             }
             DidChangeTextDocument::METHOD => {
-                let Some(params) =
-                    self.read::<lsp_types::DidChangeTextDocumentParams>(notification)
-                else {
-                    return;
-                };
-                let (stamp, encoding) = (self.state.next_stamp(), self.state.encoding);
-                let changed = params.text_document;
+                let params: lsp_types::DidChangeTextDocumentParams = from_value(params)?;
+                let (stamp, changed) = (state.next_stamp(), params.text_document);
                 // Ignore changes of documents that are not open.
-                let Some(document) = self.state.open.get_mut(&changed.uri) else {
-                    return;
-                };
-                document.change(changed.version, stamp, params.content_changes, encoding);
+                if let Some(document) = state.open.get_mut(&changed.uri) {
+                    document.change(
+                        changed.version,
+                        stamp,
+                        params.content_changes,
+                        state.encoding,
+                    );
+                }
             }
             DidCloseTextDocument::METHOD => {
-                let Some(params) = self.read::<lsp_types::DidCloseTextDocumentParams>(notification)
-                else {
-                    return;
-                };
-                self.state.open.remove(&params.text_document.uri);
-                self.state.forget_program(&params.text_document.uri);
+                let closed =
+                    from_value::<lsp_types::DidCloseTextDocumentParams>(params)?.text_document;
+                state.open.remove(&closed.uri);
+                state.forget_program(&closed.uri);
             }
             DidChangeWorkspaceFolders::METHOD => {
-                let Some(params) =
-                    self.read::<lsp_types::DidChangeWorkspaceFoldersParams>(notification)
-                else {
-                    return;
-                };
-                let paths = |folders: Vec<lsp_types::WorkspaceFolder>| -> Vec<_> {
-                    folders
-                        .into_iter()
-                        .filter_map(|folder| folder.uri.to_file_path().ok())
-                        .collect()
-                };
-                let removed = paths(params.event.removed);
-                self.state
-                    .folders
-                    .retain(|folder| !removed.contains(folder));
-                self.state.folders.extend(paths(params.event.added));
+                let event = from_value::<lsp_types::DidChangeWorkspaceFoldersParams>(params)?.event;
+                let removed = folder_paths(&event.removed);
+                state.folders.retain(|folder| !removed.contains(folder));
+                state.folders.extend(folder_paths(&event.added));
             }
             // Nothing to do: file versions are compared before a cached result is used.
             DidChangeWatchedFiles::METHOD | DidSaveTextDocument::METHOD => {}
             _ => {}
         }
-    }
-
-    fn read<T: DeserializeOwned>(&self, notification: Notification) -> Option<T> {
-        match serde_json::from_value(notification.params) {
-            Ok(params) => Some(params),
-            Err(error) => {
-                self.log(format!(
-                    "invalid parameters of {}: {error}",
-                    notification.method
-                ));
-                None
-            }
-        }
+        Ok(())
     }
 
     /// Publishes the diagnostics of all open documents and their modules, for files where they
     /// changed. If requests are waiting, names are analysed in the same pass.
     pub(crate) fn publish(&mut self, has_waiting_requests: bool) {
-        let documents: Vec<Url> = self
-            .state
-            .open
-            .iter()
-            .map(|document| document.url.clone())
-            .collect();
         let mut all: BTreeMap<Url, Vec<Diagnostic>> = BTreeMap::new();
-        for url in documents {
-            let program = match catch_unwind(AssertUnwindSafe(|| {
-                self.state.findings(&url, has_waiting_requests)
-            })) {
-                Ok(program) => program,
-                Err(_) => {
-                    self.recover(PublishDiagnostics::METHOD);
-                    continue;
-                }
+        for url in self.state.open.urls() {
+            let check = AssertUnwindSafe(|| self.state.findings(&url, has_waiting_requests));
+            let Ok(program) = catch_unwind(check) else {
+                self.recover(PublishDiagnostics::METHOD);
+                continue;
             };
             let Some(program) = program else { continue };
-            for (file, found) in
-                diagnostics::by_file(&program, self.state.encoding, &mut self.state.pages)
-            {
+            for (file, found) in diagnostics::by_file(&program, &mut self.state.pages) {
                 let known = all.entry(file).or_default();
                 // A module is checked with each file that uses it: remove duplicates.
                 for diagnostic in found {
@@ -307,22 +248,15 @@ impl Server {
                 }
             }
         }
-        let gone: Vec<Url> = self
-            .published
-            .keys()
-            .filter(|url| !all.contains_key(*url))
-            .cloned()
-            .collect();
-        for url in gone {
-            self.published.remove(&url);
-            self.send_diagnostics(url, Vec::new());
+        for url in self.published.keys().filter(|url| !all.contains_key(*url)) {
+            self.send_diagnostics(url.clone(), Vec::new());
         }
-        for (url, found) in all {
-            if self.published.get(&url) != Some(&found) {
-                self.published.insert(url.clone(), found.clone());
-                self.send_diagnostics(url, found);
+        for (url, found) in &all {
+            if self.published.get(url) != Some(found) {
+                self.send_diagnostics(url.clone(), found.clone());
             }
         }
+        self.published = all;
     }
 
     fn send_diagnostics(&self, uri: Url, diagnostics: Vec<Diagnostic>) {
@@ -332,9 +266,6 @@ impl Server {
             diagnostics,
             version,
         };
-        self.send(Message::Notification(Notification::new(
-            PublishDiagnostics::METHOD.to_owned(),
-            params,
-        )));
+        self.notify::<PublishDiagnostics>(params);
     }
 }

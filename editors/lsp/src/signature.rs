@@ -50,8 +50,7 @@ fn of(view: &View, offset: u32) -> Option<SignatureHelp> {
         ast::Expr::Field(field) => field.field()?,
         _ => return None,
     };
-    let place = name.token().text_range();
-    let found = index.use_at(view.source(), place.start().into());
+    let found = view.use_of(&name);
     let signature = found
         .and_then(|found| index.signature(&found.symbol))
         .or_else(|| match call.callee()? {
@@ -60,7 +59,7 @@ fn of(view: &View, offset: u32) -> Option<SignatureHelp> {
             }
             _ => None,
         })?;
-    let written = labels::signature(&signature, |span| view.text_at(span).to_owned());
+    let written = labels::signature(&signature, &view.program);
     let units = |bytes: usize| Encoding::Utf16.length(&written.label[..bytes]);
     let parameters = written
         .params

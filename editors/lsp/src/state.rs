@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
-use kit_compiler::{Findings, IncrementalCheck, Sources};
-use kit_loader::Files as _;
+use kit_compiler::{IncrementalCheck, Sources};
+use kit_loader::{Disk, Files as _};
 use lsp_types::Url;
 
 use crate::documents::Document;
@@ -44,6 +44,10 @@ impl Open {
         self.documents.values()
     }
 
+    pub(crate) fn urls(&self) -> Vec<Url> {
+        self.documents.keys().cloned().collect()
+    }
+
     pub(crate) fn insert(&mut self, document: Document) {
         if let Some(path) = &document.path {
             self.paths.insert(path.clone(), document.url.clone());
@@ -62,7 +66,7 @@ impl Open {
 }
 
 /// The state of the server.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct State {
     pub(crate) encoding: Encoding,
     pub(crate) open: Open,
@@ -87,16 +91,9 @@ impl State {
     pub(crate) fn new(encoding: Encoding, pages: Pages, folders: Vec<PathBuf>) -> Self {
         Self {
             encoding,
-            open: Open::default(),
-            snippets: false,
-            has_grammar: false,
-            notices: Vec::new(),
             pages,
             folders,
-            programs: BTreeMap::new(),
-            checks: BTreeMap::new(),
-            closed: BTreeMap::new(),
-            stamps: 0,
+            ..Self::default()
         }
     }
 
@@ -141,10 +138,7 @@ impl State {
     fn program_with(&mut self, url: &Url, detail: Detail) -> Option<Rc<Program>> {
         if let Some(known) = self.programs.get(url)
             && known.detail >= detail
-            && known
-                .dependencies
-                .iter()
-                .all(|(path, known)| stamp(&self.open, path) == *known)
+            && known.is_current(&self.open)
             && known.stamp == self.open.get(url)?.stamp
         {
             return Some(known.clone());
@@ -162,15 +156,12 @@ impl State {
         let now = stamp(&self.open, path);
         if let Some((then, known)) = self.closed.get(path)
             && *then == now
-            && known
-                .dependencies
-                .iter()
-                .all(|(path, known)| stamp(&self.open, path) == *known)
+            && known.is_current(&self.open)
         {
             return Some(known.clone());
         }
         self.closed.remove(path);
-        let bytes = kit_loader::Disk.read(path).ok()?;
+        let bytes = Disk.read(path).ok()?;
         // Skip files that are not valid text.
         let (text, decode_error) = kit_lang::decode(&bytes, kit_lang::SourceId::default());
         if decode_error.is_some() {
@@ -222,7 +213,8 @@ impl State {
             urls,
             dependencies,
             lines: BTreeMap::from([(read.root, document.lines.clone())]).into(),
-            trees: BTreeMap::new().into(),
+            encoding: self.encoding,
+            ..Program::default()
         };
         self.standard_urls(&mut program);
         program
@@ -241,15 +233,10 @@ impl State {
         let mut program = Program {
             stamp: document.stamp,
             sources,
-            found: Findings::default(),
             index: Some(index),
-            detail: Detail::Names,
             subject,
-            joined: None,
-            urls: BTreeMap::new(),
-            dependencies: BTreeMap::new(),
-            lines: BTreeMap::new().into(),
-            trees: BTreeMap::new().into(),
+            encoding: self.encoding,
+            ..Program::default()
         };
         self.standard_urls(&mut program);
         program.urls.insert(subject, document.url.clone());
@@ -258,18 +245,12 @@ impl State {
 
     /// Adds the URLs of standard library modules.
     fn standard_urls(&mut self, program: &mut Program) {
-        let modules: Vec<_> = program
-            .sources
-            .iter()
-            .filter(|source| {
-                kit_compiler::stdlib::module(&source.name)
-                    .is_some_and(|module| module.text == source.text)
-            })
-            .map(|source| (source.id, source.name.clone()))
-            .collect();
-        for (source, name) in modules {
-            if let Some(url) = self.pages.module(&name) {
-                program.urls.entry(source).or_insert(url);
+        for source in program.sources.iter() {
+            let module = kit_compiler::stdlib::module(&source.name);
+            if module.is_some_and(|module| module.text == source.text)
+                && let Some(url) = self.pages.module(&source.name)
+            {
+                program.urls.entry(source.id).or_insert(url);
             }
         }
     }
@@ -288,19 +269,10 @@ impl State {
             .then(|| url.to_file_path().ok())
             .flatten()?;
         let unsaved = || {
-            Some(
-                kit_loader::Disk
-                    .identity(path.parent()?)
-                    .ok()?
-                    .join(path.file_name()?),
-            )
+            let directory = Disk.identity(path.parent()?).ok()?;
+            Some(directory.join(path.file_name()?))
         };
-        Some(
-            kit_loader::Disk
-                .identity(&path)
-                .ok()
-                .or_else(unsaved)
-                .unwrap_or(path.clone()),
-        )
+        let canonical = Disk.identity(&path).ok().or_else(unsaved);
+        Some(canonical.unwrap_or(path))
     }
 }

@@ -1,13 +1,13 @@
 //! Document outline and workspace symbols.
 
+use kit_lang::TextRange;
 use kit_lang::ast::{self, AstNode, Decl, FieldKey, Item};
 use lsp_types::{
-    DocumentSymbol, DocumentSymbolParams, DocumentSymbolResponse, Location, SymbolInformation,
-    SymbolKind, WorkspaceSymbolParams,
+    DocumentSymbol, DocumentSymbolResponse, Location, SymbolInformation, SymbolKind,
+    WorkspaceSymbolResponse,
 };
 
 use crate::labels;
-use crate::server::RequestError;
 use crate::state::State;
 use crate::view::View;
 use crate::workspace::programs;
@@ -15,38 +15,20 @@ use crate::workspace::programs;
 /// Maximum number of workspace symbols in one response.
 const MAX_SYMBOLS: usize = 500;
 
-pub(crate) fn of_document(
-    state: &mut State,
-    params: DocumentSymbolParams,
-) -> Result<Option<DocumentSymbolResponse>, RequestError> {
-    let view = View::new(state, &params.text_document.uri)?;
-    let all: Vec<DocumentSymbol> = view
-        .file()
-        .declarations()
-        .filter_map(|decl| declared(&view, &decl))
-        .collect();
-    let values = view
-        .file()
-        .values()
-        .filter_map(|field| of_field(&view, &field));
-    Ok(Some(DocumentSymbolResponse::Nested(
-        all.into_iter().chain(values).collect(),
-    )))
+pub(crate) fn of_document(view: &View) -> Option<DocumentSymbolResponse> {
+    let file = view.file();
+    let declarations = file.declarations().filter_map(|decl| declared(view, &decl));
+    let values = file.values().filter_map(|field| of_field(view, &field));
+    Some(DocumentSymbolResponse::Nested(
+        declarations.chain(values).collect(),
+    ))
 }
 
-pub(crate) fn of_workspace(
-    state: &mut State,
-    params: WorkspaceSymbolParams,
-) -> Result<Option<lsp_types::WorkspaceSymbolResponse>, RequestError> {
-    let encoding = state.encoding;
-    let wanted = params.query.to_lowercase();
+pub(crate) fn of_workspace(state: &mut State, query: &str) -> Option<WorkspaceSymbolResponse> {
+    let wanted = query.to_lowercase();
     let mut all = Vec::new();
     for program in programs(state) {
-        let Some(index) = &program.index else {
-            continue;
-        };
-        let source = program.subject;
-        let Some(url) = program.urls.get(&source) else {
+        let (Some(index), Some(url)) = (&program.index, program.url()) else {
             continue;
         };
         for name in program.uses().iter().filter(|name| name.declares) {
@@ -59,10 +41,7 @@ pub(crate) fn of_workspace(
             ) {
                 continue;
             }
-            let text = program.sources.text(source);
-            let written = text
-                .get(name.span.start as usize..name.span.end as usize)
-                .unwrap_or_default();
+            let written = program.text_at(name.span);
             if !is_subsequence(&wanted, &written.to_lowercase()) || all.len() >= MAX_SYMBOLS {
                 continue;
             }
@@ -80,13 +59,13 @@ pub(crate) fn of_workspace(
                 deprecated: None,
                 location: Location {
                     uri: url.clone(),
-                    range: program.range(name.span, encoding),
+                    range: program.range(name.span),
                 },
                 container_name: (!path.is_empty()).then(|| path.to_owned()),
             });
         }
     }
-    Ok(Some(lsp_types::WorkspaceSymbolResponse::Flat(all)))
+    Some(WorkspaceSymbolResponse::Flat(all))
 }
 
 /// Returns true if `text` contains the letters of `wanted` in order.
@@ -104,11 +83,10 @@ fn declared(view: &View, decl: &Decl) -> Option<DocumentSymbol> {
             let fields = of_block(view, cluster.block());
             return Some(symbol(
                 view,
-                decl.syntax(),
+                decl,
                 None,
                 "cluster",
                 SymbolKind::NAMESPACE,
-                None,
                 fields,
             ));
         }
@@ -117,15 +95,10 @@ fn declared(view: &View, decl: &Decl) -> Option<DocumentSymbol> {
                 .name()
                 .and_then(|name| name.plain_text())
                 .unwrap_or_else(|| "test".to_owned());
-            return Some(symbol(
-                view,
-                decl.syntax(),
-                None,
-                &name,
-                SymbolKind::EVENT,
-                Some("test".to_owned()),
-                Vec::new(),
-            ));
+            return Some(DocumentSymbol {
+                detail: Some("test".to_owned()),
+                ..symbol(view, decl, None, &name, SymbolKind::EVENT, Vec::new())
+            });
         }
         Decl::Param(_) => (SymbolKind::VARIABLE, Vec::new()),
         Decl::Let(one) => (SymbolKind::CONSTANT, of_value(view, one.value())),
@@ -146,36 +119,21 @@ fn declared(view: &View, decl: &Decl) -> Option<DocumentSymbol> {
         Decl::ExternRole(one) => (SymbolKind::INTERFACE, of_extern(view, one.items())),
     };
     let name = decl.name()?;
-    let detail = view.index().and_then(|index| {
-        let offset = u32::from(name.token().text_range().start());
-        let found = index.use_at(view.source(), offset)?;
-        index.named(&found.symbol).ty
-    });
-    Some(symbol(
-        view,
-        decl.syntax(),
-        Some(&name),
-        name.text(),
-        kind,
+    let detail = view
+        .use_of(&name)
+        .and_then(|found| view.index()?.named(&found.symbol).ty);
+    Some(DocumentSymbol {
         detail,
-        inside,
-    ))
+        ..named(view, decl, FieldKey::Name(name), kind, inside)
+    })
 }
 
 fn of_extern(view: &View, items: impl Iterator<Item = ast::ExternItem>) -> Vec<DocumentSymbol> {
     items
         .filter_map(|item| match item {
             ast::ExternItem::Field(field) => {
-                let name = field.name()?;
-                Some(symbol(
-                    view,
-                    field.syntax(),
-                    Some(&name),
-                    name.text(),
-                    SymbolKind::FIELD,
-                    None,
-                    Vec::new(),
-                ))
+                let name = FieldKey::Name(field.name()?);
+                Some(named(view, &field, name, SymbolKind::FIELD, Vec::new()))
             }
             _ => None,
         })
@@ -201,98 +159,62 @@ fn of_block(view: &View, block: Option<ast::Block>) -> Vec<DocumentSymbol> {
 }
 
 fn of_item(view: &View, item: &Item) -> Option<DocumentSymbol> {
-    match item {
-        Item::Field(field) => of_field(view, field),
+    let (keyword, block) = match item {
+        Item::Field(field) => return of_field(view, field),
         Item::Member(member) => {
-            let (written, name) = key(member.id()?);
             let inside = of_block(view, member.block());
-            Some(symbol(
+            return Some(named(
                 view,
-                member.syntax(),
-                name.as_ref(),
-                &written,
+                member,
+                member.id()?,
                 SymbolKind::ENUM_MEMBER,
-                None,
                 inside,
-            ))
+            ));
         }
-        Item::For(repeated) => {
-            let inside = of_block(view, repeated.block());
-            (!inside.is_empty()).then(|| {
-                symbol(
-                    view,
-                    repeated.syntax(),
-                    None,
-                    "for",
-                    SymbolKind::OPERATOR,
-                    None,
-                    inside,
-                )
-            })
-        }
-        Item::If(conditional) => {
-            let inside = of_block(view, conditional.block());
-            (!inside.is_empty()).then(|| {
-                symbol(
-                    view,
-                    conditional.syntax(),
-                    None,
-                    "if",
-                    SymbolKind::OPERATOR,
-                    None,
-                    inside,
-                )
-            })
-        }
-        Item::Require(_) => None,
-    }
+        Item::For(repeated) => ("for", repeated.block()),
+        Item::If(conditional) => ("if", conditional.block()),
+        Item::Require(_) => return None,
+    };
+    let inside = of_block(view, block);
+    (!inside.is_empty()).then(|| symbol(view, item, None, keyword, SymbolKind::OPERATOR, inside))
 }
 
 fn of_field(view: &View, field: &ast::Field) -> Option<DocumentSymbol> {
-    let (written, name) = key(field.key()?);
     let inside = of_value(view, field.value());
-    Some(symbol(
-        view,
-        field.syntax(),
-        name.as_ref(),
-        &written,
-        SymbolKind::FIELD,
-        None,
-        inside,
-    ))
+    Some(named(view, field, field.key()?, SymbolKind::FIELD, inside))
 }
 
-fn key(key: FieldKey) -> (String, Option<ast::Name>) {
-    match key {
-        FieldKey::Name(name) => (name.text().to_owned(), Some(name)),
-        FieldKey::String(text) => (text.syntax().text().to_string(), None),
+/// The symbol of a node with a name. A name without quotes is what editors jump to.
+fn named(
+    view: &View,
+    node: &impl AstNode,
+    name: FieldKey,
+    kind: SymbolKind,
+    inside: Vec<DocumentSymbol>,
+) -> DocumentSymbol {
+    match name {
+        FieldKey::Name(name) => symbol(view, node, Some(&name), name.text(), kind, inside),
+        FieldKey::String(text) => {
+            symbol(view, node, None, &text.syntax().to_string(), kind, inside)
+        }
     }
 }
 
 fn symbol(
     view: &View,
-    node: &kit_lang::SyntaxNode,
+    node: &impl AstNode,
     name: Option<&ast::Name>,
     text: &str,
     kind: SymbolKind,
-    detail: Option<String>,
     inside: Vec<DocumentSymbol>,
 ) -> DocumentSymbol {
-    let range = view.range_of(node);
-    let selection_range = match name {
-        Some(name) => {
-            let place = name.token().text_range();
-            view.range(place.start().into(), place.end().into())
-        }
+    let place = node.syntax().text_range();
+    let selected = match name {
+        Some(name) => Some(name.token().clone()),
         // Select only the first word, because editors jump to this range.
-        None => {
-            let start = u32::from(node.text_range().start());
-            let first = node
-                .first_token()
-                .map_or(0, |token| u32::from(token.text_range().len()));
-            view.range(start, start + first)
-        }
+        None => node.syntax().first_token(),
     };
+    let selected = selected.map_or(TextRange::empty(place.start()), |token| token.text_range());
     #[allow(deprecated, reason = "the struct still has the field")]
     DocumentSymbol {
         // Editors reject an empty name.
@@ -301,12 +223,12 @@ fn symbol(
         } else {
             text.to_owned()
         },
-        detail,
+        detail: None,
         kind,
         tags: None,
         deprecated: None,
-        range,
-        selection_range,
+        range: view.range_of(place),
+        selection_range: view.range_of(selected),
         children: (!inside.is_empty()).then_some(inside),
     }
 }

@@ -3,12 +3,18 @@
 
 use lsp_types::{Position, PositionEncodingKind, Range};
 
+/// Converts an offset or a length to the 32 bits of spans and of the protocol.
+pub(crate) fn to_u32(number: usize) -> u32 {
+    u32::try_from(number).unwrap_or(u32::MAX)
+}
+
 /// Unit of columns.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Encoding {
     /// Bytes, as in the compiler.
     Utf8,
     /// UTF-16 code units, which every client supports.
+    #[default]
     Utf16,
 }
 
@@ -35,7 +41,7 @@ impl Encoding {
             Self::Utf8 => text.len(),
             Self::Utf16 => text.chars().map(char::len_utf16).sum(),
         };
-        u32::try_from(units).unwrap_or(u32::MAX)
+        to_u32(units)
     }
 }
 
@@ -48,8 +54,7 @@ pub(crate) struct Lines {
 impl Lines {
     pub(crate) fn new(text: &str) -> Self {
         let ends = text.bytes().enumerate().filter(|(_, byte)| *byte == b'\n');
-        let starts =
-            std::iter::once(0).chain(ends.map(|(at, _)| u32::try_from(at + 1).unwrap_or(u32::MAX)));
+        let starts = std::iter::once(0).chain(ends.map(|(at, _)| to_u32(at + 1)));
         Self {
             starts: starts.collect(),
         }
@@ -57,21 +62,20 @@ impl Lines {
 
     /// The line that contains a byte.
     pub(crate) fn line_of(&self, offset: u32) -> u32 {
-        u32::try_from(
+        to_u32(
             self.starts
                 .partition_point(|start| *start <= offset)
                 .saturating_sub(1),
         )
-        .unwrap_or(u32::MAX)
     }
 
     /// Start and end of a line, without the line break.
     pub(crate) fn bounds(&self, text: &str, line: u32) -> Option<(u32, u32)> {
-        let index = usize::try_from(line).ok()?;
+        let index = line as usize;
         let start = *self.starts.get(index)?;
         let end = match self.starts.get(index + 1) {
             Some(next) => next.saturating_sub(1),
-            None => u32::try_from(text.len()).unwrap_or(u32::MAX),
+            None => to_u32(text.len()),
         };
         let content = text.get(start as usize..end as usize)?;
         let end = if content.ends_with('\r') {
@@ -87,7 +91,7 @@ impl Lines {
     /// means its start.
     pub(crate) fn offset(&self, text: &str, position: Position, encoding: Encoding) -> u32 {
         let Some((start, end)) = self.bounds(text, position.line) else {
-            return u32::try_from(text.len()).unwrap_or(u32::MAX);
+            return to_u32(text.len());
         };
         let line = text.get(start as usize..end as usize).unwrap_or_default();
         let mut units = 0;
@@ -96,9 +100,9 @@ impl Lines {
                 Encoding::Utf8 => character.len_utf8(),
                 Encoding::Utf16 => character.len_utf16(),
             };
-            units += u32::try_from(width).unwrap_or(1);
+            units += to_u32(width);
             if units > position.character {
-                return start + u32::try_from(at).unwrap_or(u32::MAX);
+                return start + to_u32(at);
             }
         }
         end
@@ -106,11 +110,7 @@ impl Lines {
 
     /// Converts a byte offset to a position. An offset inside a character means its start.
     pub(crate) fn position(&self, text: &str, offset: u32, encoding: Encoding) -> Position {
-        let mut at = (offset as usize).min(text.len());
-        while !text.is_char_boundary(at) {
-            at -= 1;
-        }
-        let at = u32::try_from(at).unwrap_or(u32::MAX);
+        let at = to_u32(text.floor_char_boundary(offset as usize));
         let line = self.line_of(at);
         let start = self.starts.get(line as usize).copied().unwrap_or(0);
         let before = text.get(start as usize..at as usize).unwrap_or_default();

@@ -5,13 +5,13 @@ use std::collections::BTreeMap;
 use kit_compiler::SymbolKind;
 use kit_lang::{SyntaxKind, SyntaxToken};
 use lsp_types::{
-    SemanticToken, SemanticTokenModifier, SemanticTokenType, SemanticTokens, SemanticTokensLegend,
-    SemanticTokensParams, SemanticTokensRangeParams, SemanticTokensRangeResult,
-    SemanticTokensResult,
+    Range, SemanticToken, SemanticTokenModifier, SemanticTokenType, SemanticTokens,
+    SemanticTokensLegend, TextDocumentIdentifier,
 };
 
 use crate::server::RequestError;
 use crate::state::State;
+use crate::text::to_u32;
 use crate::view::View;
 
 /// Token types. The index in this array is the number used in the protocol.
@@ -55,34 +55,24 @@ pub(crate) fn legend() -> SemanticTokensLegend {
     }
 }
 
-pub(crate) fn full(
+/// The semantic tokens of a range, or of the whole document.
+pub(crate) fn tokens(
     state: &mut State,
-    params: SemanticTokensParams,
-) -> Result<Option<SemanticTokensResult>, RequestError> {
-    let view = View::new(state, &params.text_document.uri)?;
-    let end = u32::try_from(view.text().len()).unwrap_or(u32::MAX);
-    Ok(Some(SemanticTokensResult::Tokens(SemanticTokens {
+    document: &TextDocumentIdentifier,
+    range: Option<Range>,
+) -> Result<SemanticTokens, RequestError> {
+    let view = View::new(state, &document.uri)?;
+    let (start, end) = range.map_or((0, to_u32(view.text().len())), |range| view.bytes(range));
+    Ok(SemanticTokens {
         result_id: None,
-        data: tokens(&view, 0, end, state.has_grammar),
-    })))
-}
-
-pub(crate) fn range(
-    state: &mut State,
-    params: SemanticTokensRangeParams,
-) -> Result<Option<SemanticTokensRangeResult>, RequestError> {
-    let view = View::new(state, &params.text_document.uri)?;
-    let (start, end) = view.bytes(params.range);
-    Ok(Some(SemanticTokensRangeResult::Tokens(SemanticTokens {
-        result_id: None,
-        data: tokens(&view, start, end, state.has_grammar),
-    })))
+        data: between(&view, start, end, state.has_grammar),
+    })
 }
 
 /// The semantic tokens of a range. If the client has its own grammar, only declared names are
 /// included: the grammar already highlights fields, numbers, scripts and addresses, and in more
 /// detail.
-fn tokens(view: &View, start: u32, end: u32, has_grammar: bool) -> Vec<SemanticToken> {
+fn between(view: &View, start: u32, end: u32, has_grammar: bool) -> Vec<SemanticToken> {
     let names = names(view);
     let mut data = Vec::new();
     let mut last = lsp_types::Position::default();
@@ -108,8 +98,7 @@ fn tokens(view: &View, start: u32, end: u32, has_grammar: bool) -> Vec<SemanticT
         // A token must not span lines, so split it.
         let mut at = from;
         for piece in token.text().split_inclusive('\n') {
-            let piece_end =
-                at + u32::try_from(piece.trim_end_matches(['\n', '\r']).len()).unwrap_or(0);
+            let piece_end = at + to_u32(piece.trim_end_matches(['\n', '\r']).len());
             if piece_end > at && piece_end <= to {
                 let position = view.position(at);
                 let delta_line = position.line - last.line;
@@ -120,13 +109,13 @@ fn tokens(view: &View, start: u32, end: u32, has_grammar: bool) -> Vec<SemanticT
                     } else {
                         position.character
                     },
-                    length: view.encoding.length(view.slice(at, piece_end)),
+                    length: view.program.encoding.length(view.slice(at, piece_end)),
                     token_type: kind,
                     token_modifiers_bitset: modifiers,
                 });
                 last = position;
             }
-            at += u32::try_from(piece.len()).unwrap_or(0);
+            at += to_u32(piece.len());
         }
     }
     data
@@ -171,8 +160,7 @@ fn number(kind: &SemanticTokenType) -> u32 {
     TYPES
         .iter()
         .position(|known| known == kind)
-        .and_then(|at| u32::try_from(at).ok())
-        .unwrap_or(0)
+        .map_or(0, to_u32)
 }
 
 /// Token type by syntax alone.

@@ -4,7 +4,7 @@ use std::rc::Rc;
 
 use kit_compiler::{Index, Use};
 use kit_lang::ast::{self, AstNode as _};
-use kit_lang::{SourceId, Span, SyntaxNode, SyntaxToken, TextSize};
+use kit_lang::{SourceId, Span, SyntaxKind, SyntaxNode, SyntaxToken, TextRange, TextSize};
 use lsp_server::ErrorCode;
 use lsp_types::{Location, Position, Range, TextDocumentPositionParams, Url};
 
@@ -12,13 +12,11 @@ use crate::documents::Document;
 use crate::program::Program;
 use crate::server::RequestError;
 use crate::state::State;
-use crate::text::Encoding;
 
 /// An open document and its analysis result.
 pub(crate) struct View {
     pub(crate) document: Document,
     pub(crate) program: Rc<Program>,
-    pub(crate) encoding: Encoding,
 }
 
 impl View {
@@ -32,11 +30,13 @@ impl View {
                 format!("{url} is not open"),
             ));
         };
-        Ok(View {
-            document,
-            program,
-            encoding: state.encoding,
-        })
+        Ok(View { document, program })
+    }
+
+    /// Analyses a text that the client does not have, without caching the result.
+    pub(crate) fn analyse(state: &mut State, document: Document) -> View {
+        let program = Rc::new(state.analyse(&document));
+        View { document, program }
     }
 
     /// Returns the view of a request's document, and the offset of its position.
@@ -66,7 +66,7 @@ impl View {
     pub(crate) fn offset(&self, position: Position) -> u32 {
         self.document
             .lines
-            .offset(self.text(), position, self.encoding)
+            .offset(self.text(), position, self.program.encoding)
     }
 
     /// Converts an LSP range to byte offsets.
@@ -78,37 +78,45 @@ impl View {
     pub(crate) fn range(&self, start: u32, end: u32) -> Range {
         self.document
             .lines
-            .range(self.text(), start, end, self.encoding)
+            .range(self.text(), start, end, self.program.encoding)
     }
 
     pub(crate) fn position(&self, offset: u32) -> Position {
         self.document
             .lines
-            .position(self.text(), offset, self.encoding)
-    }
-
-    /// Converts byte offsets to a span of the document.
-    pub(crate) fn span(&self, start: u32, end: u32) -> Span {
-        Span {
-            source: self.source(),
-            start,
-            end,
-        }
+            .position(self.text(), offset, self.program.encoding)
     }
 
     pub(crate) fn span_of(&self, node: &SyntaxNode) -> Span {
-        let range = node.text_range();
-        self.span(range.start().into(), range.end().into())
+        Span::new(self.source(), node.text_range())
     }
 
-    pub(crate) fn range_of(&self, node: &SyntaxNode) -> Range {
-        let span = self.span_of(node);
-        self.range(span.start, span.end)
+    /// Converts a range of the syntax tree to an LSP range.
+    pub(crate) fn range_of(&self, range: TextRange) -> Range {
+        self.range(range.start().into(), range.end().into())
+    }
+
+    /// The position after a node.
+    pub(crate) fn end_of(&self, node: &SyntaxNode) -> Position {
+        self.position(node.text_range().end().into())
+    }
+
+    /// Start and end of the line at an offset, without the line break.
+    pub(crate) fn line_at(&self, offset: u32) -> Option<(u32, u32)> {
+        let lines = &self.document.lines;
+        lines.bounds(self.text(), lines.line_of(offset))
+    }
+
+    /// The indentation of the line at an offset.
+    pub(crate) fn indent_at(&self, offset: u32) -> Option<&str> {
+        let (start, end) = self.line_at(offset)?;
+        let line = self.slice(start, end);
+        line.strip_suffix(line.trim_start())
     }
 
     /// Converts a span of any source to a URL and range.
     pub(crate) fn location(&self, span: Span) -> Option<Location> {
-        self.program.location(span, self.encoding)
+        self.program.location(span)
     }
 
     pub(crate) fn root(&self) -> SyntaxNode {
@@ -129,17 +137,15 @@ impl View {
         self.index()?.use_at(self.source(), offset)
     }
 
+    /// The use or declaration of a name in the syntax tree.
+    pub(crate) fn use_of(&self, name: &ast::Name) -> Option<&Use> {
+        self.use_at(name.span(self.source()).start)
+    }
+
     /// A part of the document's text.
     pub(crate) fn slice(&self, start: u32, end: u32) -> &str {
         self.text()
             .get(start as usize..end as usize)
-            .unwrap_or_default()
-    }
-
-    /// The text of a span in any source.
-    pub(crate) fn text_at(&self, span: Span) -> &str {
-        let text = self.program.sources.text(span.source);
-        text.get(span.start as usize..span.end as usize)
             .unwrap_or_default()
     }
 }
@@ -164,22 +170,22 @@ pub(crate) fn token_at(root: &SyntaxNode, offset: u32) -> Option<SyntaxToken> {
 pub(crate) fn documentation(root: &SyntaxNode, offset: u32) -> Option<String> {
     let token = token_at(root, offset)?;
     for node in token.parent_ancestors() {
-        let found = [
-            ast::FieldDecl::cast(node.clone()).map(|one| one.doc()),
-            ast::MetadataEntry::cast(node.clone()).map(|one| one.doc()),
-            ast::Member::cast(node.clone()).map(|one| one.doc()),
-            ast::Field::cast(node.clone()).map(|one| one.doc()),
-            ast::Decl::cast(node.clone()).map(|one| one.doc()),
-            ast::File::cast(node.clone()).map(|one| one.documentation()),
-        ];
-        if let Some(documentation) = found.into_iter().flatten().next() {
-            return documentation;
+        if let Some(file) = ast::File::cast(node.clone()) {
+            return file.documentation();
+        }
+        let kind = node.kind();
+        if matches!(
+            kind,
+            SyntaxKind::FIELD_DECL
+                | SyntaxKind::METADATA_ENTRY
+                | SyntaxKind::MEMBER
+                | SyntaxKind::FIELD
+        ) || ast::Decl::can_cast(kind)
+        {
+            return ast::doc_above(&node);
         }
         // Variables and function parameters have no documentation of their own.
-        if matches!(
-            node.kind(),
-            kit_lang::SyntaxKind::FN_PARAM | kit_lang::SyntaxKind::FOR
-        ) {
+        if matches!(kind, SyntaxKind::FN_PARAM | SyntaxKind::FOR) {
             return None;
         }
     }

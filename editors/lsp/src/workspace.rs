@@ -4,11 +4,10 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
-use lsp_types::{Location, Url};
+use lsp_types::{Location, Url, WorkspaceFolder};
 
 use crate::program::Program;
 use crate::state::State;
-use crate::text::Encoding;
 use crate::view::View;
 
 /// Maximum number of files to search.
@@ -60,13 +59,13 @@ pub(crate) fn references_to(
     view: &View,
     place: &DeclarationSite,
 ) -> Vec<Reference> {
-    let mut all = references_in(&view.program, place, view.encoding);
+    let mut all = references_in(&view.program, place);
     if place.only_here {
         return all;
     }
     for program in programs(state) {
-        if program.urls.get(&program.subject) != view.program.urls.get(&view.program.subject) {
-            all.extend(references_in(&program, place, view.encoding));
+        if program.url() != view.program.url() {
+            all.extend(references_in(&program, place));
         }
     }
     all.sort_by(|a, b| (&a.location.uri, a.bytes).cmp(&(&b.location.uri, b.bytes)));
@@ -77,7 +76,7 @@ pub(crate) fn references_to(
 /// References in the document of a program, and in the declaring file. The declaring file is
 /// included because it may be read-only, such as a standard library module, and then is not a
 /// program of its own.
-fn references_in(program: &Program, place: &DeclarationSite, encoding: Encoding) -> Vec<Reference> {
+fn references_in(program: &Program, place: &DeclarationSite) -> Vec<Reference> {
     let Some(index) = &program.index else {
         return Vec::new();
     };
@@ -98,7 +97,7 @@ fn references_in(program: &Program, place: &DeclarationSite, encoding: Encoding)
         }
         let location = Location {
             uri: url.clone(),
-            range: program.range(span, encoding),
+            range: program.range(span),
         };
         all.push(Reference {
             location,
@@ -111,11 +110,7 @@ fn references_in(program: &Program, place: &DeclarationSite, encoding: Encoding)
 
 /// Analyses all open documents and all files in the workspace folders.
 pub(crate) fn programs(state: &mut State) -> Vec<Rc<Program>> {
-    let urls: Vec<Url> = state
-        .open
-        .iter()
-        .map(|document| document.url.clone())
-        .collect();
+    let urls = state.open.urls();
     let mut all: Vec<Rc<Program>> = urls.iter().filter_map(|url| state.program(url)).collect();
     for path in files(state) {
         if state.open.by_path(&path).is_none() {
@@ -123,6 +118,14 @@ pub(crate) fn programs(state: &mut State) -> Vec<Rc<Program>> {
         }
     }
     all
+}
+
+/// The paths of the workspace folders that are on this machine.
+pub(crate) fn folder_paths(folders: &[WorkspaceFolder]) -> Vec<PathBuf> {
+    folders
+        .iter()
+        .filter_map(|folder| folder.uri.to_file_path().ok())
+        .collect()
 }
 
 /// Canonical paths of all `.kit` files in the workspace folders.

@@ -4,28 +4,26 @@ use std::collections::BTreeSet;
 
 use kit_compiler::SymbolKind;
 use kit_lang::ast::{self, AstNode as _, Decl};
-use kit_lang::{SyntaxKind, SyntaxNode, TextRange};
-use lsp_types::CodeActionKind;
+use kit_lang::{NodeOrToken, SyntaxKind, SyntaxNode, TextRange};
+use lsp_types::{CodeAction, CodeActionKind};
 
-use super::Action;
+use super::in_document;
+use crate::text::to_u32;
 use crate::view::View;
 
 /// Moves the selected expression into a new constant above the enclosing declaration.
-pub(super) fn constant(view: &View, start: u32, end: u32) -> Option<Action> {
+pub(super) fn constant(view: &View, start: u32, end: u32) -> Option<CodeAction> {
     let selected = view.slice(start, end);
-    let lead = u32::try_from(selected.len() - selected.trim_start().len()).ok()?;
-    let (start, end) = (
-        start + lead,
-        start + u32::try_from(selected.trim_end().len()).ok()?,
-    );
+    let lead = to_u32(selected.len() - selected.trim_start().len());
+    let (start, end) = (start + lead, start + to_u32(selected.trim_end().len()));
     // Test files cannot declare constants.
     if start >= end || view.document.parsed.has_errors() || view.program.joined.is_some() {
         return None;
     }
     let place = TextRange::new(start.into(), end.into());
     let node = match view.root().covering_element(place) {
-        kit_lang::NodeOrToken::Node(node) => node,
-        kit_lang::NodeOrToken::Token(token) => token.parent()?,
+        NodeOrToken::Node(node) => node,
+        NodeOrToken::Token(token) => token.parent()?,
     };
     // Several nodes can have the same range: take the outermost expression.
     let node = node
@@ -57,13 +55,12 @@ pub(super) fn constant(view: &View, start: u32, end: u32) -> Option<Action> {
     }
     let name = free_name(view, &node);
     let at = u32::from(documented_start(&top));
-    let line = view.document.lines.line_of(at);
-    let (line_start, _) = view.document.lines.bounds(view.text(), line)?;
+    let (line_start, _) = view.line_at(at)?;
     let indent = view.slice(line_start, at);
     let indent = if indent.trim().is_empty() { indent } else { "" };
     let declaration = format!("let {name} = {}\n\n{indent}", view.slice(start, end));
     let title = format!("extract to `let {name}`");
-    Some(Action::in_document(
+    Some(in_document(
         view,
         title,
         CodeActionKind::REFACTOR_EXTRACT,
@@ -109,7 +106,7 @@ fn free_name(view: &View, node: &SyntaxNode) -> String {
     let taken: BTreeSet<String> = view
         .root()
         .descendants_with_tokens()
-        .filter_map(kit_lang::NodeOrToken::into_token)
+        .filter_map(NodeOrToken::into_token)
         .filter(|token| token.kind() == SyntaxKind::IDENT)
         .filter(|token| {
             token

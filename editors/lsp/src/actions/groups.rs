@@ -7,9 +7,9 @@ use ipnet::IpNet;
 use kit_compiler::GroupDescription;
 use kit_lang::Severity;
 use kit_lang::ast::{self, AstNode as _};
-use lsp_types::CodeActionKind;
+use lsp_types::{CodeAction, CodeActionKind};
 
-use super::{Action, insertion};
+use super::{in_document, insertion};
 use crate::patched::with_edit;
 use crate::state::State;
 use crate::view::View;
@@ -21,17 +21,17 @@ const MAX_TRIES: usize = 8;
 /// Maximum number of hosts to scan for a free address.
 const MAX_HOSTS: usize = 4096;
 
-pub(super) fn actions(state: &mut State, view: &View, at: u32) -> Vec<Action> {
+pub(super) fn actions(state: &mut State, view: &View, at: u32) -> Vec<CodeAction> {
     let Some(member) = member_at(view, at) else {
         return Vec::new();
     };
     let Some(group) = group_of(view, &member) else {
         return Vec::new();
     };
-    let mut all = Vec::new();
-    all.extend(next_ip(state, view, &member, &group));
-    all.extend(volume(state, view, &member, &group));
-    all
+    let ip = next_ip(state, view, &member, &group);
+    ip.into_iter()
+        .chain(volume(state, view, &member, &group))
+        .collect()
 }
 
 fn member_at(view: &View, at: u32) -> Option<ast::Member> {
@@ -42,16 +42,7 @@ fn member_at(view: &View, at: u32) -> Option<ast::Member> {
 
 fn group_of(view: &View, member: &ast::Member) -> Option<GroupDescription> {
     let group = member.syntax().ancestors().find_map(ast::Group::cast)?;
-    let name = group.name()?.token().text_range();
-    let span = view.span(name.start().into(), name.end().into());
-    view.index()?.group_at(span)
-}
-
-fn field(member: &ast::Member, name: &str) -> Option<ast::Field> {
-    member
-        .block()?
-        .fields()
-        .find(|field| field.key().and_then(|key| key.plain_text()).as_deref() == Some(name))
+    view.index()?.group_at(group.name()?.span(view.source()))
 }
 
 /// Assigns the next free IP of the group's network. Each candidate is checked by the compiler,
@@ -61,7 +52,7 @@ fn next_ip(
     view: &View,
     member: &ast::Member,
     group: &GroupDescription,
-) -> Option<Action> {
+) -> Option<CodeAction> {
     let network = group.networks.first()?;
     let groups = view.index()?.groups();
     let used: BTreeSet<IpAddr> = groups
@@ -86,7 +77,7 @@ fn next_ip(
     let block = member.block()?;
     for ip in free {
         let text = ip.to_string();
-        let edit = match field(member, "ip").and_then(|field| field.value()) {
+        let edit = match block.field("ip").and_then(|field| field.value()) {
             Some(value) => {
                 let place = value.syntax().text_range();
                 (place.start().into(), place.end().into(), text.clone())
@@ -95,7 +86,7 @@ fn next_ip(
         };
         if adds_no_errors(state, view, &edit) {
             let title = format!("use next free IP of {network}: {text}");
-            return Some(Action::in_document(
+            return Some(in_document(
                 view,
                 title,
                 CodeActionKind::REFACTOR_REWRITE,
@@ -128,29 +119,22 @@ fn volume(
     view: &View,
     member: &ast::Member,
     group: &GroupDescription,
-) -> Option<Action> {
-    if field(member, "volume").is_some() {
+) -> Option<CodeAction> {
+    let block = member.block()?;
+    if block.field("volume").is_some() {
         return None;
     }
     let offered = view.index()?.fields_of_group(group.span, true);
     offered.iter().find(|field| field.name == "volume")?;
     let around = member.syntax().ancestors().find_map(ast::Group::cast)?;
-    let others = around.syntax().descendants().filter_map(ast::Member::cast);
-    let like = others
-        .filter_map(|other| {
-            Some(
-                field(&other, "volume")?
-                    .value()?
-                    .syntax()
-                    .text()
-                    .to_string(),
-            )
-        })
-        .next();
-    let text = like.unwrap_or_else(|| "{ size = 20GiB }".to_owned());
-    let edit = insertion(view, &member.block()?, &[format!("volume = {text}")])?;
+    let mut others = around.syntax().descendants().filter_map(ast::Member::cast);
+    let like = others.find_map(|other| other.block()?.field("volume")?.value());
+    let text = like.map_or("{ size = 20GiB }".to_owned(), |like| {
+        like.syntax().to_string()
+    });
+    let edit = insertion(view, &block, &[format!("volume = {text}")])?;
     adds_no_errors(state, view, &edit).then(|| {
-        Action::in_document(
+        in_document(
             view,
             format!("add volume {text}"),
             CodeActionKind::REFACTOR_REWRITE,

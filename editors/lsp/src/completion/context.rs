@@ -1,5 +1,7 @@
 //! Syntactic context of a completion request.
 
+use std::path::Path;
+
 use kit_compiler::Field;
 use kit_lang::ast::{self, AstNode as _};
 use kit_lang::{Span, SyntaxKind, SyntaxNode, SyntaxToken};
@@ -8,9 +10,10 @@ use lsp_types::Range;
 use crate::view::View;
 
 /// Kind of syntax that is valid at a position.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Wanted {
     /// A top-level declaration.
+    #[default]
     Declaration,
     /// A field of a record.
     Field,
@@ -25,7 +28,7 @@ pub(crate) enum Wanted {
 }
 
 /// Context of the name at the cursor.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Context {
     pub(crate) wanted: Wanted,
     /// The expression before the dot. For `Wanted::Value`, the name itself.
@@ -47,13 +50,7 @@ impl Context {
     fn new(wanted: Wanted) -> Self {
         Self {
             wanted,
-            base: None,
-            module: None,
-            metadata: None,
-            is_type: false,
-            fields: None,
-            variables: Vec::new(),
-            in_function: false,
+            ..Self::default()
         }
     }
 }
@@ -87,7 +84,7 @@ pub(crate) fn in_text(view: &View, offset: u32) -> Option<Option<(Range, Vec<Str
                 .parent()
                 .is_some_and(|parent| parent.kind() == SyntaxKind::USE)
             {
-                return Some(Some((view.range_of(&text), sibling_files(view))));
+                return Some(Some((view.range_of(place), sibling_files(view))));
             }
             let wanted = view
                 .index()
@@ -97,7 +94,7 @@ pub(crate) fn in_text(view: &View, offset: u32) -> Option<Option<(Range, Vec<Str
                 .into_iter()
                 .filter(|text| text.starts_with('"'))
                 .collect();
-            Some((!texts.is_empty()).then(|| (view.range_of(&text), texts)))
+            Some((!texts.is_empty()).then(|| (view.range_of(place), texts)))
         }
         _ => None,
     }
@@ -105,21 +102,18 @@ pub(crate) fn in_text(view: &View, offset: u32) -> Option<Option<(Range, Vec<Str
 
 /// The other `.kit` files in the document's directory, as relative `use` paths.
 fn sibling_files(view: &View) -> Vec<String> {
-    let Some(path) = view.document.path.as_deref() else {
-        return Vec::new();
-    };
-    let Some(directory) = path.parent() else {
+    let path = view.document.path.as_deref();
+    let Some((path, directory)) = path.zip(path.and_then(Path::parent)) else {
         return Vec::new();
     };
     let names = kit_loader::Files::names_in(&kit_loader::Disk, directory);
     let own = path
         .file_name()
         .and_then(|name| name.to_str())
-        .unwrap_or_default()
-        .to_owned();
+        .unwrap_or_default();
     let mut all: Vec<String> = names
         .into_iter()
-        .filter(|name| name.ends_with(".kit") && !name.ends_with(".test.kit") && *name != own)
+        .filter(|name| name.ends_with(".kit") && !name.ends_with(".test.kit") && name != own)
         .map(|name| format!("\"./{name}\""))
         .collect();
     all.sort();
@@ -185,11 +179,7 @@ fn block(view: &View, block: &SyntaxNode) -> Option<Context> {
                     context.wanted = Wanted::Item;
                 }
                 let name = ast::Group::cast(owner.clone())?.name()?;
-                let place = name.token().text_range();
-                Some(index.fields_of_group(
-                    view.span(place.start().into(), place.end().into()),
-                    in_member,
-                ))
+                Some(index.fields_of_group(name.span(view.source()), in_member))
             }
             SyntaxKind::CLUSTER => Some(of_cluster(&owner)),
             // `for` and `if` blocks contain fields of the enclosing block.
@@ -204,12 +194,7 @@ fn block(view: &View, block: &SyntaxNode) -> Option<Context> {
     if in_member {
         // Offer only fields that the member itself has not set.
         let member = block.ancestors().find_map(ast::Member::cast)?;
-        let written: Vec<String> = member
-            .block()
-            .into_iter()
-            .flat_map(|block| block.fields())
-            .filter_map(name_of)
-            .collect();
+        let written = field_names(member.block());
         for field in context.fields.iter_mut().flatten() {
             field.is_given = written.contains(&field.name);
             field.is_required = false;
@@ -218,17 +203,15 @@ fn block(view: &View, block: &SyntaxNode) -> Option<Context> {
     Some(context)
 }
 
-fn name_of(field: ast::Field) -> Option<String> {
-    field.key()?.plain_text()
+fn field_names(block: Option<ast::Block>) -> Vec<String> {
+    let fields = block.into_iter().flat_map(|block| block.fields());
+    fields
+        .filter_map(|field| field.key()?.plain_text())
+        .collect()
 }
 
 fn of_cluster(cluster: &SyntaxNode) -> Vec<Field> {
-    let block = ast::Cluster::cast(cluster.clone()).and_then(|cluster| cluster.block());
-    let written: Vec<String> = block
-        .into_iter()
-        .flat_map(|block| block.fields())
-        .filter_map(name_of)
-        .collect();
+    let written = field_names(cluster.children().find_map(ast::Block::cast));
     [
         ("name", "string"),
         ("provider", "a provider"),

@@ -7,12 +7,11 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
-use kit_lang::ast::{AstNode as _, Decl, Field, FieldKey};
+use kit_lang::ast::{AstNode, Field, FieldKey, Name, Param};
 use lsp_types::{TextEdit, Url};
 
 use crate::program::Program;
 use crate::state::State;
-use crate::text::Encoding;
 use crate::workspace::{DeclarationSite, programs};
 
 /// Maximum size of a JSON or TOML file that is searched for parameters. Larger files are usually
@@ -36,10 +35,14 @@ pub(super) fn rename(
     old: &str,
     new: &str,
 ) -> ParameterFiles {
-    let encoding = state.encoding;
     let all = programs(state);
+    let is_declared_here = |program: &Program| program.url() == Some(&place.url);
+    let declaring = all.iter().find(|program| is_declared_here(program));
+    let is_top_level = declaring.is_some_and(|program| {
+        parameters(program).any(|name| name.span(program.subject).start == place.start)
+    });
     // Parameters of a component are set in its constructor, not in files.
-    if !is_of_file(&all, place) {
+    if !is_top_level {
         return ParameterFiles::default();
     }
     // Test files are skipped: the file they test is in the list itself.
@@ -47,13 +50,14 @@ pub(super) fn rename(
         .iter()
         .filter(|program| program.index.is_some() && program.joined.is_none());
     let taken: Vec<(&Rc<Program>, BTreeSet<String>)> = clusters
-        .map(|program| (program, parameters(program)))
+        .map(|program| {
+            let names = parameters(program).map(|name| name.to_string());
+            (program, names.collect())
+        })
         .collect();
-    let is_declared_here =
-        |program: &Program| program.urls.get(&program.subject) == Some(&place.url);
     let mut found = ParameterFiles::default();
     for program in all.iter().filter(|program| program.index.is_none()) {
-        let fields = values(program);
+        let fields: Vec<Field> = top_level(program).collect();
         let keys: BTreeSet<String> = fields
             .iter()
             .filter_map(|field| field.key()?.plain_text())
@@ -68,8 +72,7 @@ pub(super) fn rename(
         let is_sure =
             takers.next().is_some_and(|taker| is_declared_here(taker)) && takers.next().is_none();
         let Some(url) = program
-            .urls
-            .get(&program.subject)
+            .url()
             .filter(|_| is_sure && !program.found.has_errors())
         else {
             found
@@ -80,7 +83,7 @@ pub(super) fn rename(
         found.edits.extend(
             fields
                 .iter()
-                .filter_map(|field| Some((url.clone(), edit(program, field, old, new, encoding)?))),
+                .filter_map(|field| Some((url.clone(), edit(program, field, old, new)?))),
         );
     }
     let declaring = place.url.to_file_path().ok();
@@ -94,65 +97,27 @@ pub(super) fn rename(
     found
 }
 
-/// Returns true if the declaration is a top-level parameter.
-fn is_of_file(all: &[Rc<Program>], place: &DeclarationSite) -> bool {
-    let Some(program) = all
-        .iter()
-        .find(|program| program.urls.get(&program.subject) == Some(&place.url))
-    else {
-        return false;
-    };
-    let Some(root) = program.tree(program.subject) else {
-        return false;
-    };
-    let mut declared = root
-        .children()
-        .filter_map(Decl::cast)
-        .filter(|decl| matches!(decl, Decl::Param(_)));
-    declared.any(|decl| {
-        decl.name()
-            .is_some_and(|name| name.span(program.subject).start == place.start)
-    })
+/// The names of the top-level parameters of a program.
+fn parameters(program: &Program) -> impl Iterator<Item = Name> {
+    top_level::<Param>(program).filter_map(|param| param.name())
 }
 
-/// The top-level parameters of a program.
-fn parameters(program: &Program) -> BTreeSet<String> {
-    let Some(root) = program.tree(program.subject) else {
-        return BTreeSet::new();
-    };
-    let declared = root
-        .children()
-        .filter_map(Decl::cast)
-        .filter(|decl| matches!(decl, Decl::Param(_)));
-    declared
-        .filter_map(|decl| Some(decl.name()?.text().to_owned()))
-        .collect()
-}
-
-/// The entries of a parameter file.
-fn values(program: &Program) -> Vec<Field> {
+/// The declarations or entries of one type at the top level of a document.
+fn top_level<N: AstNode>(program: &Program) -> impl Iterator<Item = N> {
     let root = program.tree(program.subject);
     root.into_iter()
-        .flat_map(|root| root.children().filter_map(Field::cast).collect::<Vec<_>>())
-        .collect()
+        .flat_map(|root| root.children())
+        .filter_map(N::cast)
 }
 
-fn edit(
-    program: &Program,
-    field: &Field,
-    old: &str,
-    new: &str,
-    encoding: Encoding,
-) -> Option<TextEdit> {
-    let key = field
-        .key()
-        .filter(|key| key.plain_text().as_deref() == Some(old))?;
+fn edit(program: &Program, field: &Field, old: &str, new: &str) -> Option<TextEdit> {
+    let key = field.key().filter(|key| key.is(old))?;
     let new_text = match key {
         FieldKey::Name(_) => new.to_owned(),
         FieldKey::String(_) => format!("{new:?}"),
     };
     Some(TextEdit {
-        range: program.range(key.span(program.subject), encoding),
+        range: program.range(key.span(program.subject)),
         new_text,
     })
 }
