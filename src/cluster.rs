@@ -12,23 +12,20 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use kit_graph::{Cluster, ClusterKey, Graph, SecretText, Secrets};
-use kit_lang::Code;
 use kit_operator::{Clusters, Connection, Operator, SimulatedCloud};
 use kit_provider::Revision;
 use kit_system::OperatorError;
 use kit_system::machine::BOOT_DOCUMENT;
 use kit_system::ssh::SshTunnel;
 
-use crate::cluster::committed::{Committed, RefreshArgs};
+use crate::cluster::committed::Committed;
 use crate::cluster::compile::FileCluster;
 use crate::cluster::remote::ThroughManager;
-use crate::failure::Failure;
 use crate::input::Input;
 use crate::input::arguments::InputArgs;
-use crate::output::console::Console;
 use crate::providers::PROVIDERS;
 use crate::state_directory::default_state_directory;
-use crate::{codes, files};
+use crate::{Console, Failure, codes, files};
 
 /// File in a cluster's state directory that names the cluster's `.kit` file.
 const CLUSTER_FILE: &str = "file";
@@ -70,14 +67,13 @@ pub(crate) struct ClusterArgs {
 #[derive(Debug, Args)]
 pub(crate) struct AnyCluster {
     /// Cluster file; not needed if this machine has only one cluster
-    #[arg(value_name = "FILE")]
     file: Option<PathBuf>,
 
     #[command(flatten)]
     input_args: InputArgs,
 
     #[command(flatten)]
-    cluster_args: ClusterArgs,
+    pub(crate) cluster_args: ClusterArgs,
 }
 
 impl ClusterArgs {
@@ -85,11 +81,10 @@ impl ClusterArgs {
     /// if it is missing.
     pub(crate) async fn create_operator(&self, graph: &Graph) -> Result<Operator, Failure> {
         self.same(&graph.cluster.name)?;
-        if let Some(operator) = self.through_manager(&graph.cluster).await? {
-            self.store_key(graph).await?;
-            return Ok(operator);
-        }
-        let operator = self.operator_of(self.clusters().create(graph)?).await;
+        let operator = match self.through_manager(&graph.cluster).await? {
+            Some(operator) => operator,
+            None => self.operator_of(self.clusters().create(graph)?).await,
+        };
         self.store_key(graph).await?;
         Ok(operator)
     }
@@ -180,13 +175,13 @@ impl ClusterArgs {
 
     /// Returns the cluster key from this machine or, for a real cluster, from its Swarm.
     async fn stored_key(&self, graph: &Graph) -> Result<Option<ClusterKey>, Failure> {
-        match kit_operator::key_of(&graph.cluster.name, self.state_directory())? {
-            Some(key) => Ok(Some(key)),
-            None => match self.clusters().of_graph(graph)? {
-                Some(connection) => connection.swarm_key().await.map_err(Failure::from),
-                None => Ok(None),
-            },
+        let key = kit_operator::key_of(&graph.cluster.name, self.state_directory())?;
+        if key.is_none()
+            && let Some(connection) = self.clusters().of_graph(graph)?
+        {
+            return Ok(connection.swarm_key().await?);
         }
+        Ok(key)
     }
 
     /// Copies the cluster key from this machine to the initialized Swarm, so that a secret has the
@@ -210,17 +205,10 @@ impl ClusterArgs {
             return Ok(());
         };
         match self.manager_operator(&graph.cluster).await? {
-            Some(operator) => operator
-                .connection
-                .store_swarm_key(key)
-                .await
-                .map_err(Failure::from),
-            None => Ok(kit_operator::store_key(
-                &graph.cluster.name,
-                self.state_directory(),
-                key,
-            )?),
+            Some(operator) => operator.connection.store_swarm_key(key).await?,
+            None => kit_operator::store_key(&graph.cluster.name, self.state_directory(), key)?,
         }
+        Ok(())
     }
 
     /// Returns the operator for the cluster of `graph`. None if the cluster does not exist yet.
@@ -319,7 +307,8 @@ impl ClusterArgs {
         self.via.as_deref()
     }
 
-    fn state_directory(&self) -> &Path {
+    /// Returns the directory for the state of clusters.
+    pub(crate) fn state_directory(&self) -> &Path {
         self.state_dir
             .as_deref()
             .unwrap_or_else(|| default_state_directory())
@@ -389,12 +378,10 @@ impl ClusterArgs {
     }
 
     fn check_no_via(&self) -> Result<(), Failure> {
-        self.via.as_ref().map_or(Ok(()), |via| {
-            let why = format!(
-                "the file defines a simulated cluster, but --via names a real machine: {via}"
-            );
-            Err(Failure::wrong_usage(codes::WRONG_CLUSTER, why))
-        })
+        let Some(via) = &self.via else { return Ok(()) };
+        let why =
+            format!("the file defines a simulated cluster, but --via names a real machine: {via}");
+        Err(Failure::wrong_usage(codes::WRONG_CLUSTER, why))
     }
 
     async fn through_manager(&self, cluster: &Cluster) -> Result<Option<Operator>, Failure> {
@@ -452,23 +439,19 @@ impl ClusterArgs {
             return command.to_owned();
         }
         let has_name = command.contains("FILE");
-        let quoted = |path: &Path| {
-            let path = files::display_path(path);
-            shlex::try_quote(&path).map_or_else(|_| path.clone(), |quoted| quoted.into_owned())
-        };
-        let file = file.filter(|file| *file != Path::new(files::STANDARD_INPUT));
         let file = file
+            .filter(|file| !files::is_stdio(file))
             .map(Path::to_path_buf)
             .or_else(|| self.remembered_file(cluster));
         let mut command = match file.filter(|_| has_name) {
-            Some(file) => command.replace("FILE", &quoted(&file)),
+            Some(file) => command.replace("FILE", &files::quoted_path(&file)),
             None => command.to_owned(),
         };
         if let Some(via) = self.via.as_ref().filter(|_| !command.contains("--via")) {
             command.push_str(&format!(" --via {via}"));
         }
         if let Some(directory) = &self.state_dir {
-            command.push_str(&format!(" --state-dir {}", quoted(directory)));
+            command.push_str(&format!(" --state-dir {}", files::quoted_path(directory)));
         }
         let several = || {
             self.clusters()
@@ -484,20 +467,6 @@ impl ClusterArgs {
     /// Returns the selected simulated cluster, or the only one.
     pub(crate) fn simulated(&self) -> Result<SimulatedCloud, Failure> {
         Ok(self.clusters().find_simulated(self.cluster.as_deref())?)
-    }
-
-    /// Fails if the simulated cloud already exists and has another pace.
-    pub(crate) fn check_pace(&self, graph: &Graph, pace: u32) -> Result<(), Failure> {
-        Ok(kit_operator::check_pace(
-            graph,
-            self.state_directory(),
-            pace,
-        )?)
-    }
-
-    /// Sets the pace of a simulated cloud that does not exist yet.
-    pub(crate) fn set_pace(&self, graph: &Graph, pace: u32) -> Result<(), Failure> {
-        Ok(kit_operator::set_pace(graph, self.state_directory(), pace)?)
     }
 }
 
@@ -533,7 +502,7 @@ impl AnyCluster {
                     let why = format!(
                         "cannot read the provider's settings of cluster {name}: a data source does not answer"
                     );
-                    Failure::new(Code(kit_system::codes::NO_CLUSTER), why)
+                    Failure::new(kit_system::codes::NO_CLUSTER, why)
                         .with_help("`kitc plan FILE` shows the reason")
                 }
                 Some(name) => never_applied(name),
@@ -544,17 +513,12 @@ impl AnyCluster {
                         .map(files::display_path)
                         .unwrap_or_default();
                     let why = format!("the cluster name in `{file}` cannot be determined");
-                    Failure::new(Code(kit_system::codes::NO_CLUSTER), why).with_help(
+                    Failure::new(kit_system::codes::NO_CLUSTER, why).with_help(
                     "add --cluster NAME, or give the parameters that the name depends on; `kitc check FILE` shows errors",
                 )
                 }
             },
         )
-    }
-
-    /// Returns the options that select the cluster.
-    pub(crate) fn cluster_args(&self) -> &ClusterArgs {
-        &self.cluster_args
     }
 
     /// Completes a suggested command with the options that select the cluster, so that it works
@@ -587,52 +551,40 @@ impl AnyCluster {
         operator: &Operator,
         console: &mut Console,
     ) -> Result<DesiredRevision, Failure> {
-        if let Some((_, graph)) = operator.last_known_graph().await {
-            return Ok(DesiredRevision {
-                revision: Revision::of(&graph)?,
-                graph,
-                is_committed: true,
-            });
-        }
-        let Some(file) = self.input() else {
-            let why = format!(
-                "this machine does not know the committed revision of {}",
-                operator.connection.cluster()
-            );
-            return Err(Failure::new(Code(kit_system::codes::NO_CLUSTER), why)
-                .with_help("add the cluster's file to the command"));
+        let (graph, is_committed) = match (operator.last_known_graph().await, self.input()) {
+            (Some((_, graph)), _) => (graph, true),
+            (None, Some(file)) => (
+                file.cluster_graph(&self.cluster_args, console).await?,
+                false,
+            ),
+            (None, None) => {
+                let why = format!(
+                    "this machine does not know the committed revision of {}",
+                    operator.connection.cluster()
+                );
+                return Err(Failure::new(kit_system::codes::NO_CLUSTER, why)
+                    .with_help("add the cluster's file to the command"));
+            }
         };
-        let graph = file
-            .for_cluster(&self.cluster_args, &RefreshArgs::default(), console)
-            .await?
-            .graph;
         Ok(DesiredRevision {
             revision: Revision::of(&graph)?,
             graph,
-            is_committed: false,
+            is_committed,
         })
-    }
-
-    /// Registers the cluster on this machine, as `kitc apply` does.
-    pub(crate) async fn remember(&self, desired_revision: &DesiredRevision) -> Result<(), Failure> {
-        self.cluster_args
-            .create_operator(&desired_revision.graph)
-            .await
-            .map(drop)
     }
 }
 
 /// Desired revision of a cluster.
 pub(crate) struct DesiredRevision {
     pub(crate) revision: Revision,
-    graph: Graph,
+    pub(crate) graph: Graph,
     /// True if it is the last known committed revision, false if it comes from the file.
     pub(crate) is_committed: bool,
 }
 
 fn never_applied(name: &str) -> Failure {
     Failure::new(
-        Code(kit_system::codes::NO_CLUSTER),
+        kit_system::codes::NO_CLUSTER,
         format!("cluster {name} does not exist on this machine"),
     )
     .with_help("`kitc apply FILE` creates it; --state-dir DIR selects another state directory")

@@ -2,6 +2,7 @@
 //! `kitc explain`.
 
 use kit_lang::{Code, CodeInfo};
+pub(crate) use kit_system::codes::ErrorPage as Page;
 
 macro_rules! codes {
     ($($name:ident = $code:literal, $title:literal;)*) => {
@@ -58,16 +59,6 @@ codes! {
     REMOTE_ADDRESS = "KIT8061", "other machines can reach the address";
 }
 
-/// A code with its page.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Page {
-    pub(crate) code: &'static str,
-    /// Short title.
-    pub(crate) title: &'static str,
-    /// Description in Markdown.
-    pub(crate) page: &'static str,
-}
-
 /// Returns all codes, in order.
 pub(crate) fn all() -> impl Iterator<Item = Page> {
     let language = [
@@ -88,12 +79,7 @@ pub(crate) fn all() -> impl Iterator<Item = Page> {
         title: info.title,
         page: info.page,
     });
-    let runtime = kit_system::codes::CODES.iter();
-    let runtime = runtime.map(|info| Page {
-        code: info.code,
-        title: info.title,
-        page: info.page,
-    });
+    let runtime = kit_system::codes::CODES.iter().copied();
     let mut all: Vec<Page> = language.chain(reasons).chain(runtime).collect();
     // The numbers of the crates are interleaved.
     all.sort_by_key(|info| info.code);

@@ -8,9 +8,8 @@ use clap::error::ErrorKind;
 use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 
 use crate::command_line::deferred::Deferred;
-use crate::commands;
-use crate::exit::Exit;
 use crate::output::console::Color;
+use crate::{Exit, commands};
 
 /// Define a Docker Swarm cluster in one typed file; Kit creates it and keeps it healthy
 #[derive(Debug, Parser)]

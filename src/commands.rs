@@ -40,13 +40,9 @@ pub(crate) mod upgrade;
 
 use std::pin::Pin;
 
-use kit_lang::Code;
-
 use crate::command_line::Command;
-use crate::exit::Exit;
-use crate::failure::Failure;
-use crate::output::console::Console;
 use crate::output::log;
+use crate::{Console, Exit, Failure};
 
 /// Runs a command. Those that reach a cluster share one event loop, on this thread; those for files
 /// need none.
@@ -68,7 +64,7 @@ pub(crate) fn run(command: Command, console: &mut Console) -> Result<Exit, Failu
         Command::Simulate(command) => return command.0.run(console),
         Command::Test(command) => return command.0.run(console),
         Command::Explain(command) => return command.0.run(console),
-        Command::Lsp(command) => return command.0.run(console),
+        Command::Lsp(command) => return command.0.run(),
         Command::Completions(command) => return command.0.run(console),
         Command::Metadata(command) => Box::pin(command.0.run(console)),
         Command::Import(command) => Box::pin(command.0.run(console)),
@@ -103,7 +99,7 @@ pub(crate) fn run(command: Command, console: &mut Console) -> Result<Exit, Failu
         .build()
         .map_err(|error| {
             Failure::new(
-                Code(kit_system::codes::STATE_UNREADABLE),
+                kit_system::codes::STATE_UNREADABLE,
                 format!("cannot start the event loop: {error}"),
             )
         })?;

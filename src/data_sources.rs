@@ -23,6 +23,7 @@ pub(crate) use env::EnvSource;
 pub(crate) use file::FileSource;
 pub(crate) use http::HttpSource;
 use kit_graph::Value;
+use kit_loader::Limits;
 use kit_model::{MetadataAnswer, MetadataError, MetadataQuery, MetadataSource};
 pub(crate) use resolver::*;
 pub(crate) use terraform::TerraformSource;
@@ -35,6 +36,11 @@ pub(crate) const QUERY_TIMEOUT: Duration = Duration::from_secs(15);
 /// manager.
 const MAX_ANSWER_BYTES: usize = 1 << 20;
 
+/// Limits of one HTTP request.
+const FETCH_LIMITS: Limits = Limits {
+    time: QUERY_TIMEOUT,
+    bytes: MAX_ANSWER_BYTES,
+};
 /// Maximum number of concurrent queries, low enough for the rate limits of one server.
 const MAX_CONCURRENT: usize = 8;
 

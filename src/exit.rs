@@ -17,6 +17,17 @@ pub(crate) enum Exit {
     Bug = 70,
 }
 
+impl Exit {
+    /// Returns [`Exit::Problem`] if there is a problem, otherwise [`Exit::Success`].
+    pub(crate) fn problem_if(has_problem: bool) -> Exit {
+        if has_problem {
+            Exit::Problem
+        } else {
+            Exit::Success
+        }
+    }
+}
+
 impl From<Exit> for ExitCode {
     fn from(exit: Exit) -> ExitCode {
         ExitCode::from(exit as u8)

@@ -3,8 +3,7 @@
 use kit_lang::Code;
 use kit_system::OperatorError;
 
-use crate::codes;
-use crate::exit::Exit;
+use crate::{Exit, codes};
 
 /// Condition for which a command stopped.
 #[derive(Debug)]
@@ -34,9 +33,9 @@ pub(crate) struct CodedFailure {
 
 impl CodedFailure {
     /// Creates an error with exit code 1.
-    pub(crate) fn new(code: Code, message: impl Into<String>) -> CodedFailure {
+    pub(crate) fn new(code: impl Into<Code>, message: impl Into<String>) -> CodedFailure {
         CodedFailure {
-            code,
+            code: code.into(),
             message: message.into(),
             causes: Vec::new(),
             help: None,
@@ -56,7 +55,7 @@ impl CodedFailure {
 
 impl Failure {
     /// Creates an error with exit code 1.
-    pub(crate) fn new(code: Code, message: impl Into<String>) -> Failure {
+    pub(crate) fn new(code: impl Into<Code>, message: impl Into<String>) -> Failure {
         Failure::Coded(CodedFailure::new(code, message))
     }
 
@@ -74,6 +73,15 @@ impl Failure {
         match self {
             Failure::Coded(failure) => Failure::Coded(failure.with_help(text)),
             other => other,
+        }
+    }
+
+    /// Adds a suggested fix if the error has this code.
+    #[must_use]
+    pub(crate) fn with_help_for(self, code: &str, text: impl Into<String>) -> Failure {
+        match &self {
+            Failure::Coded(failure) if failure.code.as_str() == code => self.with_help(text),
+            _ => self,
         }
     }
 
@@ -102,12 +110,10 @@ impl From<std::io::Error> for Failure {
 
 impl From<OperatorError> for Failure {
     fn from(error: OperatorError) -> Failure {
-        let mut coded = CodedFailure::new(Code(error.code), error.message);
-        coded.causes = error.causes;
-        let failure = Failure::Coded(coded);
-        match error.help {
-            Some(help) => failure.with_help(help),
-            None => failure,
-        }
+        Failure::Coded(CodedFailure {
+            causes: error.causes,
+            help: error.help,
+            ..CodedFailure::new(error.code, error.message)
+        })
     }
 }

@@ -6,43 +6,28 @@ pub(crate) mod load;
 
 use std::collections::BTreeMap;
 use std::io::Write as _;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use clap::Args;
-use kit_compiler::{Compiled, Inputs, MAX_LOOKUP_ROUNDS, ParameterValue, Step};
-use kit_graph::{Graph, SecretText};
+use itertools::Itertools as _;
+use kit_compiler::{Compiled, Inputs, MAX_LOOKUP_ROUNDS, Step};
+use kit_graph::Graph;
 use kit_lang::SourceId;
 use kit_lang::ast::{AstNode as _, Decl};
 
 use self::load::{load, load_program};
 use crate::data_sources::{AnswerOrigin, DataSourceResolver, PLACEHOLDER};
-use crate::failure::Failure;
-use crate::files::{STANDARD_INPUT, display_path};
+use crate::files::{display_path, is_stdio};
 use crate::input::arguments::InputArgs;
-use crate::output::console::Console;
 use crate::output::findings::Findings;
-use crate::output::formats;
 use crate::output::printable::printable;
 use crate::state_directory::default_state_directory;
-
-/// Result of a compilation.
-pub(crate) struct Built {
-    pub(crate) graph: Graph,
-    /// Canonical bytes of the graph.
-    pub(crate) bytes: Vec<u8>,
-    /// Given secrets, by their names in the graph.
-    pub(crate) secrets: BTreeMap<String, SecretText>,
-    /// Values of the file's parameters.
-    pub(crate) parameters: Vec<ParameterValue>,
-    /// Source of the compiled file.
-    pub(crate) root: SourceId,
-}
+use crate::{Console, Failure};
 
 /// A file and its inputs.
 #[derive(Debug, Args)]
 pub(crate) struct Input {
     /// Cluster file; - reads standard input
-    #[arg(value_name = "FILE")]
     pub(crate) file: PathBuf,
 
     #[command(flatten)]
@@ -55,11 +40,6 @@ impl Input {
         Input { file, input_args }
     }
 
-    /// Returns the path of the file.
-    pub(crate) fn file(&self) -> &Path {
-        &self.file
-    }
-
     /// Compiles the file. Prints all diagnostics.
     pub(crate) fn graph(&self, console: &mut Console) -> Result<Graph, Failure> {
         let mut resolver = DataSourceResolver::new(&self.file, default_state_directory());
@@ -68,43 +48,20 @@ impl Input {
 
     /// Compiles the file without a network. Also returns the source of each data source's answer;
     /// those that need a network get placeholders.
-    pub(crate) fn offline_graph(
+    pub(crate) fn compile_offline(
         &self,
         console: &mut Console,
-    ) -> Result<(Graph, BTreeMap<String, AnswerOrigin>), Failure> {
-        self.build_offline(console)
-            .map(|(built, origins)| (built.graph, origins))
-    }
-
-    /// Compiles the file like [`Self::offline_graph`]. Also returns a shell command that runs
-    /// `subcommand` with the same file and inputs.
-    pub(crate) fn offline_graph_with_command(
-        &self,
-        subcommand: &str,
-        console: &mut Console,
-    ) -> Result<(Graph, String), Failure> {
-        let (built, _) = self.build_offline(console)?;
-        Ok((
-            built.graph,
-            self.input_args
-                .command(subcommand, &self.file, &built.parameters),
-        ))
-    }
-
-    fn build_offline(
-        &self,
-        console: &mut Console,
-    ) -> Result<(Built, BTreeMap<String, AnswerOrigin>), Failure> {
+    ) -> Result<(Compiled, BTreeMap<String, AnswerOrigin>), Failure> {
         let mut resolver = DataSourceResolver::new(&self.file, default_state_directory()).offline();
         let built = self.built(&mut resolver, console)?;
         let origins = resolver.into_origins();
         let open = origins
             .iter()
             .filter(|(_, origins)| origins.by == PLACEHOLDER)
-            .map(|(key, _)| format!("meta.{key}"));
-        let open: Vec<String> = open.collect();
+            .map(|(key, _)| format!("meta.{key}"))
+            .join(", ");
         if !open.is_empty() {
-            let keys = printable(&open.join(", ")).into_owned();
+            let keys = printable(&open);
             writeln!(
                 console.err(),
                 "no network is used: placeholder values for {keys}; --metadata SNAPSHOT.json gives the real ones"
@@ -128,7 +85,7 @@ impl Input {
 
     /// Returns the declaration of the parameter or `let` called `name`.
     pub(crate) fn declaration(&self, name: &str) -> Option<Declared> {
-        if self.file == Path::new(STANDARD_INPUT) {
+        if is_stdio(&self.file) {
             return None;
         }
         let mut sources = kit_compiler::Sources::default();
@@ -140,7 +97,7 @@ impl Input {
             Decl::Let(value) if value.name()?.text() == name => Some((value.span(root), false)),
             _ => None,
         })?;
-        let text = source.text.get(span.start as usize..span.end as usize)?;
+        let text = source.text.get(span.bytes())?;
         let (first, last) = (source.position(span.start), source.position(span.end));
         Some(Declared {
             name: name.to_owned(),
@@ -158,12 +115,10 @@ impl Input {
         &self,
         resolver: &mut DataSourceResolver,
         console: &mut Console,
-    ) -> Result<Built, Failure> {
+    ) -> Result<Compiled, Failure> {
         let mut findings = Findings::default();
         let built = self.compile(&mut findings, resolver);
-        if !findings.diagnostics.is_empty() {
-            formats::show(&findings, console);
-        }
+        findings.show(console);
         built.ok_or(Failure::Reported)
     }
 
@@ -171,7 +126,7 @@ impl Input {
         &self,
         findings: &mut Findings,
         resolver: &mut DataSourceResolver,
-    ) -> Option<Built> {
+    ) -> Option<Compiled> {
         let (root, inputs) = self.read(findings)?;
         self.compile_with_lookups(root, inputs, findings, resolver)
     }
@@ -197,12 +152,12 @@ impl Input {
         mut inputs: Inputs,
         findings: &mut Findings,
         resolver: &mut DataSourceResolver,
-    ) -> Option<Built> {
+    ) -> Option<Compiled> {
         // One more than the rounds: the last iteration ends with a graph or an error.
         for _ in 0..=MAX_LOOKUP_ROUNDS {
             match kit_compiler::compile(&mut findings.sources, root, &inputs) {
-                Step::Done(compiled) => {
-                    findings.diagnostics.extend(compiled.warnings);
+                Step::Done(mut compiled) => {
+                    findings.diagnostics.append(&mut compiled.warnings);
                     if let Some(path) = self.input_args.snapshot() {
                         let at = inputs.snapshot_asked_at().map(str::to_owned);
                         resolver.answered_by(
@@ -211,20 +166,7 @@ impl Input {
                             at,
                         );
                     }
-                    let Compiled {
-                        graph,
-                        bytes,
-                        secrets,
-                        parameters,
-                        ..
-                    } = *compiled;
-                    return Some(Built {
-                        graph,
-                        bytes,
-                        secrets,
-                        parameters,
-                        root,
-                    });
+                    return Some(*compiled);
                 }
                 Step::Failed(found) => {
                     findings.add(found);

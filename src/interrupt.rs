@@ -1,9 +1,8 @@
 //! SIGINT (Ctrl-C) and SIGTERM. Both are safe at any time.
 
-use kit_lang::Code;
 use tokio::signal::unix::{SignalKind, signal};
 
-use crate::failure::Failure;
+use crate::Failure;
 
 /// Waits for SIGINT or SIGTERM.
 pub(crate) async fn received() {
@@ -31,7 +30,7 @@ pub(crate) async fn or_fail<T>(work: impl Future<Output = T>) -> Result<T, Failu
 /// Returns the error of an interrupted command.
 pub(crate) fn failure() -> Failure {
     Failure::new(
-        Code(kit_system::codes::NOT_CONVERGED),
+        kit_system::codes::NOT_CONVERGED,
         "interrupted; operations that have started are recorded",
     )
     .with_help("run the same command again to continue")

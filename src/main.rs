@@ -19,6 +19,7 @@ mod providers;
 mod state_directory;
 mod status_server;
 
+// Nearly all modules use these three, and import them from here.
 use exit::Exit;
 use failure::Failure;
 use output::console::Console;
@@ -34,8 +35,7 @@ fn main() -> ExitCode {
             .and_then(|exit| console.flush().map(|()| exit))
         {
             Ok(exit) => exit,
-            // Broken pipe: exit successfully.
-            Err(Failure::OutputClosed) => Exit::Success,
+            // After a broken pipe, this prints nothing and exits successfully.
             Err(failure) => {
                 console.fail(&failure);
                 failure.exit()

@@ -4,7 +4,7 @@ use std::io::Write as _;
 use std::panic::{self, AssertUnwindSafe};
 use std::sync::Mutex;
 
-use crate::exit::Exit;
+use crate::Exit;
 
 /// Location and message of the first panic, from the panic hook.
 static CAUSE: Mutex<Option<String>> = Mutex::new(None);

@@ -26,7 +26,7 @@ use kit_operator::Operator;
 pub(crate) use listener::Listener;
 use server::Server;
 
-use crate::failure::Failure;
+use crate::Failure;
 use crate::input::arguments::Expected;
 
 /// Options of the HTTP server.

@@ -4,18 +4,16 @@
 use std::io::Write as _;
 
 use clap::Args;
+use itertools::Itertools as _;
 use kit_compiler::{InputSource, ParameterValue};
 use kit_graph::{Graph, Properties, Value};
-use kit_lang::Code;
 use kit_model::RevisionId;
 use kit_operator::DryRun;
 use kit_provider::Revision;
 use serde::Serialize;
 
-use crate::codes;
-use crate::failure::Failure;
-use crate::output::console::Console;
 use crate::output::printable::printable;
+use crate::{Console, Failure, codes};
 
 /// Options for values that a change does not keep from the committed revision.
 #[derive(Debug, Clone, Default, Args)]
@@ -40,7 +38,7 @@ impl Committed {
     /// Decodes a stored revision.
     pub(crate) fn read(revision: &Revision) -> Result<Committed, Failure> {
         let graph = Graph::from_bytes(&revision.bytes).map_err(|error| {
-            Failure::new(Code(kit_system::codes::STATE_UNREADABLE), error.to_string())
+            Failure::new(kit_system::codes::STATE_UNREADABLE, error.to_string())
         })?;
         Ok(Committed {
             revision: revision.spec.revision.clone(),
@@ -162,7 +160,7 @@ impl CompiledForCluster {
                 base.short()
             ),
         };
-        Err(Failure::new(Code(kit_system::codes::BASE_MOVED), why)
+        Err(Failure::new(kit_system::codes::BASE_MOVED, why)
             .with_help("run the same command again"))
     }
 
@@ -181,15 +179,15 @@ impl CompiledForCluster {
         let Some(name) = unset.iter().find(|name| !known(name)) else {
             return Ok(());
         };
-        let names: Vec<&str> = committed_values
+        let names = committed_values
             .into_iter()
             .flatten()
-            .map(|(name, _)| name.as_str())
-            .collect();
+            .map(|(name, _)| name)
+            .join(", ");
         let help = if names.is_empty() {
             "it has none".to_owned()
         } else {
-            format!("it has {}", names.join(", "))
+            format!("it has {names}")
         };
         let why = format!(
             "--unset {}: the committed revision has no such parameter",
@@ -198,29 +196,25 @@ impl CompiledForCluster {
         Err(Failure::wrong_usage(codes::NOT_KEPT, why).with_help(help))
     }
 
-    /// Prints a warning about parameters whose values are lost.
+    /// Warns about parameters whose values are lost, because the committed revision does not record
+    /// its parameters.
     pub(crate) fn warn(&self, console: &mut Console) {
-        if let Some(warning) = self.warning() {
-            // An error on standard error has nowhere to be reported.
-            let _ = writeln!(console.err(), "warning: {warning}");
-        }
-    }
-
-    /// Returns a warning if the committed revision does not record its parameters.
-    fn warning(&self) -> Option<String> {
-        let revision = self.kept_from.as_ref().filter(|_| !self.records)?;
+        let Some(revision) = self.kept_from.as_ref().filter(|_| !self.records) else {
+            return;
+        };
         let defaults = self
             .parameters
             .iter()
             .filter(|one| one.from == ValueFrom::Default);
-        let names: Vec<&str> = defaults.map(|one| one.name.as_str()).collect();
-        (!names.is_empty()).then(|| {
-            format!(
-                "revision {} does not record its parameters, because an earlier version of kitc committed it; these get their \
-                 defaults unless you give them again: {}",
-                revision.short(),
-                names.join(", ")
-            )
-        })
+        let names = defaults.map(|one| &one.name).join(", ");
+        if !names.is_empty() {
+            // An error on standard error has nowhere to be reported.
+            let _ = writeln!(
+                console.err(),
+                "warning: revision {} does not record its parameters, because an earlier version of kitc committed it; these get their \
+                 defaults unless you give them again: {names}",
+                revision.short()
+            );
+        }
     }
 }

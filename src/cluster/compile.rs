@@ -12,12 +12,10 @@ use serde::Serialize;
 use crate::cluster::ClusterArgs;
 use crate::cluster::committed::{CompiledForCluster, ParameterSource, RefreshArgs};
 use crate::data_sources::DataSourceResolver;
-use crate::failure::Failure;
 use crate::input::Input;
 use crate::input::load::{load, load_program};
-use crate::output::console::Console;
 use crate::output::findings::Findings;
-use crate::output::formats;
+use crate::{Console, Failure};
 
 /// A data source whose answer changed since the commit.
 #[derive(Debug, Serialize)]
@@ -43,10 +41,18 @@ impl Input {
         let compiled = self
             .compile_for_cluster(cluster_args, keep, &mut findings)
             .await;
-        if !findings.diagnostics.is_empty() {
-            formats::show(&findings, console);
-        }
+        findings.show(console);
         compiled?.ok_or(Failure::Reported)
+    }
+
+    /// Returns the graph of [`Self::for_cluster`], with all values of the committed revision kept.
+    pub(crate) async fn cluster_graph(
+        &self,
+        cluster_args: &ClusterArgs,
+        console: &mut Console,
+    ) -> Result<Graph, Failure> {
+        let keep = RefreshArgs::default();
+        Ok(self.for_cluster(cluster_args, &keep, console).await?.graph)
     }
 
     /// Same as [`Self::for_cluster`], but prints nothing and returns none on errors.
@@ -117,7 +123,7 @@ impl Input {
         let Some((root, mut inputs)) = self.read(findings) else {
             return Ok(None);
         };
-        let mut resolver = DataSourceResolver::new(&self.file, cluster_args.clusters().directory);
+        let mut resolver = DataSourceResolver::new(&self.file, cluster_args.state_directory());
         let committed = cluster_args
             .committed(&identify(
                 root,
@@ -189,7 +195,7 @@ impl Input {
     ) -> Result<FileCluster, Failure> {
         let mut findings = Findings::default();
         let Some(root) = load_program(&self.file, &mut findings) else {
-            formats::show(&findings, console);
+            findings.show(console);
             return Err(Failure::Reported);
         };
         let (inputs, _) = self.input_args.read(&mut findings.sources);
@@ -197,31 +203,24 @@ impl Input {
             root,
             &inputs,
             &mut findings.sources,
-            &mut DataSourceResolver::new(&self.file, cluster_args.clusters().directory),
+            &mut DataSourceResolver::new(&self.file, cluster_args.state_directory()),
         ))
     }
 
     /// Returns the provider in the file, if it is written as a provider of the standard library.
     fn provider(&self) -> Option<String> {
-        let mut sources = kit_compiler::Sources::default();
+        let mut sources = Sources::new();
         let (root, unreadable) = load(&self.file, &mut sources);
         if unreadable.is_some() {
             return None;
         }
-        let parse = kit_lang::parse(&sources.get(root)?.text);
+        let parse = kit_lang::parse(sources.text(root));
         let cluster = parse.file().declarations().find_map(|one| match one {
             Decl::Cluster(cluster) => cluster.block(),
             _ => None,
         })?;
-        let named = |field: &kit_lang::ast::Field| {
-            field
-                .key()
-                .and_then(|key| key.plain_text())
-                .is_some_and(|key| key == "provider")
-        };
         let value = cluster
-            .fields()
-            .find(named)?
+            .field("provider")?
             .value()?
             .syntax()
             .text()
@@ -243,10 +242,10 @@ fn identify(
     let mut inputs = inputs.clone();
     let mut identity = kit_compiler::identify(sources, root, &inputs);
     for _ in 0..MAX_LOOKUP_ROUNDS {
-        let Some(answers) = Some(&identity.needed).filter(|needed| !needed.is_empty()) else {
+        if identity.needed.is_empty() {
             break;
-        };
-        let Ok(answers) = resolver.answer(answers) else {
+        }
+        let Ok(answers) = resolver.answer(&identity.needed) else {
             break;
         };
         inputs.answer(answers);

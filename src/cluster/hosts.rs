@@ -4,15 +4,14 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use kit_lang::Code;
 use kit_model::{Address, Inventory, Machine, MachineId, MachineState, Spec};
 use kit_operator::{Operator, Route};
 use kit_provider::Shell;
 use kit_system::OperatorError;
 use kit_system::ssh::SshLogin;
 
+use crate::Failure;
 use crate::cluster::ClusterArgs;
-use crate::failure::Failure;
 
 /// Machines of a cluster, with its last known revision.
 pub(crate) struct Hosts {
@@ -51,7 +50,7 @@ impl Hosts {
             .or(view.cached.as_ref().map(|(_, spec)| spec))
             .cloned();
         let spec = spec.ok_or_else(|| view.via.err().unwrap_or_else(|| operator.not_formed()));
-        let silent = |why| Failure::new(Code(kit_system::codes::PROVIDER_SILENT), why);
+        let silent = |why| Failure::new(kit_system::codes::PROVIDER_SILENT, why);
         let inventory = view.inventory.map_err(|error| silent(error.message))?;
         let shells = operator.connection.shells().await;
         let mut shells = shells.map_err(|error| silent(error.to_string()))?;
@@ -74,12 +73,13 @@ impl Hosts {
                 continue;
             };
             let address = machine.ownership.address.clone();
+            let with_user = |login: SshLogin| login.with_user(user).map_err(OperatorError::from);
             let access = match shells.remove(&machine.id) {
                 Some(shell) => Access::Shell(shell),
                 None if let Some(login) =
                     found_login(operator, &inventory, machine, only.is_none()).await? =>
                 {
-                    Access::Ssh(login.with_user(user).map_err(OperatorError::from)?)
+                    Access::Ssh(with_user(login)?)
                 }
                 None => {
                     let is_via = operator.connection.manager() == Some(&address);
@@ -91,7 +91,7 @@ impl Hosts {
                     let of_revision = of_revision.map_err(OperatorError::from)?;
                     Access::Ssh(
                         match of_revision.or_else(|| operator.connection.login(&address)) {
-                            Some(login) => login.with_user(user).map_err(OperatorError::from)?,
+                            Some(login) => with_user(login)?,
                             None => SshLogin::new(cluster_args.via(), is_via, ip, user)?,
                         },
                     )

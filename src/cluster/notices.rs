@@ -6,20 +6,14 @@ use kit_model::Spec;
 use kit_operator::Operator;
 
 use crate::cluster::ClusterArgs;
-use crate::failure::Failure;
-use crate::output::console::Console;
 use crate::output::printable::printable_line;
+use crate::{Console, Failure};
 
 /// Updates the managers' permissions and prints the result on standard error.
-pub(crate) async fn update_permissions(
-    operator: &Operator,
-    spec: &Spec,
-    console: &mut Console,
-) -> Result<(), Failure> {
+pub(crate) async fn update_permissions(operator: &Operator, spec: &Spec, console: &mut Console) {
     if let Some(line) = update_iam_policy(operator, spec).await {
         let _ = writeln!(console.err(), "{line}");
     }
-    Ok(())
 }
 
 /// Adds missing permissions to the managers' role. Returns a line for the user, or none if there is

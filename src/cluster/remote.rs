@@ -6,13 +6,12 @@ use std::fmt;
 use std::path::Path;
 
 use kit_controller::ThisMachine;
-use kit_lang::Code;
 use kit_operator::{Connection, EngineLocation, Operator, Route};
 use kit_swarm::{Engine, engine_socket};
 use kit_system::machine::{BOOT_DOCUMENT, MANAGER_DIRECTORY};
 use kit_system::ssh::SshTunnel;
 
-use crate::failure::Failure;
+use crate::Failure;
 use crate::providers::PROVIDERS;
 
 /// The connection, opened on first use and only once for each command.
@@ -91,7 +90,8 @@ async fn local_operator(cluster: Option<&str>) -> Result<Option<Operator>, Failu
         connection.must_be(cluster)?;
         return Ok(Some(Operator::new(connection)));
     }
-    let Some(engine) = local_engine() else {
+    let engine = engine_of_this_machine().ok();
+    let Some(engine) = engine.filter(|engine| engine.socket().exists()) else {
         return Ok(None);
     };
     match open(
@@ -107,18 +107,11 @@ async fn local_operator(cluster: Option<&str>) -> Result<Option<Operator>, Failu
     }
 }
 
-/// Returns the Docker Engine of this machine, if its socket exists.
-fn local_engine() -> Option<Engine> {
-    engine_of_this_machine()
-        .ok()
-        .filter(|engine| engine.socket().exists())
-}
-
 /// Returns the Docker Engine of this machine, even if it is not running.
 pub(crate) fn engine_of_this_machine() -> Result<Engine, Failure> {
     engine_socket()
         .map(Engine::at)
-        .map_err(|error| Failure::new(Code(kit_system::codes::NOT_A_MANAGER), error.to_string()))
+        .map_err(|error| Failure::new(kit_system::codes::NOT_A_MANAGER, error.to_string()))
 }
 
 async fn open(

@@ -10,25 +10,22 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use clap::Args;
+use itertools::Itertools as _;
 use kit_controller::{ControllerExit, Hooks, IfRunning, ThisMachine};
 use kit_graph::Graph;
-use kit_lang::Code;
 use kit_model::{Address, Hook, RevisionId, Spec};
 use kit_operator::{
-    Bootstrapped, Connection, ControllerSet, DryRun, Operator, Progress as _, Route,
+    Bootstrapped, Connection, ControllerSet, DryRun, Operator, Progress as _, Report, Route,
 };
 use kit_provider::Revision;
 use kit_system::OperatorError;
+use kit_system::codes;
 use kit_system::machine::BOOT_DOCUMENT;
 
 use crate::cluster::committed::{CompiledForCluster, RefreshArgs};
 use crate::cluster::{ClusterArgs, notices, remote};
-use crate::exit::Exit;
-use crate::failure::Failure;
 use crate::input::Input;
 use crate::input::arguments::{InputArgs, duration};
-use crate::interrupt;
-use crate::output::console::Console;
 use crate::output::formats::Format;
 use crate::output::log::{LogOptions, events};
 use crate::output::printable::printable_line;
@@ -36,6 +33,7 @@ use crate::output::progress::ProgressLine;
 use crate::output::{confirm, plan, status};
 use crate::providers::PROVIDERS;
 use crate::status_server::{Listen, Listener, serve};
+use crate::{Console, Exit, Failure, interrupt};
 
 /// Interval between checks for new managers whose controllers this process runs.
 const HOST_EVERY: Duration = Duration::from_secs(2);
@@ -50,7 +48,7 @@ const CONNECT_ATTEMPTS: u32 = 3;
 const TIMEOUT: Duration = Duration::from_mins(30);
 
 /// Create or change a cluster and wait until it is up to date
-#[derive(Debug, Args)]
+#[derive(Debug, Default, Args)]
 #[command(after_help = "Examples:
   kitc apply cluster.kit                            show the plan, prompt, then apply it
   kitc apply cluster.kit --yes                      apply without a prompt
@@ -68,7 +66,7 @@ real clusters run it on their managers.
 Ctrl-C is safe at any time: run the same command again to continue.")]
 pub(crate) struct Apply {
     /// Cluster file; - reads standard input. On a manager, --watch needs no file
-    #[arg(value_name = "FILE", required_unless_present = "watch")]
+    #[arg(required_unless_present = "watch")]
     file: Option<PathBuf>,
 
     #[command(flatten)]
@@ -118,13 +116,7 @@ pub(crate) struct Apply {
     timeout: Option<Duration>,
 
     /// Output format: human or json (one object per event)
-    #[arg(
-        long,
-        value_name = "FORMAT",
-        value_enum,
-        default_value_t,
-        hide_possible_values = true
-    )]
+    #[arg(long, value_enum, default_value_t, hide_possible_values = true)]
     format: Format,
 
     #[command(flatten)]
@@ -140,21 +132,8 @@ impl Apply {
     pub(crate) fn of_file(file: PathBuf, yes: bool) -> Self {
         Self {
             file: Some(file),
-            input_args: InputArgs::default(),
-            cluster_args: ClusterArgs::default(),
-            keep: RefreshArgs::default(),
             yes,
-            allow_outage: false,
-            evict: None,
-            watch: false,
-            run_hooks: false,
-            controller: None,
-            listen: Listen::default(),
-            no_follow: false,
-            timeout: None,
-            format: Format::default(),
-            log: LogOptions::default(),
-            pace: None,
+            ..Self::default()
         }
     }
 
@@ -179,7 +158,7 @@ impl Apply {
         let revision = Revision::of(&compiled.graph)?;
         if let Some(pace) = self.pace {
             // Before the confirmation prompt.
-            self.cluster_args.check_pace(&compiled.graph, pace)?;
+            kit_operator::check_pace(&compiled.graph, self.cluster_args.state_directory(), pace)?;
         }
         match &self.controller {
             Some(member) => {
@@ -221,7 +200,7 @@ impl Apply {
                         .variables
                         .iter()
                         .map(|(name, value)| format!("{name}={}", serde_json::json!(value)));
-                    Vec::from_iter(variables.chain([script.text.trim().to_owned()])).join("; ")
+                    variables.chain([script.text.trim().to_owned()]).join("; ")
                 }
                 Hook::Prometheus { url, query } => format!("query {url} for {query}"),
             };
@@ -235,7 +214,7 @@ impl Apply {
     /// missing.
     async fn operator(&self, graph: &Graph) -> Result<Operator, Failure> {
         if let Some(pace) = self.pace {
-            self.cluster_args.set_pace(graph, pace)?;
+            kit_operator::set_pace(graph, self.cluster_args.state_directory(), pace)?;
         }
         let operator = self.cluster_args.create_operator(graph).await?;
         if let Some(file) = &self.file {
@@ -255,15 +234,14 @@ impl Apply {
         let member = Address::from(member);
         let leaders = revision.spec.managers();
         if !leaders.contains(&member) {
-            let known: Vec<&str> = leaders.iter().map(Address::as_str).collect();
             return Err(Failure::new(
-                Code(kit_system::codes::NO_SUCH_MEMBER),
+                codes::NO_SUCH_MEMBER,
                 format!(
                     "{member} is not a manager of cluster {}",
                     graph.cluster.name
                 ),
             )
-            .with_help(format!("the managers are {}", known.join(", "))));
+            .with_help(format!("the managers are {}", leaders.iter().join(", "))));
         }
         let operator = self.operator(graph).await?;
         if !operator.connection.can_run_controller(&member) {
@@ -310,7 +288,7 @@ impl Apply {
             {
                 Ok(found) => break found,
                 // A new machine has not joined the Swarm yet.
-                Err(error) if error.code == kit_system::codes::NO_MANAGER_ANSWERS => {
+                Err(error) if error.code == codes::NO_MANAGER_ANSWERS => {
                     if !reported {
                         let _ = writeln!(
                             std::io::stderr(),
@@ -467,8 +445,8 @@ impl Apply {
         }
         *last_operator = Some(operator.clone());
         let work = pin!(async {
-            let time_limit = self.time_limit(&revision.spec);
-            bootstrap_or_restart(&operator, revision, restarts, time_limit, &progress).await?;
+            self.bootstrap_or_restart(&operator, revision, restarts, &progress)
+                .await?;
             self.carry_out(&operator, &change, &progress).await?;
             self.follow(&operator, &revision.spec, &progress).await
         });
@@ -514,10 +492,9 @@ impl Apply {
     ) -> Result<ConfirmedChange<'a>, Failure> {
         let graph = &compiled.graph;
         let evicted = self.evict.as_deref().map(Address::from);
-        evicted.iter().try_for_each(|address| {
-            kit_operator::check_eviction(&PROVIDERS, &revision.spec, address)
-        })?;
-
+        if let Some(address) = &evicted {
+            kit_operator::check_eviction(&PROVIDERS, &revision.spec, address)?;
+        }
         if let Some(operator) = self.cluster_args.find_operator(graph).await?
             && operator.connection.route() == Route::ProviderOnly
             && operator.is_formed().await?
@@ -535,16 +512,13 @@ impl Apply {
             None => DryRun::of_nothing(revision),
         };
         compiled.check_base_revision(&planned)?;
-        if matches!(self.format, Format::Human) {
+        if self.format == Format::Human {
             plan::write(&planned, &compiled.parameters, console)?;
             console.flush()?;
         }
         compiled.warn(console);
         self.show_hooks(&revision.spec, console)?;
-        plan::refused(&planned)?;
-        if !self.allow_outage {
-            planned.check_services()?;
-        }
+        plan::check_allowed(&planned, self.allow_outage)?;
         let has_changes =
             !planned.is_empty() || planned.base.as_ref() != Some(&revision.spec.revision);
         if let Some(address) = &evicted {
@@ -580,17 +554,17 @@ impl Apply {
         progress: &ProgressLine,
     ) -> Result<(), OperatorError> {
         let revision = change.revision;
-        let cluster_state = operator
-            .cluster_state(&revision.spec, self.time_limit(&revision.spec), progress)
-            .await?;
+        let spec = &revision.spec;
+        let time_limit = self.time_limit(spec);
+        let cluster_state = operator.cluster_state(spec, time_limit, progress).await?;
         self.cluster_args.share_key(operator).await?;
         operator
-            .store_secrets(&revision.spec, &self.cluster_args.secrets())
+            .store_secrets(spec, &self.cluster_args.secrets())
             .await?;
         if change.has_changes || self.yes {
             update_iam_policy(operator, revision, progress).await;
         }
-        if cluster_state.value.revision != revision.spec.revision {
+        if cluster_state.value.revision != spec.revision {
             self.commit(operator, change, &cluster_state.value.revision, progress)
                 .await?;
         } else {
@@ -598,24 +572,17 @@ impl Apply {
             operator
                 .remember(&cluster_state, Some(&revision.bytes))
                 .await;
-            operator
-                .update_resources(&revision.spec, &revision.spec, progress)
-                .await?;
+            operator.update_resources(spec, spec, progress).await?;
         }
         if let Some(address) = &change.evicted {
-            operator.evict(&revision.spec, address, progress).await?;
+            operator.evict(spec, address, progress).await?;
         }
         if self.allow_outage && change.planned.may_end_services() {
-            operator.allow_ending_services(&revision.spec).await?;
+            operator.allow_ending_services(spec).await?;
         }
-        if self.allow_outage
-            && revision
-                .spec
-                .manager_group()
-                .is_some_and(|group| group.count == 1)
-        {
+        if self.allow_outage && spec.manager_group().is_some_and(|group| group.count == 1) {
             operator
-                .carry_out_outage(&revision.spec, self.time_limit(&revision.spec), progress)
+                .carry_out_outage(spec, time_limit, progress)
                 .await?;
         }
         Ok(())
@@ -650,7 +617,7 @@ impl Apply {
                 progress.step(&format!("committed revision {new} (was {base})"));
             }
             // Another revision was committed first: a watch follows that one.
-            Err(error) if self.watch && error.code == kit_system::codes::BASE_MOVED => {
+            Err(error) if self.watch && error.code == codes::BASE_MOVED => {
                 progress.step(&error.in_one_line());
             }
             Err(error) => return Err(error),
@@ -687,7 +654,7 @@ impl Apply {
         spec: &Arc<Spec>,
         console: &mut Console,
     ) -> Result<Exit, Failure> {
-        if self.watch && !self.others_run(members, operator, spec).await? {
+        if self.watch && !others_run(members, operator, spec).await? {
             let ended = tokio::select! {
                 ended = self.watch_on(&mut hosted, operator) => ended,
                 over = watch_exit::until_over(operator, spec) => {
@@ -731,7 +698,7 @@ impl Apply {
                 .await
             {
                 Ok(_) => return Ok(spec),
-                Err(error) if error.code == kit_system::codes::DESTROYED => return Err(error),
+                Err(error) if error.code == codes::DESTROYED => return Err(error),
                 Err(error) => error,
             };
             progress.step(&format!("{}; --watch continues", error.in_one_line()));
@@ -744,6 +711,23 @@ impl Apply {
         }
     }
 
+    /// Creates the cluster, or restarts a destroyed one on its volumes, up to the point where its
+    /// leader continues.
+    async fn bootstrap_or_restart(
+        &self,
+        operator: &Operator,
+        revision: &Revision,
+        restarts: bool,
+        progress: &ProgressLine,
+    ) -> Result<Bootstrapped, OperatorError> {
+        let timeout = self.time_limit(&revision.spec);
+        let bootstrapped = operator.bootstrap(revision, timeout, progress).await?;
+        if restarts {
+            operator.restart(&revision.spec, progress).await?;
+        }
+        Ok(bootstrapped)
+    }
+
     /// Creates or restarts a cluster of which `operator` sees only the provider, and connects to a
     /// manager. Returns none if this command has created the Swarm and cannot log in: the managers
     /// need no help.
@@ -754,14 +738,9 @@ impl Apply {
         restarts: bool,
         progress: &ProgressLine,
     ) -> Result<Option<Operator>, OperatorError> {
-        let started = bootstrap_or_restart(
-            operator,
-            revision,
-            restarts,
-            self.time_limit(&revision.spec),
-            progress,
-        )
-        .await?;
+        let started = self
+            .bootstrap_or_restart(operator, revision, restarts, progress)
+            .await?;
         // Docker does not answer for some seconds while the second manager joins.
         for _ in 0..CONNECT_ATTEMPTS {
             match operator.connect().await {
@@ -867,28 +846,15 @@ impl Apply {
                     },
                     console,
                 )?;
-                print_done(&report.cluster, spec, took, console)?;
+                let (revision, seconds) = (spec.revision.short(), took.as_secs_f64());
+                writeln!(
+                    console.out(),
+                    "cluster {} is up to date (revision {revision}, {seconds:.1} s)",
+                    report.cluster
+                )?;
             }
         }
         console.flush()
-    }
-
-    /// Returns true if other processes run the controllers of all `members`. The report may lack
-    /// new controllers of this process.
-    async fn others_run(
-        &self,
-        members: &[Address],
-        operator: &Operator,
-        spec: &Spec,
-    ) -> Result<bool, Failure> {
-        let report = operator.report(Some(spec)).await?;
-        let ours = std::process::id();
-        let others = report
-            .controllers
-            .iter()
-            .filter(|controller| controller.runs && controller.process != ours);
-        let theirs: Vec<&Address> = others.map(|controller| &controller.member).collect();
-        Ok(members.iter().all(|member| theirs.contains(&member)))
     }
 
     /// Warns if no controller repairs the cluster after this process ends.
@@ -902,11 +868,7 @@ impl Apply {
             return Ok(());
         }
         let report = operator.report(Some(spec)).await?;
-        let others = report
-            .controllers
-            .iter()
-            .any(|controller| controller.runs && controller.process != std::process::id());
-        if !others {
+        if members_of_other_processes(&report).is_empty() {
             // An error on standard error has nowhere to be reported.
             let command =
                 self.cluster_args
@@ -937,24 +899,33 @@ impl Apply {
     }
 }
 
+/// Returns true if other processes run the controllers of all `members`. The report may lack new
+/// controllers of this process.
+async fn others_run(
+    members: &[Address],
+    operator: &Operator,
+    spec: &Spec,
+) -> Result<bool, Failure> {
+    let report = operator.report(Some(spec)).await?;
+    let theirs = members_of_other_processes(&report);
+    Ok(members.iter().all(|member| theirs.contains(&member)))
+}
+
+/// Returns the managers whose controllers run in another process.
+fn members_of_other_processes(report: &Report) -> Vec<&Address> {
+    report
+        .controllers
+        .iter()
+        .filter(|controller| controller.runs && controller.process != std::process::id())
+        .map(|controller| &controller.member)
+        .collect()
+}
+
 /// Waits until `kitc upgrade` has replaced this program.
 async fn replaced() {
     while !kit_system::own_program::is_replaced() {
         tokio::time::sleep(RETRY_INTERVAL).await;
     }
-}
-
-fn print_done(
-    cluster: &str,
-    spec: &Spec,
-    took: Duration,
-    console: &mut Console,
-) -> Result<(), Failure> {
-    let (revision, seconds) = (spec.revision.short(), took.as_secs_f64());
-    Ok(writeln!(
-        console.out(),
-        "cluster {cluster} is up to date (revision {revision}, {seconds:.1} s)"
-    )?)
 }
 
 /// A change that the user has confirmed.
@@ -989,22 +960,6 @@ async fn host_committed(
     hosted.host(&members)
 }
 
-/// Creates the cluster, or restarts a destroyed one on its volumes, up to the point where its
-/// leader continues.
-async fn bootstrap_or_restart(
-    operator: &Operator,
-    revision: &Revision,
-    restarts: bool,
-    timeout: Duration,
-    progress: &ProgressLine,
-) -> Result<Bootstrapped, OperatorError> {
-    let bootstrapped = operator.bootstrap(revision, timeout, progress).await?;
-    if restarts {
-        operator.restart(&revision.spec, progress).await?;
-    }
-    Ok(bootstrapped)
-}
-
 async fn update_iam_policy(operator: &Operator, revision: &Revision, progress: &ProgressLine) {
     if let Some(line) = notices::update_iam_policy(operator, &revision.spec).await {
         progress.step(&line);
@@ -1030,21 +985,21 @@ fn or_none(listener: Result<Option<Listener>, Failure>) -> Option<Listener> {
 
 fn nothing_to_watch() -> Failure {
     Failure::new(
-        Code(kit_system::codes::RUNS_ELSEWHERE),
+        codes::RUNS_ELSEWHERE,
         "other processes already run the controllers of all managers",
     )
 }
 
 fn runs_on_its_manager(member: &Address) -> Failure {
     Failure::new(
-        Code(kit_system::codes::NO_SUCH_MEMBER),
+        codes::NO_SUCH_MEMBER,
         format!("the controller of {member} runs on its own machine, not on this one"),
     )
 }
 
 fn runs_in_another_process(member: &Address) -> Failure {
     Failure::new(
-        Code(kit_system::codes::RUNS_ELSEWHERE),
+        codes::RUNS_ELSEWHERE,
         format!("another process already runs the controller of {member}"),
     )
     .with_help("to run it here, stop the other process first")

@@ -6,9 +6,7 @@ pub(crate) mod import;
 
 use clap::{Args, Subcommand};
 
-use crate::exit::Exit;
-use crate::failure::Failure;
-use crate::output::console::Console;
+use crate::{Console, Exit, Failure};
 
 /// EC2: print IAM policies, adopt existing resources, or export a CloudFormation template
 #[derive(Debug, Args)]
@@ -26,6 +24,11 @@ enum AwsCommand {
     /// Print a CloudFormation template: the IAM role, the network, the managers' volumes and the
     /// first manager, which creates the rest
     Export(export::CloudFormation),
+}
+
+/// Returns the error of a command that cannot do its work on EC2.
+fn cannot(why: impl ToString) -> Failure {
+    Failure::new(kit_system::codes::CANNOT_APPLY, why.to_string())
 }
 
 impl Aws {

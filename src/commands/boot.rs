@@ -11,14 +11,11 @@ use kit_system::event_log::{EventLog, EventRecord, EventSink};
 use kit_system::machine::{BOOT_DOCUMENT, ENGINE_STATE, boot_document_at};
 
 use crate::cluster::remote;
-use crate::exit::Exit;
-use crate::failure::Failure;
-use crate::interrupt;
-use crate::output::console::Console;
 use crate::output::formats::Format;
 use crate::output::log;
 use crate::output::log::LogOptions;
 use crate::providers::PROVIDERS;
+use crate::{Console, Exit, Failure, interrupt};
 
 /// Configuration file of the Docker Engine.
 const ENGINE_CONFIG: &str = "/etc/docker/daemon.json";
@@ -75,13 +72,7 @@ pub(crate) struct Boot {
     rebalance: bool,
 
     /// Output format: human or json (one object per line)
-    #[arg(
-        long,
-        value_name = "FORMAT",
-        value_enum,
-        default_value_t,
-        hide_possible_values = true
-    )]
+    #[arg(long, value_enum, default_value_t, hide_possible_values = true)]
     format: Format,
 
     #[command(flatten)]

@@ -7,17 +7,15 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use kit_compiler::{Sources, Step};
-use kit_lang::{Diagnostic, SourceId};
+use kit_compiler::Step;
+use kit_lang::SourceId;
 
-use crate::exit::Exit;
-use crate::failure::Failure;
 use crate::input::arguments::InputArgs;
 use crate::input::find_files::files_of;
-use crate::output::console::Console;
+use crate::input::load::{load_modules, load_program, load_tests};
 use crate::output::findings::Findings;
 use crate::output::formats::DiagnosticArgs;
-use crate::{codes, files};
+use crate::{Console, Exit, Failure, codes, files};
 
 /// Find all errors in a file, without a network
 #[derive(Debug, Args)]
@@ -62,12 +60,7 @@ pub(crate) struct Check {
 impl Check {
     /// Checks each file separately.
     pub(crate) fn run(self, console: &mut Console) -> Result<Exit, Failure> {
-        if self.fix
-            && self
-                .files
-                .iter()
-                .any(|path| path == Path::new(files::STANDARD_INPUT))
-        {
+        if self.fix && self.files.iter().any(|path| files::is_stdio(path)) {
             return Err(Failure::wrong_usage(
                 codes::NO_FILE_TO_FIX,
                 "--fix cannot change standard input",
@@ -98,7 +91,7 @@ impl Check {
         let mut findings = Findings::default();
         if let Some(file) = kit_loader::tested(path) {
             self.tests(&file, path, None, &mut findings);
-        } else if let Some(root) = crate::input::load::load_program(path, &mut findings) {
+        } else if let Some(root) = load_program(path, &mut findings) {
             self.judge(root, &mut findings);
         }
         findings
@@ -113,7 +106,7 @@ impl Check {
         text: Option<&str>,
         findings: &mut Findings,
     ) -> SourceId {
-        let (root, joined) = crate::input::load::load_tests(file, tests, text, findings);
+        let (root, joined) = load_tests(file, tests, text, findings);
         if let Some(joined) = joined {
             let found = kit_compiler::check(&mut findings.sources, root);
             findings.add(joined.of_tests(found));
@@ -124,11 +117,10 @@ impl Check {
     /// Applies safe fixes to the file. Returns the remaining diagnostics.
     fn fixed(&self, path: &Path, console: &mut Console) -> Result<Findings, Failure> {
         let mut findings = Findings::default();
-        let (root, unreadable) = crate::input::load::load(path, &mut findings.sources);
-        let text = match findings.sources.get(root) {
-            Some(source) if unreadable.is_none() => source.text.clone(),
-            _ => return Ok(self.one(path)),
+        let Some(root) = findings.load(path) else {
+            return Ok(self.one(path));
         };
+        let text = findings.sources.text(root).to_owned();
         let (fixed, findings) = fix::fix(text, |text| {
             let mut findings = Findings::default();
             if let Some(file) = kit_loader::tested(path) {
@@ -136,7 +128,7 @@ impl Check {
                 return (findings, root);
             }
             let root = findings.sources.add(files::display_path(path), text);
-            crate::input::load::load_modules(path, root, &mut findings);
+            load_modules(path, root, &mut findings);
             self.judge(root, &mut findings);
             (findings, root)
         });
@@ -161,15 +153,7 @@ impl Check {
         let (inputs, input_errors) = self.input_args.read(&mut findings.sources);
         findings.diagnostics.extend(input_errors);
         let found = kit_compiler::check_with(&mut findings.sources, root, &inputs);
-        let known = findings.diagnostics.len();
-        let is_new = |one: &Diagnostic, before: &[Diagnostic]| !before.contains(one);
-        let new: Vec<Diagnostic> = found
-            .diagnostics
-            .into_iter()
-            .filter(|one| is_new(one, &findings.diagnostics[..known]))
-            .collect();
-        findings.diagnostics.extend(new);
-        findings.omitted += found.omitted;
+        findings.add_new(found);
         if findings.has_errors() {
             return;
         }
@@ -177,13 +161,11 @@ impl Check {
         match kit_compiler::compile(&mut findings.sources, root, &inputs) {
             // Data sources belong to `compile`: there is no network here.
             Step::Done(_) | Step::Need(_) => {}
-            Step::Failed(found) => {
-                let mut new = found.diagnostics;
-                new.retain(|one| {
-                    one.code.as_str() != "KIT4001" && is_new(one, &findings.diagnostics)
-                });
-                findings.diagnostics.extend(new);
-                findings.omitted += found.omitted;
+            Step::Failed(mut found) => {
+                found
+                    .diagnostics
+                    .retain(|one| one.code.as_str() != "KIT4001");
+                findings.add_new(found);
             }
         }
     }
@@ -192,12 +174,11 @@ impl Check {
 /// Returns true for a file that contains only values. Only the file that takes these parameters can
 /// check them.
 fn is_of_parameters(path: &Path) -> bool {
-    let mut sources = Sources::new();
-    let (source, unreadable) = crate::input::load::load(path, &mut sources);
-    if unreadable.is_some() {
+    let mut findings = Findings::default();
+    let Some(source) = findings.load(path) else {
         return false;
-    }
-    let file = sources.parse(source).file();
+    };
+    let file = findings.sources.parse(source).file();
     file.values().next().is_some() && file.declarations().next().is_none()
 }
 
@@ -206,7 +187,7 @@ fn remove_duplicates(all: &mut [Findings]) {
     if all.len() < 2 {
         return;
     }
-    let mut reported: BTreeSet<(String, u32, u32, &str, String)> = BTreeSet::new();
+    let mut reported = BTreeSet::new();
     for Findings {
         sources,
         diagnostics,
@@ -218,13 +199,7 @@ fn remove_duplicates(all: &mut [Findings]) {
                 return true;
             };
             let location = (source.name.clone(), found.span.start, found.span.end);
-            reported.insert((
-                location.0,
-                location.1,
-                location.2,
-                found.code.as_str(),
-                found.message.clone(),
-            ))
+            reported.insert((location, found.code, found.message.clone()))
         });
     }
 }

@@ -3,19 +3,16 @@
 use std::io::Write as _;
 
 use clap::Args;
-use kit_lang::Code;
 use kit_model::RevisionId;
 use kit_provider::Revision;
 
 use crate::cluster::ClusterArgs;
 use crate::cluster::committed::RefreshArgs;
 use crate::cluster::notices::{update_permissions, warn_if_on_hold};
-use crate::exit::Exit;
-use crate::failure::Failure;
 use crate::input::Input;
-use crate::output::console::Console;
 use crate::output::progress::ProgressLine;
 use crate::output::{confirm, plan};
+use crate::{Console, Exit, Failure};
 
 /// Change a running cluster without waiting
 #[derive(Debug, Args)]
@@ -62,17 +59,11 @@ impl Commit {
         compiled.check_base_revision(&planned)?;
         plan::write(&planned, &compiled.parameters, console)?;
         compiled.warn(console);
-        let base = planned
-            .base
-            .clone()
-            .ok_or_else(|| Failure::from(operator.not_formed()))?;
+        let base = planned.base.clone().ok_or_else(|| operator.not_formed())?;
         if let Some(wanted) = &self.base {
-            self.same(wanted, &base)?;
+            check_base(wanted, &base)?;
         }
-        plan::refused(&planned)?;
-        if !self.allow_outage {
-            planned.check_services()?;
-        }
+        plan::check_allowed(&planned, self.allow_outage)?;
         if base == revision.spec.revision {
             writeln!(
                 console.out(),
@@ -80,12 +71,12 @@ impl Commit {
                 base.short()
             )?;
             if self.yes {
-                update_permissions(&operator, &revision.spec, console).await?;
+                update_permissions(&operator, &revision.spec, console).await;
             }
             return Ok(Exit::Success);
         }
         confirm::confirm(console, "Commit these changes?", self.yes)?;
-        update_permissions(&operator, &revision.spec, console).await?;
+        update_permissions(&operator, &revision.spec, console).await;
         self.cluster_args.store_key(graph).await?;
         operator
             .store_secrets(&revision.spec, &self.cluster_args.secrets())
@@ -97,7 +88,7 @@ impl Commit {
             operator.allow_ending_services(&revision.spec).await?;
         }
         self.cluster_args
-            .remember_file(&graph.cluster.name, self.input.file());
+            .remember_file(&graph.cluster.name, &self.input.file);
         writeln!(
             console.out(),
             "committed revision {} (was {})",
@@ -113,21 +104,20 @@ impl Commit {
         .await?;
         Ok(Exit::Success)
     }
+}
 
-    fn same(&self, wanted: &str, base: &RevisionId) -> Result<(), Failure> {
-        let digits = wanted.strip_prefix("sha256:").unwrap_or(wanted);
-        if !digits.is_empty()
-            && base
-                .as_str()
-                .trim_start_matches("sha256:")
-                .starts_with(digits)
-        {
-            return Ok(());
-        }
-        Err(Failure::new(
-            Code(kit_system::codes::BASE_MOVED),
-            format!("--base expects revision {wanted}, but revision {} is committed", base.short()),
-        )
-        .with_help("`kitc history` lists the changes since then; run `kitc plan FILE` again before you commit"))
+/// Fails unless `wanted`, from `--base`, is the start of the hash of `base`.
+fn check_base(wanted: &str, base: &RevisionId) -> Result<(), Failure> {
+    let digits = wanted.strip_prefix("sha256:").unwrap_or(wanted);
+    let hash = base.as_str().trim_start_matches("sha256:");
+    if !digits.is_empty() && hash.starts_with(digits) {
+        return Ok(());
     }
+    let why = format!(
+        "--base expects revision {wanted}, but revision {} is committed",
+        base.short()
+    );
+    Err(Failure::new(kit_system::codes::BASE_MOVED, why).with_help(
+        "`kitc history` lists the changes since then; run `kitc plan FILE` again before you commit",
+    ))
 }

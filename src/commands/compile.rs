@@ -3,19 +3,16 @@
 use std::path::PathBuf;
 
 use clap::Args;
+use kit_compiler::Compiled;
 use kit_lang::SourceId;
 
 use super::graph::{Draw, Language};
-use crate::codes;
 use crate::data_sources::DataSourceResolver;
-use crate::exit::Exit;
-use crate::failure::Failure;
-use crate::input::{Built, Input};
-use crate::output::console::Console;
+use crate::input::Input;
 use crate::output::findings::Findings;
-use crate::output::formats;
 use crate::output::formats::DiagnosticArgs;
 use crate::state_directory::default_state_directory;
+use crate::{Console, Exit, Failure, codes};
 
 /// Print the resource graph of a file as JSON, or draw it
 #[derive(Debug, Args)]
@@ -87,8 +84,8 @@ impl Compile {
         if !self.reporting.is_for_people() {
             self.reporting
                 .write(std::slice::from_ref(&findings), console)?;
-        } else if !findings.diagnostics.is_empty() {
-            formats::show(&findings, console);
+        } else {
+            findings.show(console);
         }
         let Some((bytes, _)) = result.filter(|_| !findings.has_errors()) else {
             return Err(Failure::Reported);
@@ -99,9 +96,10 @@ impl Compile {
 
     fn graph(&self, findings: &mut Findings) -> Option<(Vec<u8>, SourceId)> {
         let mut resolver = DataSourceResolver::new(&self.input.file, default_state_directory());
-        let Built {
-            graph, bytes, root, ..
-        } = self.input.compile(findings, &mut resolver)?;
+        let (root, inputs) = self.input.read(findings)?;
+        let Compiled { graph, bytes, .. } =
+            self.input
+                .compile_with_lookups(root, inputs, findings, &mut resolver)?;
         let bytes = if self.pretty {
             graph.to_pretty_string().into_bytes()
         } else {

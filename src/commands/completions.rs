@@ -5,10 +5,7 @@ use std::io::Write as _;
 use clap::Args;
 use clap_complete::{Shell, generate};
 
-use crate::command_line;
-use crate::exit::Exit;
-use crate::failure::Failure;
-use crate::output::console::Console;
+use crate::{Console, Exit, Failure, command_line};
 
 /// Print shell completions
 #[derive(Debug, Args)]

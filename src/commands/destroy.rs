@@ -4,18 +4,15 @@ use std::collections::BTreeSet;
 use std::io::Write as _;
 
 use clap::Args;
-use kit_lang::Code;
-use kit_model::{SnapshotId, VolumeId};
+use itertools::Itertools as _;
+use kit_model::VolumeId;
 use kit_operator::{DestroyPlan, Operator};
 
 use crate::cluster::AnyCluster;
-use crate::exit::Exit;
-use crate::failure::Failure;
-use crate::interrupt;
 use crate::output::confirm;
-use crate::output::console::Console;
 use crate::output::printable::printable;
 use crate::output::progress::ProgressLine;
+use crate::{Console, Exit, Failure, interrupt};
 
 /// Destroy a cluster; volumes are kept unless you list them
 #[derive(Debug, Args)]
@@ -45,7 +42,7 @@ impl Destroy {
         let name = operator.connection.cluster();
         if let Some(other) = self.yes.as_ref().filter(|yes| *yes != name) {
             return Err(Failure::new(
-                Code(kit_system::codes::NOT_NAMED),
+                kit_system::codes::NOT_NAMED,
                 format!(
                     "the cluster is {name}, but --yes names {}",
                     printable(other)
@@ -164,7 +161,7 @@ fn write(
         )?;
     }
     for (address, snapshots) in &planned.snapshots {
-        let ids = Vec::from_iter(snapshots.iter().map(SnapshotId::as_str)).join(", ");
+        let ids = snapshots.iter().join(", ");
         writeln!(out, "    {}", printable(&format!("{address:<16} {ids}")))?;
     }
     if let Some(why) = &planned.snapshots_unknown {

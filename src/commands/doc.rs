@@ -8,12 +8,8 @@ use std::path::PathBuf;
 use clap::Args;
 use reference::Module;
 
-use crate::exit::Exit;
-use crate::failure::Failure;
-use crate::output::console::Console;
 use crate::output::findings::Findings;
-use crate::output::formats;
-use crate::{codes, files};
+use crate::{Console, Exit, Failure, codes, files};
 
 /// Write an HTML reference from the `##` comments in files
 #[derive(Debug, Args)]
@@ -53,10 +49,7 @@ impl Doc {
             findings.diagnostics.extend(parsed.diagnostics(source));
             modules.push(Module::of(&files::display_path(path), &parsed.file()));
         }
-        if findings.has_errors() {
-            formats::show(&findings, console);
-            return Ok(Exit::Problem);
-        }
+        findings.fail_on_errors(console)?;
         if self.std {
             modules.extend(
                 kit_compiler::stdlib::MODULES
@@ -69,7 +62,7 @@ impl Doc {
             (None, true) => "Kit standard library".to_owned(),
             (None, false) => "Kit codes".to_owned(),
         };
-        let pages: Vec<codes::Page> = if self.codes {
+        let pages = if self.codes {
             codes::all().collect()
         } else {
             Vec::new()

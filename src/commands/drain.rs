@@ -7,10 +7,8 @@ use clap::Args;
 use kit_model::{Address, Availability};
 
 use crate::cluster::{ClusterArgs, instead_of_file};
-use crate::exit::Exit;
-use crate::failure::Failure;
-use crate::output::console::Console;
 use crate::output::printable::printable_line;
+use crate::{Console, Exit, Failure};
 
 /// Move the tasks of a node to other nodes, and give it no new ones
 #[derive(Debug, Args)]
@@ -23,7 +21,6 @@ Examples:
 )]
 pub(crate) struct Drain {
     /// Node to drain, such as workers.3
-    #[arg(value_name = "ADDRESS")]
     address: String,
 
     /// Let the node accept tasks again

@@ -5,17 +5,14 @@ use std::io::Write as _;
 use std::time::Duration;
 
 use clap::Args;
-use kit_lang::Code;
 use kit_operator::{CopiedFiles, Route};
+use kit_system::codes;
 use kit_system::event_log::{EventReader, EventRecord};
 
 use crate::cluster::AnyCluster;
-use crate::exit::Exit;
-use crate::failure::Failure;
-use crate::interrupt;
-use crate::output::console::Console;
 use crate::output::event_text;
-use crate::output::formats::Format;
+use crate::output::formats::{Format, json_line};
+use crate::{Console, Exit, Failure, interrupt};
 
 /// Show the events of a cluster's controllers
 #[derive(Debug, Args)]
@@ -35,13 +32,7 @@ pub(crate) struct Events {
     last: Option<usize>,
 
     /// Output format: human or json (one object per line)
-    #[arg(
-        long,
-        value_name = "FORMAT",
-        value_enum,
-        default_value_t,
-        hide_possible_values = true
-    )]
+    #[arg(long, value_enum, default_value_t, hide_possible_values = true)]
     format: Format,
 }
 
@@ -59,17 +50,13 @@ impl Events {
         let elsewhere = connection.route().reaches_other_machines();
         if connection.route() == Route::ProviderOnly {
             let why = "only the managers have the events, and this machine cannot reach one";
-            return Err(
-                Failure::new(Code(kit_system::codes::NOT_REACHABLE), why.to_owned()).with_help(
-                    "`kitc status` shows why; --via ssh://USER@MANAGER chooses a manager",
-                ),
-            );
+            return Err(Failure::new(codes::NOT_REACHABLE, why)
+                .with_help("`kitc status` shows why; --via ssh://USER@MANAGER chooses a manager"));
         }
-        let brought = if elsewhere {
-            Some(CopiedFiles::create().map_err(unreadable_events)?)
-        } else {
-            None
-        };
+        let brought = elsewhere
+            .then(CopiedFiles::create)
+            .transpose()
+            .map_err(unreadable_events)?;
         let mut reader = match &brought {
             Some(brought) => EventReader::of(brought.members()),
             None => EventReader::new(connection.directory()),
@@ -84,10 +71,7 @@ impl Events {
                 if let Err(why) = outcome
                     && brought.is_empty()
                 {
-                    return Err(Failure::new(
-                        Code(kit_system::codes::NOT_REACHABLE),
-                        why.to_string(),
-                    ));
+                    return Err(Failure::new(codes::NOT_REACHABLE, why.to_string()));
                 }
             }
             let mut events = reader.new_events()?;
@@ -104,16 +88,11 @@ impl Events {
         }
         loop {
             for event in &events {
-                match self.format {
-                    Format::Human => {
-                        let line = event_text::line(event, console.color_out());
-                        writeln!(console.out(), "{line}")?;
-                    }
-                    Format::Json => {
-                        let line = serde_json::to_string(event).map_err(std::io::Error::from)?;
-                        writeln!(console.out(), "{line}")?;
-                    }
-                }
+                let line = match self.format {
+                    Format::Human => event_text::line(event, console.color_out()),
+                    Format::Json => json_line(event),
+                };
+                writeln!(console.out(), "{line}")?;
             }
             console.flush()?;
             if !self.follow {
@@ -134,7 +113,7 @@ impl Events {
 
 fn unreadable_events(error: std::io::Error) -> Failure {
     Failure::new(
-        Code(kit_system::codes::STATE_UNREADABLE),
+        codes::STATE_UNREADABLE,
         format!("cannot create a directory for the events: {error}"),
     )
 }

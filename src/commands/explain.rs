@@ -8,16 +8,16 @@ use std::io::Write as _;
 use std::path::PathBuf;
 
 use clap::Args;
-use kit_graph::{Explained, Graph, OriginKind, Population, Value};
+use itertools::Itertools as _;
+use kit_compiler::Compiled;
+use kit_graph::{Explained, Graph, OriginKind, Population};
 
-use crate::codes;
 use crate::data_sources::AnswerOrigin;
-use crate::exit::Exit;
-use crate::failure::Failure;
 use crate::input::arguments::InputArgs;
 use crate::input::{Declared, Input};
-use crate::output::console::Console;
+use crate::output::formats::{column_width, json_line};
 use crate::output::printable::printable;
+use crate::{Console, Exit, Failure, codes};
 
 /// Explain an error code or an invariant, or show where a value in a file comes from
 #[derive(Debug, Args)]
@@ -34,7 +34,7 @@ pub(crate) struct Explain {
     subject: Option<String>,
 
     /// File that contains the address
-    #[arg(value_name = "FILE", requires = "subject")]
+    #[arg(requires = "subject")]
     file: Option<PathBuf>,
 
     #[command(flatten)]
@@ -80,18 +80,16 @@ fn page(subject: &str, console: &mut Console) -> Result<Exit, Failure> {
         return Ok(Exit::Success);
     }
     let subject_text = printable(subject);
+    let unknown = |why: String| Failure::new(codes::NOTHING_TO_EXPLAIN, why);
     if subject
         .strip_prefix(['I', 'i'])
         .is_some_and(|number| number.parse::<u32>().is_ok())
     {
-        let names: Vec<&str> = guarantees::sections()
+        let names = guarantees::sections()
             .filter_map(|section| section.split(':').next())
-            .collect();
-        let failure = Failure::new(
-            codes::NOTHING_TO_EXPLAIN,
-            format!("unknown invariant {subject_text}"),
-        );
-        return Err(failure.with_help(format!("the invariants are {}", names.join(", "))));
+            .join(", ");
+        let failure = unknown(format!("unknown invariant {subject_text}"));
+        return Err(failure.with_help(format!("the invariants are {names}")));
     }
     let digits = subject.chars().all(|character| character.is_ascii_digit());
     let is_code = digits
@@ -99,24 +97,16 @@ fn page(subject: &str, console: &mut Console) -> Result<Exit, Failure> {
             .get(..3)
             .is_some_and(|start| start.eq_ignore_ascii_case("KIT"));
     Err(if is_code {
-        Failure::new(
-            codes::NOTHING_TO_EXPLAIN,
-            format!("unknown code {subject_text}"),
-        )
-        .with_help("`kitc explain` lists all codes")
+        unknown(format!("unknown code {subject_text}")).with_help("`kitc explain` lists all codes")
     } else {
-        Failure::new(
-            codes::NOTHING_TO_EXPLAIN,
-            format!("{subject_text} is not a code"),
-        )
-        .with_help(format!(
+        unknown(format!("{subject_text} is not a code")).with_help(format!(
             "if it is an address, add its file: kitc explain {subject_text} FILE"
         ))
     })
 }
 
 fn values(address: &str, input: Input, console: &mut Console) -> Result<Exit, Failure> {
-    let (graph, origins) = input.offline_graph(console)?;
+    let (Compiled { graph, .. }, origins) = input.compile_offline(console)?;
     let mut found = graph.explain(address);
     found.extend(of_the_group(&graph, address, &found));
     if found.is_empty() {
@@ -156,18 +146,13 @@ fn values(address: &str, input: Input, console: &mut Console) -> Result<Exit, Fa
         .iter()
         .map(|one| {
             (
-                format!("{} = {}", one.address, shown(&one.value)),
+                format!("{} = {}", one.address, json_line(&one.value)),
                 why(one, &origins),
             )
         })
         .collect();
-    let width = lines
-        .iter()
-        .map(|(value, _)| value.chars().count())
-        .filter(|width| *width <= MAX_ALIGNED)
-        .max();
+    let width = column_width(&lines);
     for (value, why) in lines {
-        let width = width.unwrap_or(0);
         writeln!(
             console.out(),
             "{:width$}  {}",
@@ -302,15 +287,6 @@ fn values_of(graph: &Graph, declared: &Declared) -> Vec<Explained> {
         .flat_map(|root| graph.explain(root))
         .filter(comes_from)
         .collect()
-}
-
-/// Maximum width of the first column. Longer values do not move the second column.
-const MAX_ALIGNED: usize = 60;
-
-/// Formats a value as JSON.
-fn shown(value: &Value) -> String {
-    // All keys are strings, so serialization cannot fail.
-    serde_json::to_string(value).unwrap_or_default()
 }
 
 fn why(explained: &Explained, origins: &BTreeMap<String, AnswerOrigin>) -> String {

@@ -6,15 +6,12 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use similar::{DiffOp, TextDiff};
 
-use crate::exit::Exit;
-use crate::failure::Failure;
 use crate::input::arguments::Expected;
 use crate::input::find_files::files_of;
-use crate::output::console::Console;
 use crate::output::findings::Findings;
 use crate::output::formats;
 use crate::output::printable::printable;
-use crate::{codes, files};
+use crate::{Console, Exit, Failure, codes, files};
 
 /// Context lines in a diff.
 const CONTEXT_LINES: usize = 2;
@@ -73,13 +70,9 @@ impl Fmt {
 
     fn one(&self, path: &Path, console: &mut Console) -> Result<Exit, Failure> {
         let mut findings = Findings::default();
-        let (id, unreadable) = crate::input::load::load(path, &mut findings.sources);
-        let source = match findings.sources.get(id) {
-            Some(source) if unreadable.is_none() => source,
-            _ => {
-                findings.diagnostics.extend(unreadable);
-                return Ok(formats::show(&findings, console));
-            }
+        let Some(source) = findings.load(path).and_then(|id| findings.sources.get(id)) else {
+            findings.show(console);
+            return Ok(Exit::Problem);
         };
         let formatted = match kit_lang::format(&source.text) {
             Ok(formatted) => match self.lines {
@@ -88,7 +81,8 @@ impl Fmt {
             },
             Err(found) => {
                 findings.diagnostics.extend(found);
-                return Ok(formats::show(&findings, console));
+                findings.show(console);
+                return Ok(Exit::Problem);
             }
         };
         if self.check {
@@ -98,7 +92,7 @@ impl Fmt {
             write_difference(&source.name, &source.text, &formatted, console)?;
             return Ok(Exit::Problem);
         }
-        if path == Path::new(files::STANDARD_INPUT) {
+        if files::is_stdio(path) {
             console.out().write_all(formatted.as_bytes())?;
         } else if formatted != source.text {
             // Report a file that cannot be written, and continue with the next.

@@ -5,10 +5,8 @@ use std::path::PathBuf;
 use clap::{Args, ValueEnum};
 use kit_graph::draw;
 
-use crate::exit::Exit;
-use crate::failure::Failure;
 use crate::input::Input;
-use crate::output::console::Console;
+use crate::{Console, Exit, Failure};
 
 /// Draw the resource graph of a file
 #[derive(Debug, Args)]
@@ -17,13 +15,7 @@ pub(crate) struct Draw {
     pub(super) input: Input,
 
     /// Output format: dot (Graphviz) or mermaid
-    #[arg(
-        long,
-        value_name = "FORMAT",
-        value_enum,
-        default_value_t,
-        hide_possible_values = true
-    )]
+    #[arg(long, value_enum, default_value_t, hide_possible_values = true)]
     pub(super) format: Language,
 
     /// Write to this file instead of standard output
@@ -44,7 +36,7 @@ pub(super) enum Language {
 impl Draw {
     /// Compiles the file and writes the drawing.
     pub(crate) fn run(self, console: &mut Console) -> Result<Exit, Failure> {
-        let graph = self.input.offline_graph(console)?.0;
+        let graph = self.input.compile_offline(console)?.0.graph;
         let drawing = match self.format {
             Language::Dot => draw::dot(&graph),
             Language::Mermaid => draw::mermaid(&graph),

@@ -5,13 +5,11 @@ use std::io::Write as _;
 use clap::Args;
 
 use crate::cluster::AnyCluster;
-use crate::exit::Exit;
-use crate::failure::Failure;
-use crate::output::console::Console;
-use crate::output::formats::Format;
+use crate::output::formats::{Format, write_json};
 use crate::output::plan::changed;
 use crate::output::printable::printable_line;
 use crate::output::timestamp::date_and_minute;
+use crate::{Console, Exit, Failure};
 
 /// Maximum number of changed values that are printed for a revision.
 const MAX_CHANGES: usize = 6;
@@ -23,13 +21,7 @@ pub(crate) struct History {
     cluster: AnyCluster,
 
     /// Output format: human or json
-    #[arg(
-        long,
-        value_name = "FORMAT",
-        value_enum,
-        default_value_t,
-        hide_possible_values = true
-    )]
+    #[arg(long, value_enum, default_value_t, hide_possible_values = true)]
     format: Format,
 }
 
@@ -39,11 +31,7 @@ impl History {
         let operator = self.cluster.operator(console).await?;
         let history = operator.history(None).await?;
         match self.format {
-            Format::Json => {
-                serde_json::to_writer_pretty(&mut *console.out(), &history)
-                    .map_err(std::io::Error::from)?;
-                writeln!(console.out())?;
-            }
+            Format::Json => write_json(console.out(), &history)?,
             Format::Human => {
                 for (index, entry) in history.iter().enumerate() {
                     let mark = if entry.current { "*" } else { " " };
@@ -75,12 +63,8 @@ impl History {
                     for value in entry.changed.iter().take(MAX_CHANGES) {
                         writeln!(console.out(), "      {}", changed(value))?;
                     }
-                    if let Some(more) = entry
-                        .changed
-                        .len()
-                        .checked_sub(MAX_CHANGES)
-                        .filter(|more| *more > 0)
-                    {
+                    let more = entry.changed.len().saturating_sub(MAX_CHANGES);
+                    if more > 0 {
                         writeln!(
                             console.out(),
                             "      and {more} more (--format json lists all)"

@@ -6,9 +6,7 @@ mod swarm;
 
 use clap::{Args, Subcommand};
 
-use crate::exit::Exit;
-use crate::failure::Failure;
-use crate::output::console::Console;
+use crate::{Console, Exit, Failure};
 
 /// Take over a running Swarm, or convert an InfraKit document
 #[derive(Debug, Args)]

@@ -1,7 +1,7 @@
 //! `kitc init`: creates a cluster file from a template.
 
 use std::io::{BufRead, IsTerminal as _, Write};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::LazyLock;
 
 use clap::builder::PossibleValue;
@@ -10,14 +10,10 @@ use kit_compiler::Sources;
 use kit_lang::SourceId;
 use kit_lang::ast::{AstNode as _, Decl};
 
-use crate::exit::Exit;
-use crate::failure::Failure;
 use crate::files::exists;
-use crate::output::console::Console;
 use crate::output::findings::Findings;
-use crate::output::formats;
 use crate::output::printable::printable;
-use crate::{codes, files};
+use crate::{Console, Exit, Failure, codes, files};
 
 /// Create a cluster file from a template
 #[derive(Debug, Args)]
@@ -29,15 +25,15 @@ use crate::{codes, files};
 Existing files are not overwritten.")]
 pub(crate) struct Init {
     /// File to create; - writes to standard output
-    #[arg(value_name = "FILE", default_value = "cluster.kit")]
+    #[arg(default_value = "cluster.kit")]
     file: PathBuf,
 
     /// Template for the file
-    #[arg(long, value_name = "TEMPLATE", value_enum)]
+    #[arg(long, value_enum)]
     template: Option<Template>,
 
     /// Name of the cluster
-    #[arg(long, value_name = "NAME")]
+    #[arg(long)]
     name: Option<String>,
 }
 
@@ -67,19 +63,22 @@ impl ValueEnum for Template {
 
     /// The help is the first sentence of the file.
     fn to_possible_value(&self) -> Option<PossibleValue> {
-        let summary = self
-            .text
-            .trim_start_matches("## ")
-            .split([':', '.', '\n'])
-            .next();
-        Some(PossibleValue::new(self.name).help(summary))
+        Some(PossibleValue::new(self.name).help(self.summary()))
+    }
+}
+
+impl Template {
+    /// Returns the first sentence of the file.
+    fn summary(self) -> &'static str {
+        let mut sentences = self.text.trim_start_matches("## ").split([':', '.', '\n']);
+        sentences.next().unwrap_or_default()
     }
 }
 
 impl Init {
     /// Prompts for missing options if standard input is a terminal, and writes the file.
     pub(crate) fn run(self, console: &mut Console) -> Result<Exit, Failure> {
-        let is_output = self.file == Path::new(files::STANDARD_INPUT);
+        let is_output = files::is_stdio(&self.file);
         if self.file.exists() && !is_output {
             return Err(exists(&self.file));
         }
@@ -103,11 +102,8 @@ impl Init {
                 .with_help(template_help()));
             }
         };
-        if findings.has_errors() {
-            // The templates have no errors, so the name is invalid.
-            formats::show(&findings, console);
-            return Ok(Exit::Problem);
-        }
+        // The templates have no errors, so an error is in the name.
+        findings.fail_on_errors(console)?;
         if is_output {
             console.out().write_all(text.as_bytes())?;
             return Ok(Exit::Success);
@@ -115,8 +111,7 @@ impl Init {
         files::write_new(&self.file, text.as_bytes())?;
         let file_name = files::display_path(&self.file);
         let options = required_options(&findings.sources, root).concat();
-        let file = shlex::try_quote(&file_name)
-            .map_or_else(|_| file_name.clone(), |quoted| quoted.into_owned());
+        let file = files::quoted_path(&self.file);
         writeln!(
             console.out(),
             "created {file_name}. Next steps:\n  kitc check {file}\n  kitc simulate {file}{options}"
@@ -149,24 +144,20 @@ impl Init {
         console: &mut Console,
     ) -> Result<NewFile, Failure> {
         let question = "Cluster name (empty for the template's default): ";
-        let mut new_file = self.new_file(template, self.name.as_deref());
+        if self.name.is_some() {
+            return Ok(self.new_file(template, self.name.as_deref()));
+        }
         for _ in 0..MAX_PROMPTS {
-            if self.name.is_some() {
-                break;
-            }
             let name = ask(input, console.err(), question)?;
-            new_file = self.new_file(template, (!name.is_empty()).then_some(name.as_str()));
+            let new_file = self.new_file(template, (!name.is_empty()).then_some(name.as_str()));
             if !new_file.findings.has_errors() {
-                break;
+                return Ok(new_file);
             }
-            formats::show(&new_file.findings, console);
+            new_file.findings.show(console);
             let _ = writeln!(console.err());
         }
-        if new_file.findings.has_errors() && self.name.is_none() {
-            // The errors were printed after each answer.
-            return Err(Failure::Reported);
-        }
-        Ok(new_file)
+        // The errors were printed after each answer.
+        Err(Failure::Reported)
     }
 }
 
@@ -191,20 +182,23 @@ fn named(template: &str, name: Option<&str>) -> String {
     let Some(name) = name else {
         return template.to_owned();
     };
-    let escaped = name
-        .replace('\\', "\\\\")
-        .replace('"', "\\\"")
-        .replace("${", "\\${");
     let lines = template.split_inclusive('\n').map(|line| {
-        match line.strip_prefix("param name: string = \"") {
-            Some(rest) => match rest.split_once('"') {
-                Some((_, after)) => format!("param name: string = \"{escaped}\"{after}"),
-                None => line.to_owned(),
-            },
+        let default = line.strip_prefix("param name: string = \"");
+        match default.and_then(|rest| rest.split_once('"')) {
+            Some((_, after)) => format!("param name: string = {}{after}", quoted(name)),
             None => line.to_owned(),
         }
     });
     lines.collect()
+}
+
+/// Returns a string literal.
+pub(super) fn quoted(text: &str) -> String {
+    let escaped = text
+        .replace('\\', "\\\\")
+        .replace('"', "\\\"")
+        .replace("${", "\\${");
+    format!("\"{escaped}\"")
 }
 
 fn prompt_for_template(
@@ -213,19 +207,9 @@ fn prompt_for_template(
 ) -> Result<Template, Failure> {
     let mut question = "Templates:\n".to_owned();
     let all = Template::value_variants();
-    for (number, template) in all.iter().enumerate() {
-        let Some(value) = template.to_possible_value() else {
-            continue;
-        };
-        let help = value
-            .get_help()
-            .map(ToString::to_string)
-            .unwrap_or_default();
-        question.push_str(&format!(
-            "  {}  {:<10} {help}\n",
-            number + 1,
-            value.get_name()
-        ));
+    for (number, template) in (1..).zip(all) {
+        let (name, summary) = (template.name, template.summary());
+        question.push_str(&format!("  {number}  {name:<10} {summary}\n"));
     }
     question.push_str("Number or name: ");
     let mut none = String::new();

@@ -9,10 +9,7 @@ use serde_json::{Value, json};
 
 use crate::cluster::AnyCluster;
 use crate::cluster::hosts::{Access, Host, Hosts};
-use crate::codes;
-use crate::exit::Exit;
-use crate::failure::Failure;
-use crate::output::console::Console;
+use crate::{Console, Exit, Failure, codes};
 
 /// Print the running machines as a dynamic inventory for Ansible
 #[derive(Debug, Args)]
@@ -38,7 +35,7 @@ impl Inventory {
     pub(crate) async fn run(self, console: &mut Console) -> Result<Exit, Failure> {
         let Hosts { spec, running } = Hosts::of(
             &self.cluster.operator(console).await?,
-            self.cluster.cluster_args(),
+            &self.cluster.cluster_args,
             None,
             None,
         )

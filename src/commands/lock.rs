@@ -1,18 +1,16 @@
 //! `kitc lock`: fetches remote modules and pins their hashes.
 
 use std::io::Write as _;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use clap::Args;
 use kit_loader::{Change, Disk, Fetcher, LOCK_NAME, Limits, Locking};
 
-use crate::exit::Exit;
 use crate::failure::{CodedFailure, Failure};
-use crate::output::console::Console;
 use crate::output::findings::Findings;
-use crate::output::formats;
+use crate::output::formats::counted;
 use crate::output::printable::printable;
-use crate::{codes, files};
+use crate::{Console, Exit, codes, files};
 
 /// Fetch and pin the remote modules that a file uses
 #[derive(Debug, Args)]
@@ -28,7 +26,6 @@ FILE. No other command fetches modules. Trusted certificate authorities are thos
 or those in SSL_CERT_FILE.")]
 pub(crate) struct Lock {
     /// File whose modules are pinned, including indirect ones
-    #[arg(value_name = "FILE")]
     file: PathBuf,
 
     /// Update the module at this URL, or all modules without a URL; may be repeated
@@ -51,7 +48,7 @@ pub(crate) struct Lock {
 impl Lock {
     /// Pins the modules of the file. Writes nothing unless all of them are available.
     pub(crate) fn run(self, console: &mut Console) -> Result<Exit, Failure> {
-        if self.file == Path::new(files::STANDARD_INPUT) {
+        if files::is_stdio(&self.file) {
             return Err(Failure::wrong_usage(
                 codes::NOT_FOUND,
                 "cannot write a lock file for standard input",
@@ -69,9 +66,7 @@ impl Lock {
             );
         }
         let mut findings = Findings::default();
-        let (root, unreadable) = crate::input::load::load(&self.file, &mut findings.sources);
-        findings.diagnostics.extend(unreadable);
-        if !findings.has_errors() {
+        if let Some(root) = findings.load(&self.file) {
             let found = kit_loader::load(
                 &mut findings.sources,
                 root,
@@ -81,10 +76,7 @@ impl Lock {
             );
             findings.add(found);
         }
-        if findings.has_errors() {
-            formats::show(&findings, console);
-            return Err(Failure::Reported);
-        }
+        findings.fail_on_errors(console)?;
         locking.all_used().map_err(refused)?;
         for write in locking.writes() {
             if let Some(directory) = write
@@ -127,10 +119,9 @@ impl Lock {
 }
 
 fn refused(refusal: kit_loader::Refusal) -> Failure {
-    let failure = CodedFailure::new(refusal.code, refusal.message);
-    Failure::Coded(match refusal.help {
-        Some(help) => failure.with_help(help),
-        None => failure,
+    Failure::Coded(CodedFailure {
+        help: refusal.help,
+        ..CodedFailure::new(refusal.code, refusal.message)
     })
 }
 
@@ -147,19 +138,13 @@ fn report(locking: &Locking, console: &mut Console) -> Result<Exit, Failure> {
     }
     match (locking.changes().len(), same) {
         (0, _) => writeln!(out, "the file uses no remote modules")?,
-        (all, same) if all == same => {
-            writeln!(out, "{LOCK_NAME} is up to date: {}", counted(same))?
-        }
+        (all, same) if all == same => writeln!(
+            out,
+            "{LOCK_NAME} is up to date: {}",
+            counted(same, "module")
+        )?,
         (_, 0) => {}
-        (_, same) => writeln!(out, "unchanged: {}", counted(same))?,
+        (_, same) => writeln!(out, "unchanged: {}", counted(same, "module"))?,
     }
     Ok(Exit::Success)
-}
-
-fn counted(modules: usize) -> String {
-    if modules == 1 {
-        "1 module".to_owned()
-    } else {
-        format!("{modules} modules")
-    }
 }

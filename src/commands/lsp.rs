@@ -5,10 +5,7 @@ use std::path::PathBuf;
 use clap::Args;
 use kit_lsp::{Ended, Pages};
 
-use crate::codes;
-use crate::exit::Exit;
-use crate::failure::Failure;
-use crate::output::console::Console;
+use crate::{Exit, Failure, codes};
 
 /// Run the language server; editors start it themselves
 #[derive(Debug, Args)]
@@ -27,7 +24,7 @@ pub(crate) struct Lsp {
 
 impl Lsp {
     /// Runs until the editor disconnects.
-    pub(crate) fn run(self, _console: &mut Console) -> Result<Exit, Failure> {
+    pub(crate) fn run(self) -> Result<Exit, Failure> {
         match kit_lsp::stdio(Pages::new(cache())) {
             Ended::Properly => Ok(Exit::Success),
             Ended::Abruptly(why) => Err(Failure::new(

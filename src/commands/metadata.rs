@@ -11,16 +11,12 @@ use kit_compiler::Snapshot;
 use kit_operator::VarsStore;
 
 use crate::cluster::ClusterArgs;
-use crate::codes;
-use crate::exit::Exit;
-use crate::failure::Failure;
 use crate::input::Input;
 use crate::input::arguments::InputArgs;
-use crate::output::console::Console;
-use crate::output::formats::Format;
+use crate::output::formats::{Format, json_line};
 use crate::output::printable::printable;
 use crate::output::timestamp::now_rfc3339;
-use crate::state_directory::default_state_directory;
+use crate::{Console, Exit, Failure, codes};
 
 /// Query data sources, set values for a cluster, or write a snapshot
 #[derive(Debug, Args)]
@@ -62,20 +58,14 @@ enum Verb {
 #[derive(Debug, Args)]
 struct SourceArgs {
     /// File whose data sources are used; without it, those of the standard library
-    #[arg(long, short, value_name = "FILE")]
+    #[arg(long, short)]
     file: Option<PathBuf>,
 
     #[command(flatten)]
     input_args: InputArgs,
 
     /// Output format: human or json
-    #[arg(
-        long,
-        value_name = "FORMAT",
-        value_enum,
-        default_value_t,
-        hide_possible_values = true
-    )]
+    #[arg(long, value_enum, default_value_t, hide_possible_values = true)]
     format: Format,
 }
 
@@ -83,7 +73,7 @@ struct SourceArgs {
 #[derive(Debug, Args)]
 struct ListArgs {
     /// Path, such as aws or vars.db
-    #[arg(value_name = "PATH", default_value = "", hide_default_value = true)]
+    #[arg(default_value = "", hide_default_value = true)]
     path: String,
 
     #[command(flatten)]
@@ -94,7 +84,6 @@ struct ListArgs {
 #[derive(Debug, Args)]
 struct Cat {
     /// Path, with arguments if it needs them: aws.region, 'aws.image("debian-13-*")'
-    #[arg(value_name = "PATH")]
     path: String,
 
     #[command(flatten)]
@@ -109,7 +98,7 @@ struct Set {
     values: Vec<String>,
 
     /// Cluster file, whose declarations check the values
-    #[arg(long, short, value_name = "FILE")]
+    #[arg(long, short)]
     file: Option<PathBuf>,
 
     #[command(flatten)]
@@ -163,7 +152,7 @@ impl Cat {
             &self.of.input_args,
             console,
         )?;
-        let (value, origin) = question.answered(default_state_directory(), console)?;
+        let (value, origin) = question.answered(console)?;
         let out = console.out();
         match (self.of.format, &value) {
             // Print strings without quotes, but escape control characters.
@@ -172,7 +161,7 @@ impl Cat {
             }
             // `none` is the word of the language; JSON has `null`.
             (Format::Human, kit_graph::Value::Null) => writeln!(out, "none")?,
-            (Format::Human, value) => writeln!(out, "{}", printable(&json(value)))?,
+            (Format::Human, value) => writeln!(out, "{}", printable(&json_line(value)))?,
             (Format::Json, value) => {
                 let (by, at) = origin.map_or((None, None), |origin| (Some(origin.by), origin.at));
                 let entry = serde_json::json!({
@@ -227,7 +216,7 @@ async fn change(
     console: &mut Console,
 ) -> Result<Exit, Failure> {
     let cluster = cluster_args.name(cluster).await?;
-    let store = VarsStore::of(cluster_args.clusters().directory, &cluster);
+    let store = VarsStore::of(cluster_args.state_directory(), &cluster);
     let before = store.read()?;
     let now = store.change(changes).await?;
     let out = console.out();
@@ -266,12 +255,6 @@ impl Write {
         console.write_output(self.output.as_deref(), text.as_bytes())?;
         Ok(Exit::Success)
     }
-}
-
-/// Formats a value as JSON.
-fn json(value: &kit_graph::Value) -> String {
-    // All keys are strings, so serialization cannot fail.
-    serde_json::to_string(value).unwrap_or_default()
 }
 
 /// Returns the error for an unknown path.

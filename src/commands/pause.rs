@@ -5,9 +5,7 @@ use std::io::Write as _;
 use clap::Args;
 
 use crate::cluster::AnyCluster;
-use crate::exit::Exit;
-use crate::failure::Failure;
-use crate::output::console::Console;
+use crate::{Console, Exit, Failure};
 
 /// Pause changes and repairs until `kitc resume`
 #[derive(Debug, Args)]

@@ -10,13 +10,11 @@ use serde::Serialize;
 use crate::cluster::ClusterArgs;
 use crate::cluster::committed::{ParameterSource, RefreshArgs};
 use crate::cluster::compile::NewAnswer;
-use crate::exit::Exit;
-use crate::failure::Failure;
 use crate::input::Input;
-use crate::output::console::Console;
-use crate::output::formats::Format;
-use crate::output::plan::{MAX_LINES, json, more, write};
+use crate::output::formats::{Format, write_json};
+use crate::output::plan::{json, write, write_list};
 use crate::output::printable::printable_line;
+use crate::{Console, Exit, Failure};
 
 /// Show the changes that applying a file would make
 #[derive(Debug, Args)]
@@ -39,13 +37,7 @@ pub(crate) struct Plan {
     exit_code: bool,
 
     /// Output format: human or json
-    #[arg(
-        long,
-        value_name = "FORMAT",
-        value_enum,
-        default_value_t,
-        hide_possible_values = true
-    )]
+    #[arg(long, value_enum, default_value_t, hide_possible_values = true)]
     format: Format,
 }
 
@@ -87,13 +79,11 @@ impl Plan {
                     parameters: &compiled.parameters,
                     new_answers: &new_answers,
                 };
-                serde_json::to_writer_pretty(&mut *console.out(), &document)
-                    .map_err(std::io::Error::from)?;
-                writeln!(console.out())?;
+                write_json(console.out(), &document)?;
             }
         }
         let has_changes = plan.refused.is_none() && plan.base.as_ref() != Some(&plan.revision);
-        if has_changes && matches!(self.format, Format::Human) {
+        if has_changes && self.format == Format::Human {
             // Without the options: a value may be a secret.
             writeln!(
                 console.out(),
@@ -107,9 +97,7 @@ impl Plan {
             (None, _) => Exit::Success,
         })
     }
-}
 
-impl Plan {
     fn write_answers(answers: &[NewAnswer], console: &mut Console) -> Result<(), Failure> {
         if answers.is_empty() {
             return Ok(());
@@ -119,18 +107,13 @@ impl Plan {
             out,
             "Data sources with a new answer since the commit (the cluster keeps the old one):"
         )?;
-        for answer in answers.iter().take(MAX_LINES) {
-            let (before, after) = (
-                json(&Some(answer.committed.clone())),
-                json(&Some(answer.now.clone())),
-            );
-            writeln!(
-                out,
-                "  {} {before} -> {after}",
+        write_list(out, answers, |answer| {
+            let (before, after) = (json(Some(&answer.committed)), json(Some(&answer.now)));
+            format!(
+                "{} {before} -> {after}",
                 printable_line(&answer.data_source)
-            )?;
-        }
-        more(out, answers.len())?;
+            )
+        })?;
         Ok(writeln!(out, "  To use the new answers, add --refresh.")?)
     }
 }

@@ -7,10 +7,8 @@ use clap::Args;
 use kit_operator::Rebalancing;
 
 use crate::cluster::ClusterArgs;
-use crate::exit::Exit;
-use crate::failure::Failure;
-use crate::output::console::Console;
 use crate::output::printable::printable_line;
+use crate::{Console, Exit, Failure};
 
 /// Spread the tasks of services over all nodes again
 #[derive(Debug, Args)]

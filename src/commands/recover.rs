@@ -3,17 +3,13 @@
 use std::io::Write as _;
 
 use clap::Args;
-use kit_lang::Code;
 use kit_model::Address;
 use kit_operator::{Recovered, Recovery, Route};
 
 use crate::cluster::{AnyCluster, notices};
-use crate::exit::Exit;
-use crate::failure::Failure;
-use crate::interrupt;
 use crate::output::confirm;
-use crate::output::console::Console;
 use crate::output::progress::ProgressLine;
+use crate::{Console, Exit, Failure, interrupt};
 
 /// Recover a cluster that has lost its quorum
 #[derive(Debug, Args)]
@@ -38,12 +34,16 @@ impl Recover {
     /// Shows the revision, prompts and recovers the managers.
     pub(crate) async fn run(mut self, console: &mut Console) -> Result<Exit, Failure> {
         let tunnel = self.cluster.open_tunnel()?;
-        let operator = self.cluster.operator(console).await.map_err(|failure| match &failure {
-            Failure::Coded(coded) if tunnel.is_some() && coded.code == Code(kit_system::codes::NO_CLUSTER) => {
-                failure.with_help("add the cluster's file to the command: a Swarm without a leader cannot return it")
-            }
-            _ => failure,
-        })?;
+        let help =
+            "add the cluster's file to the command: a Swarm without a leader cannot return it";
+        let operator = self
+            .cluster
+            .operator(console)
+            .await
+            .map_err(|failure| match tunnel {
+                Some(_) => failure.with_help_for(kit_system::codes::NO_CLUSTER, help),
+                None => failure,
+            })?;
         let desired_revision = self.cluster.desired_revision(&operator, console).await?;
         let spec = &desired_revision.revision.spec;
         let recovery = Recovery {
@@ -82,7 +82,11 @@ impl Recover {
         let recovered = interrupt::or_fail(operator.recover(spec, &recovery, &progress)).await;
         progress.finish();
         let recovered = recovered??;
-        self.cluster.remember(&desired_revision).await?;
+        // Registers the cluster on this machine, as `kitc apply` does.
+        self.cluster
+            .cluster_args
+            .create_operator(&desired_revision.graph)
+            .await?;
         if recovered == Recovered::Runs {
             writeln!(
                 console.out(),
@@ -118,7 +122,7 @@ impl Recover {
                 writeln!(console.out(), "{member} joins as a new node {when}")?;
             }
         }
-        notices::warn_if_on_hold(&operator, None, self.cluster.cluster_args(), console).await?;
+        notices::warn_if_on_hold(&operator, None, &self.cluster.cluster_args, console).await?;
         Ok(Exit::Success)
     }
 }

@@ -3,18 +3,14 @@
 use std::io::Write as _;
 
 use clap::Args;
-use kit_lang::Code;
 use kit_operator::Progress as _;
 
 use crate::cluster::ClusterArgs;
-use crate::cluster::committed::RefreshArgs;
-use crate::exit::Exit;
-use crate::failure::Failure;
 use crate::input::Input;
 use crate::output::confirm;
-use crate::output::console::Console;
 use crate::output::printable::printable_line;
 use crate::output::progress::ProgressLine;
+use crate::{Console, Exit, Failure};
 
 /// Remove Kit from the hosts of a cluster; the Swarm keeps running
 #[derive(Debug, Args)]
@@ -39,9 +35,8 @@ impl Release {
     pub(crate) async fn run(self, console: &mut Console) -> Result<Exit, Failure> {
         let graph = self
             .input
-            .for_cluster(&self.cluster_args, &RefreshArgs::default(), console)
-            .await?
-            .graph;
+            .cluster_graph(&self.cluster_args, console)
+            .await?;
         let (name, provider) = (
             printable_line(&graph.cluster.name),
             &graph.cluster.provider.kind,
@@ -50,10 +45,8 @@ impl Release {
             let why = format!(
                 "only hosts of std/ssh can be released, and cluster {name} uses {provider}"
             );
-            return Err(
-                Failure::new(Code(kit_system::codes::PROVIDER_NOT_SERVED), why)
-                    .with_help("`kitc pause` stops all changes and repairs"),
-            );
+            return Err(Failure::new(kit_system::codes::PROVIDER_NOT_SERVED, why)
+                .with_help("`kitc pause` stops all changes and repairs"));
         }
         let progress = ProgressLine::new();
         let confirm = |hosts: &[(kit_model::Address, std::net::IpAddr)], silent: &[String]| {

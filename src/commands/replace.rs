@@ -6,9 +6,7 @@ use clap::Args;
 use kit_model::Address;
 
 use crate::cluster::{ClusterArgs, instead_of_file, notices};
-use crate::exit::Exit;
-use crate::failure::Failure;
-use crate::output::console::Console;
+use crate::{Console, Exit, Failure};
 
 /// Replace a machine, although it is up to date
 #[derive(Debug, Args)]
@@ -22,7 +20,6 @@ Examples:
 )]
 pub(crate) struct Replace {
     /// Node to replace, such as workers.3
-    #[arg(value_name = "ADDRESS")]
     address: String,
 
     #[command(flatten)]

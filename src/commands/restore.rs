@@ -4,14 +4,11 @@
 use std::io::Write as _;
 
 use clap::Args;
-use kit_lang::Code;
 use kit_model::{Address, Snapshot, Volume, VolumeSource};
 
 use crate::cluster::{ClusterArgs, instead_of_file, notices};
-use crate::exit::Exit;
-use crate::failure::Failure;
-use crate::output::console::Console;
 use crate::output::{confirm, timestamp};
+use crate::{Console, Exit, Failure};
 
 /// Restore a member's volume from a snapshot
 #[derive(Debug, Args)]
@@ -29,11 +26,9 @@ Examples:
 )]
 pub(crate) struct Restore {
     /// Member to restore, such as db.a
-    #[arg(value_name = "ADDRESS")]
     address: String,
 
     /// Snapshot to restore [default: the last complete one]
-    #[arg(value_name = "SNAPSHOT")]
     snapshot: Option<String>,
 
     /// Give the member this retired volume back, instead of restoring a snapshot
@@ -180,5 +175,5 @@ impl Restore {
 }
 
 fn refused(why: String) -> Failure {
-    Failure::new(Code(kit_system::codes::CHANGE_REFUSED), why)
+    Failure::new(kit_system::codes::CHANGE_REFUSED, why)
 }

@@ -6,9 +6,7 @@ use clap::Args;
 use kit_model::Address;
 
 use crate::cluster::{ClusterArgs, instead_of_file, notices};
-use crate::exit::Exit;
-use crate::failure::Failure;
-use crate::output::console::Console;
+use crate::{Console, Exit, Failure};
 
 /// End a pause, or retry after repeated failures
 #[derive(Debug, Args)]

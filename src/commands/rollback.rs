@@ -6,11 +6,9 @@ use clap::Args;
 
 use crate::cluster::committed::Committed;
 use crate::cluster::{ClusterArgs, instead_of_file, notices};
-use crate::exit::Exit;
-use crate::failure::Failure;
-use crate::output::console::Console;
 use crate::output::progress::ProgressLine;
 use crate::output::{confirm, plan};
+use crate::{Console, Exit, Failure};
 
 /// Commit an earlier revision again
 #[derive(Debug, Args)]
@@ -46,20 +44,14 @@ impl Rollback {
         let former_parameters = Committed::read(&older)?.parameters();
         let planned = operator.dry_run(&older).await?;
         plan::write(&planned, &former_parameters, console)?;
-        plan::refused(&planned)?;
-        if !self.allow_outage {
-            planned.check_services()?;
-        }
-        let base = planned
-            .base
-            .clone()
-            .ok_or_else(|| Failure::from(operator.not_formed()))?;
+        plan::check_allowed(&planned, self.allow_outage)?;
+        let base = planned.base.clone().ok_or_else(|| operator.not_formed())?;
         confirm::confirm(
             console,
             &format!("Go back to revision {}?", target.short()),
             self.yes,
         )?;
-        notices::update_permissions(&operator, &older.spec, console).await?;
+        notices::update_permissions(&operator, &older.spec, console).await;
         let changed = operator.commit(&base, &older, &ProgressLine::new()).await?;
         if planned.may_end_services() {
             operator.allow_ending_services(&older.spec).await?;

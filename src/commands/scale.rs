@@ -4,17 +4,15 @@
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use itertools::Itertools as _;
 use kit_graph::Population;
 
 use crate::cluster::ClusterArgs;
 use crate::cluster::committed::{CompiledForCluster, RefreshArgs};
-use crate::codes;
 use crate::commands::commit::Commit;
-use crate::exit::Exit;
-use crate::failure::Failure;
 use crate::input::Input;
 use crate::input::arguments::InputArgs;
-use crate::output::console::Console;
+use crate::{Console, Exit, Failure, codes};
 
 /// Change the number of machines in a group
 #[derive(Debug, Args)]
@@ -31,7 +29,6 @@ pub(crate) struct Scale {
     wanted: (String, u32),
 
     /// Cluster file; by default, the one that was last applied on this machine
-    #[arg(value_name = "FILE")]
     file: Option<PathBuf>,
 
     #[command(flatten)]
@@ -78,7 +75,8 @@ impl Scale {
                         .with_help("add the file to the command")
                 })?,
         };
-        let now = Input::new(file.clone(), InputArgs::default())
+        let unchanged = Input::new(file.clone(), InputArgs::default());
+        let now = unchanged
             .for_cluster(&cluster_args, &RefreshArgs::default(), console)
             .await?;
         let command =
@@ -91,8 +89,8 @@ impl Scale {
         }
         let groups = &now.graph.groups;
         let Some(index) = groups.iter().position(|it| it.name == group) else {
-            let names: Vec<&str> = groups.iter().map(|it| it.name.as_str()).collect();
-            return Err(cannot(format!("the groups are {}", names.join(", "))));
+            let names = groups.iter().map(|it| &it.name).join(", ");
+            return Err(cannot(format!("the groups are {names}")));
         };
         let help = format!(
             "edit the group or its parameters, then run `{}`",
@@ -113,7 +111,7 @@ impl Scale {
         };
         let change = i64::from(count) - i64::from(before);
         let input = match change {
-            0 => Some(Input::new(file.clone(), InputArgs::default())),
+            0 => Some(unchanged),
             _ => {
                 Scaling {
                     file: &file,

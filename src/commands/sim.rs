@@ -4,16 +4,13 @@
 use std::io::Write as _;
 
 use clap::{Args, Subcommand};
-use kit_lang::Code;
 use kit_model::Address;
 use kit_operator::SimulatedCloud;
 use kit_sim::CloudFault;
 
 use crate::cluster::ClusterArgs;
-use crate::exit::Exit;
-use crate::failure::Failure;
-use crate::output::console::Console;
 use crate::output::printable::printable;
+use crate::{Console, Exit, Failure};
 
 /// Inject faults into a simulated cluster, or show its actual state
 #[derive(Debug, Args)]
@@ -171,9 +168,9 @@ fn check_targets_exist(
             .filter(|one| one.group() == text)
             .map(Address::as_str)
             .collect();
-        let failure = |why: String| Failure::new(Code(kit_system::codes::SIM_REFUSED), why);
+        let failure = |why: String| Failure::new(kit_system::codes::SIM_REFUSED, why);
         if !of_group.is_empty() {
-            let listed: Vec<&str> = of_group.iter().take(MAX_NAMED).copied().collect();
+            let listed = &of_group[..of_group.len().min(MAX_NAMED)];
             let rest = if of_group.len() > MAX_NAMED {
                 " …"
             } else {
@@ -214,7 +211,7 @@ impl StatusArgs {
         let connection = self.cluster_args.simulated()?;
         let lines = connection
             .truth(self.all)
-            .map_err(|error| Failure::new(Code(error.code), error.message))?;
+            .map_err(|error| Failure::new(error.code, error.message))?;
         for line in lines {
             writeln!(console.out(), "{}", printable(&line))?;
         }

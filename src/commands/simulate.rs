@@ -12,6 +12,7 @@ use std::thread::ScopedJoinHandle;
 use std::time::{Duration, Instant};
 
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches};
+use itertools::Itertools as _;
 use kit_graph::Graph;
 use kit_model::Policy;
 use kit_simulator::{
@@ -21,14 +22,11 @@ use kit_simulator::{
 use parking_lot::Mutex;
 
 use super::sim::Sim;
-use crate::codes;
-use crate::exit::Exit;
-use crate::failure::Failure;
 use crate::input::Input;
 use crate::input::arguments::{InputArgs, shell_word};
-use crate::output::console::Console;
 use crate::output::formats::Format;
 use crate::output::timeline::{Page, flags, json_of, span};
+use crate::{Console, Exit, Failure, codes};
 
 /// Interval between updates of the progress line.
 const PROGRESS_EVERY: Duration = Duration::from_millis(200);
@@ -41,7 +39,6 @@ const MAX_SHOWN: usize = 10;
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Simulate {
     /// Cluster file; without one, the seed selects one of several built-in clusters
-    #[arg(value_name = "FILE")]
     file: Option<PathBuf>,
 
     #[command(flatten)]
@@ -77,13 +74,7 @@ pub(crate) struct Simulate {
     duration: Option<Duration>,
 
     /// Output format: human or json
-    #[arg(
-        long,
-        value_name = "FORMAT",
-        value_enum,
-        default_value_t,
-        hide_possible_values = true
-    )]
+    #[arg(long, value_enum, default_value_t, hide_possible_values = true)]
     format: Format,
 
     /// Also show routine events
@@ -194,8 +185,8 @@ pub(crate) enum SimulateOrInject {
 }
 
 impl Args for SimulateOrInject {
-    fn augment_args(command: clap::Command) -> clap::Command {
-        let faults = Sim::augment_args(clap::Command::new("sim"));
+    fn augment_args(command: Command) -> Command {
+        let faults = Sim::augment_args(Command::new("sim"));
         Simulate::augment_args(command)
             .subcommands(faults.get_subcommands().cloned())
             .subcommand_help_heading(
@@ -204,13 +195,13 @@ impl Args for SimulateOrInject {
             .subcommand_negates_reqs(true)
     }
 
-    fn augment_args_for_update(command: clap::Command) -> clap::Command {
+    fn augment_args_for_update(command: Command) -> Command {
         Self::augment_args(command)
     }
 }
 
-impl clap::FromArgMatches for SimulateOrInject {
-    fn from_arg_matches(matches: &clap::ArgMatches) -> Result<Self, clap::Error> {
+impl FromArgMatches for SimulateOrInject {
+    fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
         Ok(match matches.subcommand() {
             Some((name, _)) if let Some(option) = own_option(matches) => {
                 let why = format!(
@@ -226,15 +217,15 @@ impl clap::FromArgMatches for SimulateOrInject {
         })
     }
 
-    fn update_from_arg_matches(&mut self, matches: &clap::ArgMatches) -> Result<(), clap::Error> {
+    fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
         Self::from_arg_matches(matches).map(|parsed| *self = parsed)
     }
 }
 
 /// Returns an argument of [`Simulate`] that is on the command line. clap's own check would count
 /// global options too.
-fn own_option(matches: &clap::ArgMatches) -> Option<String> {
-    let command = Simulate::augment_args(clap::Command::new("simulate"));
+fn own_option(matches: &ArgMatches) -> Option<String> {
+    let command = Simulate::augment_args(Command::new("simulate"));
     let is_set = |id: &clap::Id| {
         matches.value_source(id.as_str()) == Some(clap::parser::ValueSource::CommandLine)
     };
@@ -300,14 +291,17 @@ impl Simulate {
         };
         if let Some(file) = &self.file {
             let input = Input::new(file.clone(), self.input_args.clone());
-            let (graph, command) = input.offline_graph_with_command("simulate", console)?;
-            (source.graph, source.command) = (Some(graph), command);
+            let (compiled, _) = input.compile_offline(console)?;
+            source.command = self
+                .input_args
+                .command("simulate", file, &compiled.parameters);
+            source.graph = Some(compiled.graph);
         }
         if let Some(path) = &self.stack {
-            source.stack = crate::commands::simulate::compose::read_stack(path)?;
+            source.stack = compose::read_stack(path)?;
             source
                 .command
-                .push_str(&format!(" --stack {}", shell_word(&path.to_string_lossy())));
+                .push_str(&format!(" --stack {}", shell_word(path)));
         }
         let mut kinds = self
             .schedule
@@ -317,7 +311,7 @@ impl Simulate {
             .chain(self.kinds());
         if !self.failing_service.is_empty() && !kinds.any(|kind| kind == FaultKind::Update) {
             let why = "--failing-service has no effect without an update: add --update 10s";
-            return Err(Failure::wrong_usage(codes::NOT_SIMULATED, why.to_owned()));
+            return Err(Failure::wrong_usage(codes::NOT_SIMULATED, why));
         }
         for name in &self.failing_service {
             let Some(service) = source
@@ -354,12 +348,7 @@ impl Simulate {
             let may_exist_later =
                 scales && address.slot().is_some() && spec.group_of(address).is_some();
             if spec.content_of(address).is_none() && !may_exist_later {
-                let members: Vec<&str> = spec
-                    .members
-                    .keys()
-                    .map(kit_model::Address::as_str)
-                    .take(MAX_SHOWN)
-                    .collect();
+                let mut members = spec.members.keys().take(MAX_SHOWN);
                 let text = format!("the cluster has no machine {address}");
                 return Err(Failure::wrong_usage(codes::NOT_SIMULATED, text).with_help(format!(
                     "use `leader`, `follower`, a numbered machine such as workers.1, or a member: {}",
@@ -394,7 +383,7 @@ impl Simulate {
             words.push(format!(
                 "--{} {}",
                 fault.kind.info().name,
-                shell_word(&fault.argument())
+                shell_word(fault.argument())
             ));
         }
         words.join(" ")
@@ -421,11 +410,7 @@ impl Simulate {
             }
             Format::Json => writeln!(console.out(), "{}", json_of(&run))?,
         }
-        Ok(if run.violation.is_some() {
-            Exit::Problem
-        } else {
-            Exit::Success
-        })
+        Ok(Exit::problem_if(run.violation.is_some()))
     }
 
     fn explore(
@@ -472,11 +457,7 @@ impl Simulate {
                 writeln!(console.out(), "{all:#}")?;
             }
         }
-        Ok(if results.broken.is_empty() {
-            Exit::Success
-        } else {
-            Exit::Problem
-        })
+        Ok(Exit::problem_if(!results.broken.is_empty()))
     }
 
     fn run_on_all_cores(
@@ -495,7 +476,6 @@ impl Simulate {
         let kinds = self.kinds();
         let started = AtomicU64::new(0);
         let results = Mutex::new(Results::default());
-        let lock_results = || results.lock();
         let work = |clusters: Vec<SimulatedCluster>| {
             let simulator =
                 |cluster| LazyCell::new(move || Simulator::new(cluster, Policy::default()));
@@ -507,7 +487,7 @@ impl Simulate {
                     break;
                 };
                 let run = self.run_seed(simulator, seed, &kinds, false);
-                lock_results().add(run);
+                results.lock().add(run);
             }
         };
         std::thread::scope(|scope| {
@@ -521,7 +501,7 @@ impl Simulate {
                     let so_far = started.load(Ordering::Relaxed).min(runs);
                     redraw(&format!(
                         "{so_far} of {runs} runs, {} failed",
-                        lock_results().broken.len()
+                        results.lock().broken.len()
                     ));
                 }
                 redraw("");
@@ -533,7 +513,7 @@ impl Simulate {
                     .unwrap_or_else(|panic| std::panic::resume_unwind(panic));
             }
         });
-        Ok(std::mem::take(&mut lock_results()))
+        Ok(results.into_inner())
     }
 }
 
@@ -658,6 +638,5 @@ fn print_findings(
 
 /// Redraws the progress line. An error on standard error has nowhere to be reported.
 fn redraw(text: &str) {
-    use std::io::Write as _;
     let _ = write!(std::io::stderr(), "\r\x1b[2K{text}");
 }

@@ -6,13 +6,10 @@ use std::os::unix::process::CommandExt as _;
 use std::process::Command;
 
 use clap::Args;
-use kit_lang::Code;
 
 use crate::cluster::ClusterArgs;
 use crate::cluster::hosts::{Access, Hosts};
-use crate::codes;
-use crate::exit::Exit;
-use crate::failure::Failure;
+use crate::{Exit, Failure, codes};
 
 /// Open a shell on a machine, or run a command there
 #[derive(Debug, Args)]
@@ -101,7 +98,7 @@ impl Target {
                     .values()
                     .filter_map(|group| Some(group.addresses().next()?.to_string()));
                 return Failure::new(
-                    Code(kit_system::codes::NO_SUCH_MEMBER),
+                    kit_system::codes::NO_SUCH_MEMBER,
                     format!("cluster {cluster} has no machine {address}"),
                 )
                 .with_help(format!(
@@ -111,7 +108,7 @@ impl Target {
             }
             let status = self.cluster_args.complete("kitc status", cluster, None);
             Failure::new(
-                Code(kit_system::codes::NO_SUCH_MEMBER),
+                kit_system::codes::NO_SUCH_MEMBER,
                 format!("{address} has no running machine"),
             )
             .with_help(format!("`{status}` lists the machines"))

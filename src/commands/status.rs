@@ -1,15 +1,11 @@
 //! `kitc status`: shows the health of a cluster, its problems and its nodes.
 
-use std::io::Write as _;
-
 use clap::Args;
 
 use crate::cluster::AnyCluster;
-use crate::exit::Exit;
-use crate::failure::Failure;
-use crate::output::console::Console;
-use crate::output::formats::Format;
+use crate::output::formats::{Format, write_json};
 use crate::output::status::write;
+use crate::{Console, Exit, Failure};
 
 /// Show the health of a cluster, its problems and its nodes
 #[derive(Debug, Args)]
@@ -27,13 +23,7 @@ pub(crate) struct Status {
     all: bool,
 
     /// Output format: human or json
-    #[arg(
-        long,
-        value_name = "FORMAT",
-        value_enum,
-        default_value_t,
-        hide_possible_values = true
-    )]
+    #[arg(long, value_enum, default_value_t, hide_possible_values = true)]
     format: Format,
 }
 
@@ -55,16 +45,8 @@ impl Status {
                 &|command| self.cluster.complete(command, &report.cluster),
                 console,
             )?,
-            Format::Json => {
-                serde_json::to_writer_pretty(&mut *console.out(), &report)
-                    .map_err(std::io::Error::from)?;
-                writeln!(console.out())?;
-            }
+            Format::Json => write_json(console.out(), &report)?,
         }
-        Ok(if report.health.needs_attention() {
-            Exit::Problem
-        } else {
-            Exit::Success
-        })
+        Ok(Exit::problem_if(report.health.needs_attention()))
     }
 }

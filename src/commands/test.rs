@@ -8,19 +8,18 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use clap::Args;
-use kit_compiler::{Inputs, Sources, TestOutcome};
-use kit_lang::Span;
+use kit_compiler::{Inputs, TestOutcome};
+use kit_lang::{Diagnostic, Span};
 
 use crate::commands::test::test_files::Unit;
-use crate::exit::Exit;
-use crate::failure::Failure;
-use crate::output::console::Console;
+use crate::input::arguments::read_snapshot;
+use crate::input::load::{load_program, load_tests};
 use crate::output::findings::Findings;
 use crate::output::formats::DiagnosticArgs;
 use crate::output::junit::{Case, Suite};
 use crate::output::printable::printable;
 use crate::output::{formats, junit, render};
-use crate::{codes, data_sources, files};
+use crate::{Console, Exit, Failure, codes, data_sources, files};
 
 /// Run the tests in files
 #[derive(Debug, Args)]
@@ -89,22 +88,14 @@ impl Test {
         }
         let mut summary = format!("{} passed, {} failed", tally.passed, tally.failed);
         if tally.wrong_files > 0 {
-            let files = if tally.wrong_files == 1 {
-                "1 file"
-            } else {
-                &format!("{} files", tally.wrong_files)
-            };
+            let files = formats::counted(tally.wrong_files, "file");
             summary.push_str(&format!(", {files} not tested because of errors"));
         }
         self.line(&summary, console)?;
         if !self.reporting.is_for_people() {
             self.reporting.write(&tally.found, console)?;
         }
-        Ok(if tally.failed + tally.wrong_files > 0 {
-            Exit::Problem
-        } else {
-            Exit::Success
-        })
+        Ok(Exit::problem_if(tally.failed + tally.wrong_files > 0))
     }
 
     /// Runs all tests and returns the results in the order of the files. If there are more
@@ -129,10 +120,7 @@ impl Test {
             }
         };
         // Standard input can be read only once, and a single job needs no threads.
-        let alone = jobs.len() == 1
-            || units
-                .iter()
-                .any(|unit| unit.file == Path::new(files::STANDARD_INPUT));
+        let alone = jobs.len() == 1 || units.iter().any(|unit| files::is_stdio(&unit.file));
         let mut done = if alone {
             units
                 .iter()
@@ -180,15 +168,16 @@ impl Test {
         let mut findings = Findings::default();
         let joined = match &unit.tests {
             Some(tests) => {
-                let (root, joined) =
-                    crate::input::load::load_tests(&unit.file, tests, None, &mut findings);
+                let (root, joined) = load_tests(&unit.file, tests, None, &mut findings);
                 joined.map(|joined| (root, Some(joined)))
             }
-            None => {
-                crate::input::load::load_program(&unit.file, &mut findings).map(|root| (root, None))
-            }
+            None => load_program(&unit.file, &mut findings).map(|root| (root, None)),
         };
-        let inputs = self.load_inputs(&mut findings);
+        let mut inputs = Inputs::new();
+        if let Some(path) = &self.metadata {
+            let errors = read_snapshot(path, &mut inputs, &mut findings.sources);
+            findings.diagnostics.extend(errors);
+        }
         let mut ran = FileResults {
             unit: unit.clone(),
             findings,
@@ -200,20 +189,19 @@ impl Test {
         let Some((root, joined)) = joined.filter(|_| !ran.findings.has_errors()) else {
             return ran;
         };
+        let map_diagnostics = |diagnostics: &mut Vec<Diagnostic>| {
+            if let Some(joined) = joined {
+                joined.map_diagnostics(diagnostics);
+            }
+        };
+        let is_in_test_file = |span| joined.is_some_and(|joined| joined.is_of_tests(span));
         self.reporting.add_warnings(root, &mut ran.findings);
         self.reporting.judge(&mut ran.findings);
         if ran.findings.has_errors() {
-            if let Some(joined) = &joined {
-                joined.map_diagnostics(&mut ran.findings.diagnostics);
-            }
+            map_diagnostics(&mut ran.findings.diagnostics);
             return ran;
         }
-        let is_run = |span: Span| {
-            unit.own
-                || joined
-                    .as_ref()
-                    .is_some_and(|joined| joined.is_of_tests(span))
-        };
+        let is_run = |span| unit.own || is_in_test_file(span);
         let ours = Cell::new(0_usize);
         let wanted = |name: &str, span: Span| {
             if !is_run(span)
@@ -234,27 +222,19 @@ impl Test {
             wanted,
             data_sources::answer,
         );
-        if let Some(joined) = &joined {
-            joined.map_diagnostics(&mut run.findings.diagnostics);
-            joined.map_diagnostics(&mut ran.findings.diagnostics);
-        }
-        ran.findings.diagnostics.extend(run.findings.diagnostics);
-        ran.findings.omitted += run.findings.omitted;
+        map_diagnostics(&mut run.findings.diagnostics);
+        map_diagnostics(&mut ran.findings.diagnostics);
+        ran.findings.add(run.findings);
         ran.declared = run.declared;
         let mut reported = Findings::default();
         for mut outcome in run.outcomes {
-            let is_beside = joined
-                .as_ref()
-                .is_some_and(|joined| joined.is_of_tests(outcome.span));
             let path = unit
                 .tests
                 .as_ref()
-                .filter(|_| is_beside)
+                .filter(|_| is_in_test_file(outcome.span))
                 .unwrap_or(&unit.file)
                 .clone();
-            if let Some(joined) = &joined {
-                joined.map_diagnostics(&mut outcome.findings.diagnostics);
-            }
+            map_diagnostics(&mut outcome.findings.diagnostics);
             let output = self.judge_test(&mut outcome, &mut ran.findings, &mut reported);
             ran.outcomes.push((path, outcome, output));
         }
@@ -270,21 +250,6 @@ impl Test {
         ran
     }
 
-    fn load_inputs(&self, findings: &mut Findings) -> Inputs {
-        let mut inputs = Inputs::new();
-        if let Some(snapshot) = &self.metadata {
-            let (source, unreadable) = crate::input::load::load(snapshot, &mut findings.sources);
-            match unreadable {
-                Some(unreadable) => findings.diagnostics.push(unreadable),
-                None => {
-                    let wrong = inputs.snapshot(&findings.sources, source).err();
-                    findings.diagnostics.extend(wrong.into_iter().flatten());
-                }
-            }
-        }
-        inputs
-    }
-
     /// Decides if a test has passed, and moves its diagnostics to `reported`.
     fn judge_test(
         &self,
@@ -292,16 +257,12 @@ impl Test {
         file_findings: &mut Findings,
         reported: &mut Findings,
     ) -> TestOutput {
-        let mut findings = Findings {
-            sources: Sources::new(),
-            ..Findings::default()
-        };
-        findings.diagnostics = std::mem::take(&mut outcome.findings.diagnostics);
+        let mut findings = Findings::default();
+        findings.add(std::mem::take(&mut outcome.findings));
         // Warnings about the file itself are reported once, with the file.
         findings
             .diagnostics
             .retain(|found| !file_findings.diagnostics.contains(found));
-        findings.omitted = outcome.findings.omitted;
         self.reporting.judge(&mut findings);
         let passed = !findings.has_errors();
         let drawing = (!findings.diagnostics.is_empty()).then(|| {
@@ -336,7 +297,7 @@ impl Test {
             ran.unit.tests.as_ref().unwrap_or(&ran.unit.file)
         })];
         if !ran.findings.diagnostics.is_empty() && self.reporting.is_for_people() {
-            formats::show(&ran.findings, console);
+            ran.findings.show(console);
             // An error on standard error does not change the result.
             let _ = writeln!(console.err());
         }

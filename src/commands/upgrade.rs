@@ -3,18 +3,16 @@
 use std::io::Write as _;
 
 use clap::Args;
-use kit_lang::Code;
+use itertools::Itertools as _;
 use kit_model::{Address, Role};
 use kit_operator::Report;
+use kit_system::codes;
 use kit_system::machine_program;
 use semver::Version;
 
 use crate::cluster::AnyCluster;
-use crate::exit::Exit;
-use crate::failure::Failure;
-use crate::interrupt;
 use crate::output::confirm;
-use crate::output::console::Console;
+use crate::{Console, Exit, Failure, interrupt};
 
 /// Install this version of kitc on all managers, one at a time
 #[derive(Debug, Args)]
@@ -51,8 +49,9 @@ impl Upgrade {
         );
         if managers.is_empty() {
             let why = format!("no manager of {} has a machine", report.cluster);
-            return Err(Failure::new(Code(kit_system::codes::NOT_UPGRADED), why)
-                .with_help("`kitc status` shows the reason"));
+            return Err(
+                Failure::new(codes::NOT_UPGRADED, why).with_help("`kitc status` shows the reason")
+            );
         }
         if !self.allow_downgrade {
             for member in members(&report, false) {
@@ -66,22 +65,17 @@ impl Upgrade {
         }
         let (program, sha256) = (machine_program::path()?, machine_program::sha256()?);
         let version = format!("{} ({})", env!("CARGO_PKG_VERSION"), &sha256[..12]);
-        let names: Vec<&str> = managers.iter().map(|member| member.as_str()).collect();
         writeln!(
             console.out(),
             "Install kitc {version} on {}",
-            names.join(", ")
+            managers.iter().join(", ")
         )?;
         confirm::confirm(console, "Continue?", self.yes)?;
         for member in managers {
             let install = operator.connection.install_kitc(member, &program, sha256);
             let installed = interrupt::or_fail(install).await?;
-            installed.map_err(|why| {
-                Failure::new(
-                    Code(kit_system::codes::NOT_UPGRADED),
-                    format!("{member}: {why}"),
-                )
-            })?;
+            installed
+                .map_err(|why| Failure::new(codes::NOT_UPGRADED, format!("{member}: {why}")))?;
             writeln!(console.out(), "{member}: upgraded")?;
             console.flush()?;
         }
@@ -99,7 +93,7 @@ fn check_version(member: &Address, output: &str) -> Result<(), Failure> {
         (Some(installed), Ok(own)) if installed > own => {
             let why = format!("{member} has kitc {installed}, which is newer than this one, {own}");
             let help = "use a newer kitc, or add --allow-downgrade; an older controller stops if it cannot read the cluster state";
-            Err(Failure::new(Code(kit_system::codes::NOT_UPGRADED), why).with_help(help))
+            Err(Failure::new(codes::NOT_UPGRADED, why).with_help(help))
         }
         _ => Ok(()),
     }
@@ -111,9 +105,10 @@ fn members(report: &Report, all: bool) -> Vec<&Address> {
         .members
         .iter()
         .filter(|it| (all || it.role == Role::Manager) && !it.machines.is_empty());
-    let mut managers: Vec<&Address> = managers.map(|member| &member.address).collect();
-    managers.sort_by_key(|member| report.leader.as_ref() == Some(*member));
     managers
+        .map(|member| &member.address)
+        .sorted_by_key(|member| report.leader.as_ref() == Some(*member))
+        .collect()
 }
 
 #[cfg(test)]

@@ -3,11 +3,11 @@
 use std::path::PathBuf;
 
 use kit_graph::{Instance, Value};
-use kit_loader::{FetchError, Fetcher, Limits};
+use kit_loader::{FetchError, Fetcher};
 use kit_model::{DockerApiVersion, MetadataAnswer, MetadataError, MetadataQuery, MetadataSource};
 use url::Url;
 
-use super::{MAX_ANSWER_BYTES, QUERY_TIMEOUT, argument};
+use super::{FETCH_LIMITS, argument};
 
 /// Maximum length of an image name; registries reject longer ones.
 const MAX_NAME_BYTES: usize = 512;
@@ -26,22 +26,13 @@ impl MetadataSource for DockerSource {
 
     fn look_up(&self, question: &MetadataQuery) -> Result<MetadataAnswer, MetadataError> {
         let engine = Engine::of(question.provider.as_ref(), &self.default_socket)?;
-        let value = match question.path.as_str() {
-            "version" => engine.version()?,
-            "image" => engine.image(argument(&question.arguments)?)?,
-            other => {
-                return Err(MetadataError::new(format!(
-                    "unknown data source `meta.docker.{other}`. Available: version, image"
-                )));
-            }
-        };
-        Ok(match value {
-            Ok(text) => MetadataAnswer::data(
-                Value::String(text),
-                format!("the Docker Engine at {}", engine.socket.display()),
-            ),
-            Err(absent) => MetadataAnswer::absent(absent.why),
-        })
+        match question.path.as_str() {
+            "version" => engine.version(),
+            "image" => engine.image(argument(&question.arguments)?),
+            other => Err(MetadataError::new(format!(
+                "unknown data source `meta.docker.{other}`. Available: version, image"
+            ))),
+        }
     }
 }
 
@@ -67,11 +58,7 @@ impl Engine {
         let socket = socket.map_err(|error| {
             error.with_help("to use a recorded value instead, add --metadata SNAPSHOT.json")
         })?;
-        let limits = Limits {
-            time: QUERY_TIMEOUT,
-            bytes: MAX_ANSWER_BYTES,
-        };
-        let fetcher = Fetcher::over_socket(&socket, limits)
+        let fetcher = Fetcher::over_socket(&socket, FETCH_LIMITS)
             .map_err(|error| MetadataError::new(error.message))?;
         Ok(Self { socket, fetcher })
     }
@@ -105,10 +92,17 @@ impl Engine {
         }
     }
 
-    fn version(&self) -> Result<Result<String, MetadataError>, MetadataError> {
+    fn answer(&self, text: String) -> MetadataAnswer {
+        MetadataAnswer::data(
+            Value::String(text),
+            format!("the Docker Engine at {}", self.socket.display()),
+        )
+    }
+
+    fn version(&self) -> Result<MetadataAnswer, MetadataError> {
         let answer = self.get("/version").map_err(|error| self.failed(&error))?;
         text_at(&answer, "/Version")
-            .map(Ok)
+            .map(|version| self.answer(version))
             .ok_or_else(|| self.unexpected("/version"))
     }
 
@@ -122,7 +116,7 @@ impl Engine {
     }
 
     /// Returns the image with its digest from the registry, or else from the Engine's local copy.
-    fn image(&self, name: &str) -> Result<Result<String, MetadataError>, MetadataError> {
+    fn image(&self, name: &str) -> Result<MetadataAnswer, MetadataError> {
         let allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"._/:@-".contains(&byte);
         if name.is_empty()
             || name.len() > MAX_NAME_BYTES
@@ -134,10 +128,13 @@ impl Engine {
             )));
         }
         let version = self.negotiate_version()?;
-        let pinned = |digest: &str| format!("{}@{digest}", name.split('@').next().unwrap_or(name));
+        let pinned = |digest: &str| {
+            let image = name.split('@').next().unwrap_or(name);
+            self.answer(format!("{image}@{digest}"))
+        };
         let remote = match self.get(&format!("{version}/distribution/{name}/json")) {
             Ok(answer) => match text_at(&answer, "/Descriptor/digest") {
-                Some(digest) => return Ok(Ok(pinned(&digest))),
+                Some(digest) => return Ok(pinned(&digest)),
                 None => return Err(self.unexpected("/distribution")),
             },
             // The Engine did not answer at all, so a second request would fail too.
@@ -149,16 +146,16 @@ impl Engine {
                 .as_deref()
                 .and_then(|digest| digest.split_once('@'))
             {
-                Some((_, digest)) => Ok(Ok(pinned(digest))),
+                Some((_, digest)) => Ok(pinned(digest)),
                 None => Err(MetadataError::new(format!(
                     "image {name} exists only in the local Docker Engine and has no registry digest. Push it to a registry"
                 ))),
             },
             Err(error) if error.is_absent() => {
                 let status = remote.status.unwrap_or_default();
-                Ok(Err(MetadataError::new(format!(
+                Ok(MetadataAnswer::absent(format!(
                     "image {name} does not exist locally, and its registry answered with HTTP status {status}"
-                ))))
+                )))
             }
             Err(error) => Err(self.failed(&error)),
         }

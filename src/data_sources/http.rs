@@ -2,11 +2,11 @@
 
 use std::sync::{Arc, OnceLock};
 
-use kit_loader::{FetchError, Fetcher, Limits};
+use kit_loader::{FetchError, Fetcher};
 use kit_model::{MetadataAnswer, MetadataError, MetadataQuery, MetadataSource};
 use url::Url;
 
-use super::{MAX_ANSWER_BYTES, QUERY_TIMEOUT, argument, without_line_break};
+use super::{FETCH_LIMITS, argument, without_line_break};
 
 /// Data source for HTTPS URLs, and for plain HTTP URLs with a loopback address.
 #[derive(Debug, Clone, Default)]
@@ -30,22 +30,16 @@ impl MetadataSource for HttpSource {
                 "URLs with a user name or password are not allowed, because URLs are logged and shown",
             ));
         }
-        let limits = Limits {
-            time: QUERY_TIMEOUT,
-            bytes: MAX_ANSWER_BYTES,
-        };
         let fetcher = self
             .fetcher
-            .get_or_init(|| Fetcher::with_loopback(None, limits));
-        let fetcher = fetcher
-            .as_ref()
-            .map_err(|error| refused(error.clone(), &url))?;
+            .get_or_init(|| Fetcher::with_loopback(None, FETCH_LIMITS));
+        let fetcher = fetcher.as_ref().map_err(|error| refused(error, &url))?;
         match fetcher.get(&url) {
             Ok(text) => Ok(MetadataAnswer::text(without_line_break(&text), shown(&url))),
             Err(error) if error.is_absent() => {
                 Ok(MetadataAnswer::absent(without_query(&error.message, &url)))
             }
-            Err(error) => Err(refused(error, &url)),
+            Err(error) => Err(refused(&error, &url)),
         }
     }
 }
@@ -61,11 +55,8 @@ fn shown(url: &Url) -> String {
     shown.to_string()
 }
 
-fn refused(error: FetchError, url: &Url) -> MetadataError {
-    MetadataError {
-        why: without_query(&error.message, url),
-        help: None,
-    }
+fn refused(error: &FetchError, url: &Url) -> MetadataError {
+    MetadataError::new(without_query(&error.message, url))
 }
 
 /// Removes query and fragment of the URL from a message.

@@ -92,10 +92,8 @@ impl DataSourceResolver {
     pub(crate) fn offline(mut self) -> DataSourceResolver {
         self.sources
             .retain(|source| OFFLINE.contains(&source.name()));
-        DataSourceResolver {
-            unknown: Unknown::Placeholder,
-            ..self
-        }
+        self.unknown = Unknown::Placeholder;
+        self
     }
 
     /// Keeps these answers of the committed revision, for a change of a cluster.
@@ -139,33 +137,28 @@ impl DataSourceResolver {
             let (revision, fixed) = &self.fixed;
             if let Some(value) = fixed.get(&lookup.key) {
                 let by = format!("{revision} (committed)");
-                answers.push((
-                    lookup.key.clone(),
-                    Answer {
-                        by: by.clone(),
-                        ..Answer::from(value.clone())
-                    },
-                ));
-                self.note(lookup, &by, None);
+                let answer = Answer {
+                    by,
+                    ..Answer::from(value.clone())
+                };
+                answers.push(self.record(lookup, answer, None));
                 continue;
             }
             match self.source(lookup) {
                 Some(source) => open.push((lookup, source)),
                 None if self.unknown == Unknown::Placeholder => {
-                    self.note(lookup, PLACEHOLDER, None);
                     let answer = Answer {
                         by: PLACEHOLDER.to_owned(),
                         ..Answer::from(lookup.placeholder.clone())
                     };
-                    answers.push((lookup.key.clone(), answer));
+                    answers.push(self.record(lookup, answer, None));
                 }
                 None => {
                     let why = match self.unknown {
                         Unknown::OfATest => "tests can query only `meta.sim`",
                         _ => "this kitc does not support that provider",
                     };
-                    let message = format!("meta.{}: {why}", lookup.key);
-                    unanswered.push(no_answer(lookup, message, None));
+                    unanswered.push(no_answer(lookup, why, None));
                 }
             }
         }
@@ -176,10 +169,7 @@ impl DataSourceResolver {
         let at = now_rfc3339();
         for ((lookup, _), result) in open.iter().zip(query(questions, QUERY_TIMEOUT)) {
             match read(lookup, result) {
-                Ok(answer) => {
-                    self.note(lookup, &answer.by, Some(at.clone()));
-                    answers.push((lookup.key.clone(), answer));
-                }
+                Ok(answer) => answers.push(self.record(lookup, answer, Some(at.clone()))),
                 Err(found) => unanswered.push(*found),
             }
         }
@@ -190,14 +180,12 @@ impl DataSourceResolver {
         }
     }
 
-    fn note(&mut self, lookup: &Lookup, by: &str, at: Option<String>) {
-        self.origins.insert(
-            lookup.key.clone(),
-            AnswerOrigin {
-                by: by.to_owned(),
-                at,
-            },
-        );
+    /// Records the origin of an answer, and returns the answer with its key.
+    fn record(&mut self, lookup: &Lookup, answer: Answer, at: Option<String>) -> (String, Answer) {
+        let by = answer.by.clone();
+        self.origins
+            .insert(lookup.key.clone(), AnswerOrigin { by, at });
+        (lookup.key.clone(), answer)
     }
 
     fn source(&self, lookup: &Lookup) -> Option<Arc<dyn MetadataSource>> {
@@ -228,53 +216,31 @@ fn read(
     lookup: &Lookup,
     result: Result<MetadataAnswer, MetadataError>,
 ) -> Result<Answer, Box<Diagnostic>> {
-    let failed = |why: String, help| {
-        Box::new(no_answer(
-            lookup,
-            format!("meta.{}: {why}", lookup.key),
-            help,
-        ))
-    };
-    match result {
-        Ok(MetadataAnswer {
-            value: MetadataValue::Text(text),
-            by,
-        }) => Ok(Answer {
+    let failed = |why: &str, help| Box::new(no_answer(lookup, why, help));
+    let MetadataAnswer { value, by } = result.map_err(|error| failed(&error.why, error.help))?;
+    match value {
+        MetadataValue::Text(text) => Ok(Answer {
             value: ParamValue::Text(text),
             by,
             span: None,
             parts: None,
         }),
-        Ok(MetadataAnswer {
-            value: MetadataValue::Data(value),
-            by,
-        }) => Ok(Answer {
+        MetadataValue::Data(value) => Ok(Answer {
             by,
             ..Answer::from(value)
         }),
-        Ok(MetadataAnswer {
-            value: MetadataValue::Secret(text),
-            by,
-        }) if lookup.secret => read(lookup, Ok(MetadataAnswer::text(text.expose(), by))),
-        Ok(MetadataAnswer {
-            value: MetadataValue::Secret(_),
-            ..
-        }) => Err(failed(
-            "the value is sensitive".to_owned(),
+        MetadataValue::Secret(text) if lookup.secret => {
+            read(lookup, Ok(MetadataAnswer::text(text.expose(), by)))
+        }
+        MetadataValue::Secret(_) => Err(failed(
+            "the value is sensitive",
             Some("declare its type as `secret<string>`".to_owned()),
         )),
-        Ok(MetadataAnswer {
-            value: MetadataValue::Absent(why),
-            ..
-        }) if lookup.optional => Ok(Answer {
+        MetadataValue::Absent(why) if lookup.optional => Ok(Answer {
             by: why,
             ..Answer::from(Value::Null)
         }),
-        Ok(MetadataAnswer {
-            value: MetadataValue::Absent(why),
-            ..
-        }) => Err(failed(why, suggested_fix(lookup))),
-        Err(error) => Err(failed(error.why, error.help)),
+        MetadataValue::Absent(why) => Err(failed(&why, suggested_fix(lookup))),
     }
 }
 
@@ -293,7 +259,8 @@ fn suggested_fix(lookup: &Lookup) -> Option<String> {
     ))
 }
 
-fn no_answer(lookup: &Lookup, message: String, help: Option<String>) -> Diagnostic {
+fn no_answer(lookup: &Lookup, why: &str, help: Option<String>) -> Diagnostic {
+    let message = format!("meta.{}: {why}", lookup.key);
     let help = help.unwrap_or_else(|| match lookup.secret {
         true => "to check the file without this secret, add --metadata SNAPSHOT.json".to_owned(),
         false => format!(

@@ -3,15 +3,17 @@
 mod secrets;
 mod toml_files;
 
-use std::ffi::OsString;
+use std::ffi::{OsStr, OsString};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::Args;
+use itertools::Itertools as _;
 use kit_compiler::{Inputs, ParameterValue, Sources};
 use kit_graph::parse_duration;
 use kit_lang::{Diagnostic, MAX_DIAGNOSTICS, SourceId, Span};
 
+use crate::input::load::load;
 use crate::{codes, files};
 
 /// Prefix of the environment variables that set parameters.
@@ -102,35 +104,15 @@ impl InputArgs {
                 .find(|parameter| parameter.name == parameter_of(variable));
             parameter.is_some_and(|parameter| !has_secret(&parameter.value))
         };
-        let path = |path: &Path| shell_word(&path.to_string_lossy());
         let mut words = Vec::new();
         for (variable, value) in variables().filter(|(variable, _)| is_public(variable)) {
-            words.push(format!(
-                "{variable}={}",
-                shell_word(&value.to_string_lossy())
-            ));
+            words.push(format!("{variable}={}", shell_word(value)));
         }
-        words.push(format!("kitc {subcommand} {}", path(file)));
-        words.extend(
-            self.params
-                .iter()
-                .map(|file| format!("--params {}", path(file))),
-        );
-        words.extend(
-            self.set
-                .iter()
-                .map(|assignment| format!("--set {}", shell_word(assignment))),
-        );
-        words.extend(
-            self.secret
-                .iter()
-                .map(|source| format!("--secret {}", shell_word(source))),
-        );
-        words.extend(
-            self.metadata
-                .iter()
-                .map(|file| format!("--metadata {}", path(file))),
-        );
+        words.push(format!("kitc {subcommand} {}", shell_word(file)));
+        words.extend(options("--params", &self.params));
+        words.extend(options("--set", &self.set));
+        words.extend(options("--secret", &self.secret));
+        words.extend(options("--metadata", self.metadata.as_slice()));
         words.join(" ")
     }
 
@@ -140,7 +122,7 @@ impl InputArgs {
         let mut inputs = Inputs::new();
         let mut found = Vec::new();
         for path in &self.params {
-            let (source, unreadable) = crate::input::load::load(path, sources);
+            let (source, unreadable) = load(path, sources);
             match unreadable {
                 Some(unreadable) => found.push(unreadable),
                 None => {
@@ -163,11 +145,7 @@ impl InputArgs {
                     let message = format!("environment variable {variable} is not valid UTF-8");
                     found.push(Diagnostic::error(
                         codes::BAD_VARIABLE,
-                        Span {
-                            source,
-                            start: 0,
-                            end: 0,
-                        },
+                        Span::from_bytes(source, 0..0),
                         message,
                     ));
                 }
@@ -178,14 +156,29 @@ impl InputArgs {
         }
         found.extend(secrets::read(&self.secret, &mut inputs, sources));
         if let Some(path) = &self.metadata {
-            let (source, unreadable) = crate::input::load::load(path, sources);
-            match unreadable {
-                Some(unreadable) => found.push(unreadable),
-                None => found.extend(inputs.snapshot(sources, source).err().into_iter().flatten()),
-            }
+            found.extend(read_snapshot(path, &mut inputs, sources));
         }
         (inputs, found)
     }
+}
+
+/// Reads the answers of data sources from a snapshot. Returns its errors.
+pub(crate) fn read_snapshot(
+    path: &Path,
+    inputs: &mut Inputs,
+    sources: &mut Sources,
+) -> Vec<Diagnostic> {
+    match load(path, sources) {
+        (_, Some(unreadable)) => vec![unreadable],
+        (source, None) => inputs.snapshot(sources, source).err().unwrap_or_default(),
+    }
+}
+
+/// Formats an option once for each of its values, for a shell.
+fn options(name: &str, values: &[impl AsRef<OsStr>]) -> impl Iterator<Item = String> {
+    values
+        .iter()
+        .map(move |value| format!("{name} {}", shell_word(value)))
 }
 
 /// True if a value is a secret, or contains one.
@@ -197,7 +190,8 @@ fn has_secret(value: &kit_graph::Value) -> bool {
 }
 
 /// Quotes an argument for a shell, unless it is plain like `size=9` or `leader@60s+30s`.
-pub(crate) fn shell_word(text: &str) -> String {
+pub(crate) fn shell_word(argument: impl AsRef<OsStr>) -> String {
+    let text = &*argument.as_ref().to_string_lossy();
     let is_plain = !text.is_empty()
         && text
             .chars()
@@ -212,11 +206,8 @@ pub(crate) fn shell_word(text: &str) -> String {
 fn variables() -> impl Iterator<Item = (String, OsString)> {
     let ours =
         std::env::vars_os().filter_map(|(name, value)| Some((name.into_string().ok()?, value)));
-    let mut all: Vec<(String, OsString)> = ours
-        .filter(|(name, _)| name.len() > VARIABLE_PREFIX.len() && name.starts_with(VARIABLE_PREFIX))
-        .collect();
-    all.sort();
-    all.into_iter()
+    ours.filter(|(name, _)| name.len() > VARIABLE_PREFIX.len() && name.starts_with(VARIABLE_PREFIX))
+        .sorted()
 }
 
 /// Returns the parameter of an environment variable: `KIT_PARAM_SSH_KEY` sets `ssh_key`. Names with

@@ -4,8 +4,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use crate::failure::Failure;
-use crate::{codes, files};
+use crate::{Failure, codes, files};
 
 /// Maximum number of files in a directory tree. A repository has some hundred.
 const MAX_FILES: usize = 10_000;
@@ -21,7 +20,7 @@ pub(crate) fn files_of(
 ) -> Result<Vec<PathBuf>, Failure> {
     let mut all = Vec::with_capacity(named.len());
     for path in named {
-        if path == Path::new(files::STANDARD_INPUT) || !path.is_dir() {
+        if files::is_stdio(path) || !path.is_dir() {
             all.push(path.clone());
             continue;
         }

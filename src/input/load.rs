@@ -11,13 +11,13 @@ use kit_loader::Joined;
 
 use crate::codes;
 use crate::failure::CodedFailure;
-use crate::files::{STANDARD_INPUT, display_path};
+use crate::files::{display_path, is_stdio};
 use crate::output::findings::Findings;
 
 /// Reads a file into `sources`. Also returns an error if the file, or a part of it, could not be
 /// read.
 pub(crate) fn load(path: &Path, sources: &mut Sources) -> (SourceId, Option<Diagnostic>) {
-    let name = if path == Path::new(STANDARD_INPUT) {
+    let name = if is_stdio(path) {
         "<stdin>".to_owned()
     } else {
         display_path(path)
@@ -27,11 +27,7 @@ pub(crate) fn load(path: &Path, sources: &mut Sources) -> (SourceId, Option<Diag
     let (text, found) = match read(path) {
         Ok(bytes) => kit_lang::decode(&bytes, next),
         Err(unreadable) => {
-            let span = Span {
-                source: next,
-                start: 0,
-                end: 0,
-            };
+            let span = Span::from_bytes(next, 0..0);
             let mut found = Diagnostic::error(unreadable.code, span, unreadable.message);
             found.help = unreadable.help;
             (String::new(), Some(found))
@@ -40,14 +36,21 @@ pub(crate) fn load(path: &Path, sources: &mut Sources) -> (SourceId, Option<Diag
     (sources.add(name, text), found)
 }
 
+impl Findings {
+    /// Reads a file into the sources. If it cannot be read completely, adds the error and returns
+    /// none.
+    pub(crate) fn load(&mut self, path: &Path) -> Option<SourceId> {
+        let (source, unreadable) = load(path, &mut self.sources);
+        let is_read = unreadable.is_none();
+        self.diagnostics.extend(unreadable);
+        is_read.then_some(source)
+    }
+}
+
 /// Reads a file and all modules that it uses. Errors are added to `findings`. None if the file
 /// itself could not be read.
 pub(crate) fn load_program(path: &Path, findings: &mut Findings) -> Option<SourceId> {
-    let (root, unreadable) = load(path, &mut findings.sources);
-    if unreadable.is_some() {
-        findings.diagnostics.extend(unreadable);
-        return None;
-    }
+    let root = findings.load(path)?;
     load_modules(path, root, findings);
     Some(root)
 }
@@ -84,10 +87,7 @@ pub(crate) fn load_tests(
                 findings.diagnostics.extend(unreadable);
                 return (alone, None);
             }
-            findings
-                .sources
-                .get(alone)
-                .map_or_else(String::new, |source| source.text.clone())
+            findings.sources.text(alone).to_owned()
         }
     };
     let (joined, found) = Joined::new(&mut findings.sources, &display_path(tests), &text, tested);
@@ -102,7 +102,7 @@ pub(crate) fn load_tests(
 
 /// Reads all modules that a file uses.
 pub(crate) fn load_modules(path: &Path, root: SourceId, findings: &mut Findings) {
-    let on_disk = Some(path).filter(|path| *path != Path::new(STANDARD_INPUT));
+    let on_disk = Some(path).filter(|path| !is_stdio(path));
     let found = kit_loader::load(
         &mut findings.sources,
         root,
@@ -117,8 +117,9 @@ pub(crate) fn load_modules(path: &Path, root: SourceId, findings: &mut Findings)
 /// that is too large.
 fn read(path: &Path) -> Result<Vec<u8>, CodedFailure> {
     let limit = MAX_SOURCE_BYTES as u64 + 1;
+    let failed = |error| unreadable(path, &error);
     let mut bytes = Vec::new();
-    if path == Path::new(STANDARD_INPUT) {
+    if is_stdio(path) {
         // Standard input can be read only once, but a command may compile its file twice.
         static READ: OnceLock<Vec<u8>> = OnceLock::new();
         if READ.get().is_none() {
@@ -126,12 +127,12 @@ fn read(path: &Path) -> Result<Vec<u8>, CodedFailure> {
                 .lock()
                 .take(limit)
                 .read_to_end(&mut bytes)
-                .map_err(|error| unreadable(path, &error))?;
+                .map_err(failed)?;
         }
         return Ok(READ.get_or_init(|| bytes).clone());
     }
-    let file = File::open(path).map_err(|error| unreadable(path, &error))?;
-    let metadata = file.metadata().map_err(|error| unreadable(path, &error))?;
+    let file = File::open(path).map_err(failed)?;
+    let metadata = file.metadata().map_err(failed)?;
     if metadata.is_dir() {
         return Err(CodedFailure::new(
             codes::IS_DIRECTORY,
@@ -140,26 +141,19 @@ fn read(path: &Path) -> Result<Vec<u8>, CodedFailure> {
         .with_help("list the files, for example `*.kit`"));
     }
     bytes.reserve_exact(usize::try_from(metadata.len().min(limit)).unwrap_or(0));
-    file.take(limit)
-        .read_to_end(&mut bytes)
-        .map_err(|error| unreadable(path, &error))?;
+    file.take(limit).read_to_end(&mut bytes).map_err(failed)?;
     Ok(bytes)
 }
 
 fn unreadable(path: &Path, error: &io::Error) -> CodedFailure {
     match error.kind() {
-        io::ErrorKind::NotFound => {
-            let failure = CodedFailure::new(
+        io::ErrorKind::NotFound => CodedFailure {
+            help: nearest(path).map(|found| format!("did you mean `{}`?", display_path(&found))),
+            ..CodedFailure::new(
                 codes::NOT_FOUND,
                 format!("there is no file `{}`", display_path(path)),
-            );
-            match nearest(path) {
-                Some(found) => {
-                    failure.with_help(format!("did you mean `{}`?", display_path(&found)))
-                }
-                None => failure,
-            }
-        }
+            )
+        },
         _ => CodedFailure::new(
             codes::UNREADABLE,
             format!("`{}` cannot be read: {error}", display_path(path)),

@@ -2,10 +2,7 @@
 
 use std::io::{BufRead as _, IsTerminal as _, Write as _};
 
-use kit_lang::Code;
-
-use crate::failure::Failure;
-use crate::output::console::Console;
+use crate::{Console, Failure};
 
 /// Prompts for confirmation unless `yes` is set. Fails if the answer is not `yes`.
 pub(crate) fn confirm(console: &mut Console, question: &str, yes: bool) -> Result<(), Failure> {
@@ -69,5 +66,5 @@ fn prompt(
 }
 
 fn refused(why: &str) -> Failure {
-    Failure::new(Code(kit_system::codes::NOT_CONFIRMED), why)
+    Failure::new(kit_system::codes::NOT_CONFIRMED, why)
 }

@@ -5,9 +5,8 @@ use std::path::Path;
 
 use clap::ValueEnum;
 
-use crate::failure::Failure;
-use crate::files;
 use crate::output::printable::{printable, printable_line};
+use crate::{Failure, files};
 
 /// Buffer size of standard output. A graph can have several megabytes.
 const BUFFER_BYTES: usize = 64 * 1024;

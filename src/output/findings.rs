@@ -3,6 +3,9 @@
 use kit_compiler::Sources;
 use kit_lang::{Diagnostic, Severity};
 
+use crate::output::render::render;
+use crate::{Console, Failure};
+
 /// Diagnostics of one run.
 #[derive(Debug, Default)]
 pub(crate) struct Findings {
@@ -21,23 +24,22 @@ impl Findings {
         self.omitted += found.omitted;
     }
 
+    /// Adds the diagnostics that were not found before.
+    pub(crate) fn add_new(&mut self, mut found: kit_compiler::Findings) {
+        found
+            .diagnostics
+            .retain(|one| !self.diagnostics.contains(one));
+        self.add(found);
+    }
+
     /// Returns true if there are errors.
     pub(crate) fn has_errors(&self) -> bool {
-        self.omitted > 0
-            || self
-                .diagnostics
-                .iter()
-                .any(|found| found.severity == Severity::Error)
+        self.errors() > 0
     }
 
     /// Returns the number of errors, including those that are not kept.
     pub(crate) fn errors(&self) -> usize {
-        self.omitted
-            + self
-                .diagnostics
-                .iter()
-                .filter(|found| found.severity == Severity::Error)
-                .count()
+        self.omitted + self.diagnostics.len() - self.warnings()
     }
 
     /// Returns the number of warnings.
@@ -46,5 +48,22 @@ impl Findings {
             .iter()
             .filter(|found| found.severity == Severity::Warning)
             .count()
+    }
+
+    /// Prints the diagnostics on standard error.
+    pub(crate) fn show(&self, console: &mut Console) {
+        if !self.diagnostics.is_empty() {
+            // An error on standard error does not change the result.
+            let _ = render(self, console.color_err(), console.err());
+        }
+    }
+
+    /// Prints the diagnostics and fails, if there are errors.
+    pub(crate) fn fail_on_errors(&self, console: &mut Console) -> Result<(), Failure> {
+        if self.has_errors() {
+            self.show(console);
+            return Err(Failure::Reported);
+        }
+        Ok(())
     }
 }

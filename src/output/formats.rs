@@ -1,28 +1,20 @@
 //! Output formats, and the exit code that follows from diagnostics.
 
-use std::io::Write as _;
+use std::io::{self, Write};
 
 use clap::{Args, ValueEnum};
-use kit_lang::{Diagnostic, Severity, SourceId};
+use kit_lang::{Severity, SourceId};
+use serde::Serialize;
 
-use crate::codes;
-use crate::exit::Exit;
-use crate::failure::Failure;
-use crate::output::console::Console;
 use crate::output::findings::Findings;
-use crate::output::{github, json_diagnostics, render, sarif};
+use crate::output::{github, json_diagnostics, sarif};
+use crate::{Console, Exit, Failure, codes};
 
 /// Options for the output of diagnostics.
 #[derive(Clone, Debug, Default, Args)]
 pub(crate) struct DiagnosticArgs {
     /// Output format: human, json, sarif or github
-    #[arg(
-        long,
-        value_name = "FORMAT",
-        value_enum,
-        default_value_t,
-        hide_possible_values = true
-    )]
+    #[arg(long, value_enum, default_value_t, hide_possible_values = true)]
     format: DiagnosticFormat,
 
     /// Treat warnings as errors: all of them, or those of a code such as KIT6001; may be repeated
@@ -71,28 +63,22 @@ fn denied(text: &str) -> Result<String, NotAWarning> {
     }
     // Codes are not case-sensitive, as in `kitc explain`.
     let is_meant = |code: &str| code.eq_ignore_ascii_case(text) && code.starts_with(WARNING_PREFIX);
-    if let Some(info) = codes::all().find(|info| is_meant(info.code)) {
-        return Ok(info.code.to_owned());
-    }
-    Err(NotAWarning)
+    let info = codes::all().find(|info| is_meant(info.code));
+    Ok(info.ok_or(NotAWarning)?.code.to_owned())
 }
 
 impl DiagnosticArgs {
     /// Turns denied warnings into errors.
     pub(crate) fn judge(&self, findings: &mut Findings) {
-        let denied = |found: &Diagnostic| {
-            found.severity == Severity::Warning
-                && self
-                    .deny
-                    .iter()
-                    .any(|one| one == ALL_WARNINGS || one == found.code.as_str())
-        };
-        for found in findings
-            .diagnostics
-            .iter_mut()
-            .filter(|found| denied(found))
-        {
-            found.severity = Severity::Error;
+        for found in &mut findings.diagnostics {
+            let code = found.code.as_str();
+            if self
+                .deny
+                .iter()
+                .any(|one| one == ALL_WARNINGS || one == code)
+            {
+                found.severity = Severity::Error;
+            }
         }
     }
 
@@ -101,21 +87,13 @@ impl DiagnosticArgs {
         self.format == DiagnosticFormat::Human
     }
 
-    /// Returns true if `--deny` was given.
-    pub(crate) fn denies(&self) -> bool {
-        !self.deny.is_empty()
-    }
-
     /// Adds the warnings that only `check` finds, if `--deny` was given.
     pub(crate) fn add_warnings(&self, root: SourceId, findings: &mut Findings) {
-        if !self.denies() || findings.has_errors() {
+        if self.deny.is_empty() || findings.has_errors() {
             return;
         }
-        let found = kit_compiler::check(&mut findings.sources, root);
-        let new = |one: &Diagnostic| {
-            one.severity == Severity::Warning && !findings.diagnostics.contains(one)
-        };
-        let new: Vec<Diagnostic> = found.diagnostics.into_iter().filter(new).collect();
+        let mut new = kit_compiler::check(&mut findings.sources, root).diagnostics;
+        new.retain(|one| one.severity == Severity::Warning && !findings.diagnostics.contains(one));
         findings.diagnostics.extend(new);
     }
 
@@ -127,7 +105,7 @@ impl DiagnosticArgs {
                     .iter()
                     .filter(|findings| !findings.diagnostics.is_empty())
                 {
-                    show(findings, console);
+                    findings.show(console);
                     let _ = writeln!(console.err());
                 }
                 // An error on standard error does not change the result.
@@ -140,24 +118,7 @@ impl DiagnosticArgs {
                 let _ = writeln!(console.err(), "{}", summary(all));
             }
         }
-        Ok(if all.iter().any(Findings::has_errors) {
-            Exit::Problem
-        } else {
-            Exit::Success
-        })
-    }
-}
-
-/// Prints diagnostics on standard error.
-pub(crate) fn show(findings: &Findings, console: &mut Console) -> Exit {
-    let color = console.color_err();
-    let err = console.err();
-    // An error on standard error does not change the result.
-    let _ = render::render(findings, color, err);
-    if findings.has_errors() {
-        Exit::Problem
-    } else {
-        Exit::Success
+        Ok(Exit::problem_if(all.iter().any(Findings::has_errors)))
     }
 }
 
@@ -172,6 +133,30 @@ fn summary(all: &[Findings]) -> String {
         counted(errors, "error"),
         counted(warnings, "warning")
     )
+}
+
+/// Formats a value as JSON in one line.
+pub(crate) fn json_line(value: &impl Serialize) -> String {
+    // All keys are strings, so serialization cannot fail.
+    serde_json::to_string(value).unwrap_or_default()
+}
+
+/// Writes a value as indented JSON, with a line break after it.
+pub(crate) fn write_json(out: &mut impl Write, value: &impl Serialize) -> io::Result<()> {
+    serde_json::to_writer_pretty(&mut *out, value)?;
+    writeln!(out)
+}
+
+/// Maximum width of the first column. Longer texts do not move the second column.
+const MAX_ALIGNED: usize = 60;
+
+/// Returns the width of the first of two columns.
+pub(crate) fn column_width<T>(rows: &[(String, T)]) -> usize {
+    let widths = rows.iter().map(|(text, _)| text.chars().count());
+    widths
+        .filter(|width| *width <= MAX_ALIGNED)
+        .max()
+        .unwrap_or(0)
 }
 
 /// Formats a count: `no errors`, `1 error`, `2 errors`.

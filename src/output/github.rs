@@ -2,7 +2,7 @@
 
 use std::io::{self, Write};
 
-use kit_lang::{Diagnostic, Severity};
+use kit_lang::Diagnostic;
 
 use crate::codes;
 use crate::output::findings::Findings;
@@ -26,10 +26,7 @@ pub(crate) fn write(all: &[Findings], out: &mut impl Write) -> io::Result<()> {
 }
 
 fn command(findings: &Findings, found: &Diagnostic) -> String {
-    let level = match found.severity {
-        Severity::Error => "error",
-        Severity::Warning => "warning",
-    };
+    let level = found.severity.as_str();
     let mut text = found.message.clone();
     for label in &found.labels {
         let location = findings

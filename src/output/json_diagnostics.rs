@@ -7,6 +7,7 @@ use serde::Serialize;
 
 use crate::codes;
 use crate::output::findings::Findings;
+use crate::output::formats::write_json;
 
 #[derive(Serialize)]
 struct Entry<'a> {
@@ -84,8 +85,7 @@ pub(crate) fn write(all: &[Findings], out: &mut impl Write) -> io::Result<()> {
             });
         }
     }
-    serde_json::to_writer_pretty(&mut *out, &entries)?;
-    out.write_all(b"\n")
+    write_json(out, &entries)
 }
 
 fn entry<'a>(findings: &'a Findings, found: &'a Diagnostic) -> Entry<'a> {

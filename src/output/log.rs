@@ -24,7 +24,7 @@ use tracing_subscriber::registry::LookupSpan;
 use tracing_subscriber::util::SubscriberInitExt as _;
 
 use crate::output::event_text::Line;
-use crate::output::formats::Format;
+use crate::output::formats::{Format, json_line};
 use crate::output::progress;
 use crate::output::timestamp::now;
 
@@ -233,10 +233,6 @@ struct JsonEvents;
 impl EventSink for JsonEvents {
     fn event(&self, event: &EventRecord) {
         // The controller continues without a reader of its events.
-        let _ = writeln!(
-            std::io::stdout(),
-            "{}",
-            serde_json::to_string(event).unwrap_or_default()
-        );
+        let _ = writeln!(std::io::stdout(), "{}", json_line(event));
     }
 }

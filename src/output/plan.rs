@@ -3,17 +3,18 @@
 use std::io::Write;
 
 use kit_graph::{Properties, Value};
-use kit_lang::Code;
 use kit_operator::{ChangeKind, ChangedValue, DryRun, PlannedChange};
+use kit_system::codes;
 use similar::{ChangeTag, TextDiff};
 
 use crate::cluster::committed::{ParameterSource, ValueFrom};
-use crate::failure::Failure;
-use crate::output::console::Console;
+use crate::failure::CodedFailure;
+use crate::output::formats::json_line;
 use crate::output::printable::printable_line;
+use crate::{Console, Failure};
 
 /// Lines of one kind that are printed. JSON has all.
-pub(crate) const MAX_LINES: usize = 40;
+const MAX_LINES: usize = 40;
 
 /// Prints a plan for people.
 pub(crate) fn write(
@@ -94,17 +95,11 @@ fn write_values(
 ) -> Result<(), Failure> {
     if !parameters.is_empty() {
         writeln!(out, "Parameters:")?;
-        for parameter in parameters.iter().take(MAX_LINES) {
-            writeln!(out, "  {}", given(parameter))?;
-        }
-        more(out, parameters.len())?;
+        write_list(out, parameters, given)?;
     }
     if !plan.values.is_empty() {
         writeln!(out, "Changed values:")?;
-        for value in plan.values.iter().take(MAX_LINES) {
-            writeln!(out, "  {}", changed(value))?;
-        }
-        more(out, plan.values.len())?;
+        write_list(out, &plan.values, changed)?;
     }
     Ok(())
 }
@@ -115,7 +110,7 @@ fn write_changes(
     out: &mut impl Write,
 ) -> Result<(), Failure> {
     writeln!(out, "Plan: {}", counts(changes))?;
-    for change in changes.iter().take(MAX_LINES) {
+    write_list(out, changes, |change| {
         let (sign, _, paint) = sign_of(change.change);
         let (paint, plain) = if color { (paint, "\x1b[0m") } else { ("", "") };
         let already = if change.under_way {
@@ -124,13 +119,9 @@ fn write_changes(
             ""
         };
         let address = printable_line(change.address.as_str());
-        writeln!(
-            out,
-            "  {paint}{sign:>3} {address:<16}{plain} {}{already}",
-            printable_line(&change.why)
-        )?;
-    }
-    more(out, changes.len())
+        let why = printable_line(&change.why);
+        format!("{paint}{sign:>3} {address:<16}{plain} {why}{already}")
+    })
 }
 
 /// Prints what blocks the plan, and its effects on the quorum and on services.
@@ -181,19 +172,11 @@ fn counts(changes: &[PlannedChange]) -> String {
         ChangeKind::Replace,
         ChangeKind::Delete,
     ];
-    let counted = kinds.map(|kind| {
-        (
-            kind,
-            changes
-                .iter()
-                .filter(|change| change.change == kind)
-                .count(),
-        )
-    });
-    let texts = counted.iter().filter(|(_, count)| *count > 0);
-    let texts: Vec<String> = texts
-        .map(|(kind, count)| format!("{count} to {}", sign_of(*kind).1))
-        .collect();
+    let text = |kind: ChangeKind| {
+        let count = changes.iter().filter(|it| it.change == kind).count();
+        (count > 0).then(|| format!("{count} to {}", sign_of(kind).1))
+    };
+    let texts: Vec<String> = kinds.into_iter().filter_map(text).collect();
     if texts.is_empty() {
         "no changes to machines".to_owned()
     } else {
@@ -201,20 +184,19 @@ fn counts(changes: &[PlannedChange]) -> String {
     }
 }
 
-/// Fails where the planned change would be refused.
-pub(crate) fn refused(plan: &DryRun) -> Result<(), Failure> {
-    match &plan.refused {
-        None => Ok(()),
-        Some(refused) => {
-            let code = kit_system::codes::code_of(&refused.code)
-                .unwrap_or(kit_system::codes::CHANGE_REFUSED);
-            let failure = Failure::new(Code(code), refused.why.clone());
-            Err(match &refused.help {
-                Some(help) => failure.with_help(help.clone()),
-                None => failure,
-            })
-        }
+/// Fails if the planned change would be refused, or may end a service without `allow_outage`.
+pub(crate) fn check_allowed(plan: &DryRun, allow_outage: bool) -> Result<(), Failure> {
+    if let Some(refused) = &plan.refused {
+        let code = codes::code_of(&refused.code).unwrap_or(codes::CHANGE_REFUSED);
+        return Err(Failure::Coded(CodedFailure {
+            help: refused.help.clone(),
+            ..CodedFailure::new(code, &refused.why)
+        }));
     }
+    if !allow_outage {
+        plan.check_services()?;
+    }
+    Ok(())
 }
 
 /// The most characters of a parameter's value that are written.
@@ -223,8 +205,8 @@ const MAX_VALUE_CHARS: usize = 60;
 /// A parameter with its value and where that comes from, on one line.
 fn given(parameter: &ParameterSource) -> String {
     let value = match &parameter.value {
-        kit_graph::Value::Secret(_) => "(secret)".to_owned(),
-        value => json(&Some(value.clone())),
+        Value::Secret(_) => "(secret)".to_owned(),
+        value => json(Some(value)),
     };
     let cut = value
         .char_indices()
@@ -281,8 +263,8 @@ pub(crate) fn changed(value: &ChangedValue) -> String {
     }
     format!(
         "{address:<16} {} -> {}{not_given}",
-        json(&value.before),
-        json(&value.after)
+        json(value.before.as_ref()),
+        json(value.after.as_ref())
     )
 }
 
@@ -301,36 +283,32 @@ pub(crate) fn write_outputs(outputs: &Properties, console: &mut Console) -> Resu
         return Ok(());
     }
     writeln!(console.out(), "Outputs:")?;
-    for (name, value) in known.iter().take(MAX_LINES) {
+    write_list(console.out(), &known, |(name, value)| {
         let text = match value {
             Value::String(text) => text.clone(),
-            value => serde_json::to_string(value).unwrap_or_default(),
+            value => json_line(value),
         };
-        writeln!(
-            console.out(),
-            "  {:<16} {}",
-            printable_line(name),
-            printable_line(&text)
-        )?;
-    }
-    more(console.out(), known.len())
+        format!("{:<16} {}", printable_line(name), printable_line(&text))
+    })
 }
 
 /// A value as JSON, or `none`.
-pub(crate) fn json(value: &Option<Value>) -> String {
-    let text = value
-        .as_ref()
-        .map(|value| serde_json::to_string(value).unwrap_or_default());
-    printable_line(&text.unwrap_or_else(|| "none".to_owned())).into_owned()
+pub(crate) fn json(value: Option<&Value>) -> String {
+    printable_line(&value.map_or("none".to_owned(), json_line)).into_owned()
 }
 
-pub(crate) fn more(out: &mut impl Write, count: usize) -> Result<(), Failure> {
-    if count > MAX_LINES {
-        writeln!(
-            out,
-            "  and {} more (--format json lists all)",
-            count - MAX_LINES
-        )?;
+/// Prints an indented line for each of the first items, and the number of the others.
+pub(crate) fn write_list<T>(
+    out: &mut impl Write,
+    items: &[T],
+    line: impl Fn(&T) -> String,
+) -> Result<(), Failure> {
+    for item in items.iter().take(MAX_LINES) {
+        writeln!(out, "  {}", line(item))?;
+    }
+    let more = items.len().saturating_sub(MAX_LINES);
+    if more > 0 {
+        writeln!(out, "  and {more} more (--format json lists all)")?;
     }
     Ok(())
 }

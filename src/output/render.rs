@@ -211,11 +211,12 @@ impl<'a> Text<'a> {
         }
         let (line_start, line_end) = self.line(span.start as usize);
         let (shown_start, shown_end) = self.window(span.start as usize, line_start, line_end);
-        let start = floor(
-            &self.shown,
-            (span.start as usize).clamp(shown_start, shown_end),
-        );
-        let end = floor(&self.shown, (span.end as usize).clamp(start, shown_end));
+        let start = self
+            .shown
+            .floor_char_boundary((span.start as usize).clamp(shown_start, shown_end));
+        let end = self
+            .shown
+            .floor_char_boundary((span.end as usize).clamp(start, shown_end));
         // An empty span is shown as one column.
         Some((start, (end - start).max(1)).into())
     }
@@ -225,22 +226,14 @@ impl<'a> Text<'a> {
         if line_end - line_start <= MAX_LINE_BYTES {
             return (line_start, line_end);
         }
-        let start = floor(
-            &self.shown,
-            at.saturating_sub(BYTES_BEFORE).clamp(line_start, line_end),
-        );
-        let end = floor(&self.shown, (start + MAX_LINE_BYTES).min(line_end));
+        let start = self
+            .shown
+            .floor_char_boundary(at.saturating_sub(BYTES_BEFORE).clamp(line_start, line_end));
+        let end = self
+            .shown
+            .floor_char_boundary((start + MAX_LINE_BYTES).min(line_end));
         (start, end)
     }
-}
-
-/// Returns the nearest character boundary at or before an offset.
-fn floor(text: &str, mut at: usize) -> usize {
-    at = at.min(text.len());
-    while !text.is_char_boundary(at) {
-        at -= 1;
-    }
-    at
 }
 
 impl SourceCode for Text<'_> {

@@ -2,12 +2,13 @@
 
 use std::io::{self, Write};
 
-use kit_lang::{Diagnostic, Edit, Severity, Span};
+use kit_lang::{Diagnostic, Edit, Span};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Value, json};
 
 use crate::codes;
 use crate::output::findings::Findings;
+use crate::output::formats::write_json;
 
 /// URL of the JSON schema.
 const SCHEMA: &str = "https://json.schemastore.org/sarif-2.1.0.json";
@@ -43,9 +44,8 @@ pub(crate) fn write(all: &[Findings], out: &mut impl Write) -> io::Result<()> {
         .filter(|info| results.iter().any(|one| one["ruleId"] == info.code))
         .collect();
     for result in &mut results {
-        let index = rules.iter().position(|info| result["ruleId"] == info.code);
-        if let (Some(index), Some(result)) = (index, result.as_object_mut()) {
-            result.insert("ruleIndex".to_owned(), json!(index));
+        if let Some(index) = rules.iter().position(|info| result["ruleId"] == info.code) {
+            result["ruleIndex"] = json!(index);
         }
     }
     let log = json!({
@@ -61,8 +61,7 @@ pub(crate) fn write(all: &[Findings], out: &mut impl Write) -> io::Result<()> {
             "results": results,
         }],
     });
-    serde_json::to_writer_pretty(&mut *out, &log)?;
-    out.write_all(b"\n")
+    write_json(out, &log)
 }
 
 /// Returns the SARIF rule of a code.
@@ -81,10 +80,7 @@ fn result(findings: &Findings, found: &Diagnostic) -> Value {
     }
     let mut result = json!({
         "ruleId": found.code.as_str(),
-        "level": match found.severity {
-            Severity::Error => "error",
-            Severity::Warning => "warning",
-        },
+        "level": found.severity.as_str(),
         "message": { "text": text },
         "locations": [{ "physicalLocation": location_of(findings, found.span) }],
     });

@@ -4,9 +4,8 @@ use std::io::Write as _;
 
 use kit_operator::{Report, Row};
 
-use crate::failure::Failure;
-use crate::output::console::Console;
 use crate::output::printable::printable_line;
+use crate::{Console, Failure};
 
 /// Commands that are printed for one cause.
 const MAX_COMMANDS: usize = 5;
@@ -67,12 +66,8 @@ pub(crate) fn write(
         for command in cause.commands.iter().take(MAX_COMMANDS) {
             line(&format!("  Run: {}", complete(command)))?;
         }
-        if let Some(more) = cause
-            .commands
-            .len()
-            .checked_sub(MAX_COMMANDS)
-            .filter(|more| *more > 0)
-        {
+        let more = cause.commands.len().saturating_sub(MAX_COMMANDS);
+        if more > 0 {
             line(&format!("  and the same for {more} more"))?;
         }
     }

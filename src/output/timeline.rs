@@ -6,7 +6,8 @@ use std::time::Duration;
 use kit_model::{Level, Timestamp};
 use kit_simulator::{Fault, Line, Run, ServiceOutage, SimulatedCluster, TimelineActor};
 
-use crate::failure::Failure;
+use crate::Failure;
+use crate::output::formats::counted;
 use crate::output::printable::printable_line;
 
 /// Returns true if the timeline shows a line without `--verbose`: routine events are left out.
@@ -121,10 +122,6 @@ impl<'a> Page<'a> {
             )?;
         }
         writeln!(out)?;
-        self.summary(out)
-    }
-
-    fn summary(&self, out: &mut impl Write) -> Result<(), Failure> {
         self.recoveries(out)?;
         self.service_outages(out)?;
         self.verdict(out)
@@ -206,7 +203,7 @@ impl<'a> Page<'a> {
             .iter()
             .filter(|outage| outage.unplaced_tasks > 0)
         {
-            let tasks = crate::output::formats::counted(outage.unplaced_tasks as usize, "task");
+            let tasks = counted(outage.unplaced_tasks as usize, "task");
             writeln!(
                 out,
                 "No node fits {tasks} of service {}: check its placement.",
@@ -214,7 +211,7 @@ impl<'a> Page<'a> {
             )?;
         }
         if run.totals.stops > 0 {
-            let times = crate::output::formats::counted(run.totals.stops as usize, "time");
+            let times = counted(run.totals.stops as usize, "time");
             writeln!(
                 out,
                 "Kit stopped {times} because of a service, until the simulated operator stepped in."
@@ -245,10 +242,7 @@ impl<'a> Page<'a> {
             None => {
                 let recovery_time = run.ended_at - run.faults_over_at;
                 let after = if run.faults.is_empty() {
-                    format!(
-                        "Converged in {}",
-                        span(run.ready_at.unwrap_or(run.ended_at).since_epoch())
-                    )
+                    format!("Converged in {}", span(self.ready_at.since_epoch()))
                 } else {
                     format!("Converged {} after the last fault", span(recovery_time))
                 };
@@ -257,7 +251,7 @@ impl<'a> Page<'a> {
                     "{}: {} machines, {}, epoch {}; {} machines were created. No invariant was violated.",
                     self.paint("1;32", &after),
                     census.machines,
-                    crate::output::formats::counted(census.voters, "voter"),
+                    counted(census.voters, "voter"),
                     census.epoch,
                     census.created
                 )?;

@@ -4,8 +4,7 @@
 use std::io;
 use std::net::{SocketAddr, TcpListener};
 
-use crate::codes;
-use crate::failure::Failure;
+use crate::{Failure, codes};
 
 /// Bound socket. Connections wait until it serves.
 #[derive(Debug)]

@@ -1,7 +1,7 @@
 //! Metrics in Prometheus's text format. The number of series is bounded.
 
 use std::collections::BTreeMap;
-use std::fmt::Write as _;
+use std::fmt::{Display, Write as _};
 use std::time::Duration;
 
 use kit_operator::{ControllerStatus, Health, Report};
@@ -32,46 +32,33 @@ pub(super) fn text(
         .sample(&[("version", env!("CARGO_PKG_VERSION"))], 1);
     out.family("kit_cluster_info", GAUGE, "Name of the cluster; always 1.")
         .sample(&[("cluster", cluster)], 1);
-
-    let each = |controller: &ControllerStatus| controller.member.to_string();
     out.family(
         "kit_controller_running",
         GAUGE,
         "1 if the controller reported its state in time.",
-    );
-    for controller in controllers {
-        out.sample(
-            &[("member", &each(controller))],
-            u64::from(controller.running),
-        );
-    }
+    )
+    .by_member(controllers, |controller| {
+        Some(u64::from(controller.running))
+    });
     out.family(
         "kit_controller_leads",
         GAUGE,
         "1 if the controller's manager is the Swarm leader.",
-    );
-    for controller in controllers {
-        out.sample(
-            &[("member", &each(controller))],
-            u64::from(controller.leads),
-        );
-    }
+    )
+    .by_member(controllers, |controller| Some(u64::from(controller.leads)));
     out.family(
         "kit_controller_age_seconds",
         GAUGE,
         "Age of the controller's last report.",
-    );
-    for controller in controllers {
-        if let Some(age) = controller.age {
-            out.sample(&[("member", &each(controller))], seconds(age));
-        }
-    }
-    out.family(
-        "kit_observation_failed",
-        GAUGE,
-        "1 if the last observation of the cluster failed.",
     )
-    .sample(&[], u64::from(status.failed.is_some()));
+    .by_member(controllers, |controller| {
+        Some(controller.age?.as_secs_f64())
+    });
+    out.gauge(
+        "kit_observation_failed",
+        "1 if the last observation of the cluster failed.",
+        u64::from(status.failed.is_some()),
+    );
     out.family(
         "kit_events_total",
         COUNTER,
@@ -84,12 +71,11 @@ pub(super) fn text(
         );
     }
     if let Some((begun, report)) = &status.report {
-        out.family(
+        out.gauge(
             "kit_observation_age_seconds",
-            GAUGE,
             "Age of the cluster's metrics.",
-        )
-        .sample(&[], seconds(begun.elapsed()));
+            begun.elapsed().as_secs_f64(),
+        );
         if begun.elapsed() < MAX_AGE {
             cluster_of(report, &mut out);
         }
@@ -102,13 +88,9 @@ fn cluster_of(report: &Report, out: &mut Exposition) {
     nodes_of(report, out);
     conditions_of(report, out);
     services_of(report, out);
-    out.family(
+    out.gauge(
         "kit_failed_replacements",
-        GAUGE,
         "Failed replacements in a row, summed over all members.",
-    )
-    .sample(
-        &[],
         report
             .members
             .iter()
@@ -145,15 +127,14 @@ fn health_of(report: &Report, out: &mut Exposition) {
             report.controller_down.is_some(),
         ),
     ] {
-        out.family(name, GAUGE, help).sample(&[], u64::from(holds));
+        out.gauge(name, help, u64::from(holds));
     }
     if let Some(epoch) = report.epoch {
-        out.family(
+        out.gauge(
             "kit_cluster_epoch",
-            GAUGE,
             "Fencing token of the controller's last lease.",
-        )
-        .sample(&[], epoch);
+            epoch,
+        );
     }
 }
 
@@ -172,13 +153,9 @@ fn nodes_of(report: &Report, out: &mut Exposition) {
             out.sample(&[("group", group), ("state", state)], count);
         }
     }
-    out.family(
+    out.gauge(
         "kit_nodes_outdated",
-        GAUGE,
         "Nodes whose machine was created from an earlier revision.",
-    )
-    .sample(
-        &[],
         report
             .members
             .iter()
@@ -208,18 +185,16 @@ fn conditions_of(report: &Report, out: &mut Exposition) {
 
 fn services_of(report: &Report, out: &mut Exposition) {
     if let Some(services) = &report.services {
-        out.family(
+        out.gauge(
             "kit_services",
-            GAUGE,
             "Services of the Swarm, without jobs.",
-        )
-        .sample(&[], services.count);
-        out.family(
+            services.count,
+        );
+        out.gauge(
             "kit_services_lacking_tasks",
-            GAUGE,
             "Services with fewer healthy tasks than they should have.",
-        )
-        .sample(&[], services.lacking.len());
+            services.lacking.len(),
+        );
         out.family(
             "kit_service_missing_tasks",
             GAUGE,
@@ -237,11 +212,6 @@ fn services_of(report: &Report, out: &mut Exposition) {
 const GAUGE: &str = "gauge";
 const COUNTER: &str = "counter";
 
-/// Converts to seconds, Prometheus's unit of time.
-fn seconds(time: Duration) -> f64 {
-    time.as_secs_f64()
-}
-
 /// Prometheus's text format, version 0.0.4.
 #[derive(Default)]
 struct Exposition(String, &'static str);
@@ -254,8 +224,26 @@ impl Exposition {
         self
     }
 
+    /// Adds a gauge with one sample, which has no labels.
+    fn gauge(&mut self, name: &'static str, help: &str, value: impl Display) {
+        self.family(name, GAUGE, help).sample(&[], value);
+    }
+
+    /// Adds a sample of the last metric for each controller that has a value.
+    fn by_member<T: Display>(
+        &mut self,
+        controllers: &[ControllerStatus],
+        value: fn(&ControllerStatus) -> Option<T>,
+    ) {
+        for controller in controllers {
+            if let Some(value) = value(controller) {
+                self.sample(&[("member", controller.member.as_str())], value);
+            }
+        }
+    }
+
     /// Adds a sample of the last metric.
-    fn sample(&mut self, labels: &[(&str, &str)], value: impl std::fmt::Display) -> &mut Self {
+    fn sample(&mut self, labels: &[(&str, &str)], value: impl Display) {
         self.0.push_str(self.1);
         for (index, (label, text)) in labels.iter().enumerate() {
             let open = if index == 0 { '{' } else { ',' };
@@ -267,7 +255,6 @@ impl Exposition {
         }
         let close = if labels.is_empty() { "" } else { "}" };
         let _ = writeln!(self.0, "{close} {value}");
-        self
     }
 }
 

@@ -30,7 +30,7 @@ use super::listener::{Listener, cannot};
 use super::page::Page;
 use super::routes::{ServerState, routes, text};
 use super::status_cache::StatusCache;
-use crate::failure::Failure;
+use crate::Failure;
 
 /// Maximum number of concurrent connections. Further ones wait in the kernel's queue.
 const MAX_CONNECTIONS: usize = 32;
@@ -150,10 +150,7 @@ async fn answer(stream: TcpStream, routes: Router, _permit: OwnedSemaphorePermit
                         .insert(ALLOW, HeaderValue::from_static("GET, HEAD"));
                     answer
                 }
-                None => match routes.call(request).await {
-                    Ok(answer) => answer,
-                    Err(never) => match never {},
-                },
+                None => routes.call(request).await?,
             };
             add_headers(&mut answer);
             Ok::<_, Infallible>(answer)

@@ -3,6 +3,7 @@
 use std::io::Write as _;
 use std::time::Duration;
 
+use itertools::Itertools as _;
 use kit_model::Spec;
 use kit_operator::{DestroyOutcome, Operator};
 use tokio::time::sleep;
@@ -37,10 +38,7 @@ pub(crate) async fn until_over(operator: &Operator, spec: &Spec) -> DestroyOutco
 pub(crate) fn print_notice(operator: &Operator, over: &DestroyOutcome) {
     let volumes = match over {
         DestroyOutcome::Gone => "no volumes are left".to_owned(),
-        DestroyOutcome::Kept(volumes) => {
-            let ids: Vec<&str> = volumes.iter().map(kit_model::VolumeId::as_str).collect();
-            format!("volumes {} are kept", ids.join(", "))
-        }
+        DestroyOutcome::Kept(volumes) => format!("volumes {} are kept", volumes.iter().join(", ")),
     };
     // An error on standard error has nowhere to be reported.
     let _ = writeln!(

@@ -6,10 +6,9 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 
-use crate::exit::Exit;
-use crate::failure::Failure;
+use super::cannot;
 use crate::input::Input;
-use crate::output::console::Console;
+use crate::{Console, Exit, Failure};
 
 /// `kitc export cloudformation`, the former name of `kitc aws export`
 #[derive(Debug, Args)]
@@ -58,10 +57,6 @@ impl CloudFormation {
         console.write_output(self.output.as_deref(), text.as_bytes())?;
         Ok(Exit::Success)
     }
-}
-
-fn cannot(why: impl Into<String>) -> Failure {
-    Failure::new(kit_lang::Code(kit_system::codes::CANNOT_APPLY), why)
 }
 
 #[cfg(feature = "aws")]
@@ -117,7 +112,7 @@ fn template(options: &CloudFormation, console: &mut Console) -> Result<serde_jso
         release: release.as_ref(),
         parameters: &parameters,
     };
-    stack.template().map_err(|error| cannot(error.to_string()))
+    stack.template().map_err(cannot)
 }
 
 #[cfg(not(feature = "aws"))]
@@ -133,10 +128,9 @@ impl Input {
         &self,
         console: &mut Console,
     ) -> Result<(kit_graph::Graph, Vec<kit_aws::StackParameter>), Failure> {
-        use kit_compiler::ParameterValue;
+        use kit_compiler::{Compiled, ParameterValue};
 
         use crate::data_sources::DataSourceResolver;
-        use crate::input::Built;
         use crate::output::findings::Findings;
 
         let resolver = || {
@@ -145,7 +139,7 @@ impl Input {
                 crate::state_directory::default_state_directory(),
             )
         };
-        let Built {
+        let Compiled {
             graph, parameters, ..
         } = self.built(&mut resolver(), console)?;
         let schema = self

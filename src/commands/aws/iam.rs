@@ -3,11 +3,10 @@
 use clap::{Args, ValueEnum};
 use kit_model::Address;
 
+use super::cannot;
 use crate::commands::aws::import::adoption;
-use crate::exit::Exit;
-use crate::failure::Failure;
 use crate::input::Input;
-use crate::output::console::Console;
+use crate::{Console, Exit, Failure};
 
 /// Print the IAM policies that a cluster on EC2 needs, or create its managers' role
 #[derive(Debug, Args)]
@@ -66,11 +65,9 @@ impl Iam {
         use std::io::Write as _;
 
         let graph = self.input.graph(console)?;
-        let refused =
-            |why: String| Failure::new(kit_lang::Code(kit_system::codes::CANNOT_APPLY), why);
         let kind = &graph.cluster.provider.kind;
         if kind != kit_aws::PROVIDER {
-            return Err(refused(format!(
+            return Err(cannot(format!(
                 "cluster {} runs on {kind}, which has no IAM",
                 graph.cluster.name
             )));
@@ -83,15 +80,13 @@ impl Iam {
         }
         if (self.of == Principal::Importer) == self.resources.is_empty() {
             let why = "--of importer needs the resources to adopt, and other policies take none";
-            return Err(refused(why.to_owned())
-                .with_help("kitc aws iam FILE --of importer net.vpc=vpc-0123"));
+            return Err(cannot(why).with_help("kitc aws iam FILE --of importer net.vpc=vpc-0123"));
         }
         let policy = match self.of {
             Principal::Operator => kit_aws::of_operator(&graph),
             Principal::Administrator => kit_aws::of_administrator(&spec, &graph.lookups),
             Principal::Managers => kit_aws::of_managers(&spec),
-            Principal::Importer => kit_aws::of_importer(&spec, &self.resources)
-                .map_err(|error| refused(error.to_string()))?,
+            Principal::Importer => kit_aws::of_importer(&spec, &self.resources).map_err(cannot)?,
         };
         writeln!(console.out(), "{policy:#}")?;
         Ok(Exit::Success)
@@ -106,11 +101,7 @@ impl Iam {
             of: _,
             apply: _,
         } = self;
-        let why = crate::providers::BUILT_WITHOUT_EC2;
-        Err(Failure::new(
-            kit_lang::Code(kit_system::codes::CANNOT_APPLY),
-            why,
-        ))
+        Err(cannot(crate::providers::BUILT_WITHOUT_EC2))
     }
 }
 
@@ -120,26 +111,20 @@ impl Iam {
 async fn apply(spec: &kit_model::Spec) -> Result<String, Failure> {
     use kit_model::Provider as _;
 
-    let refused = |why: String| Failure::new(kit_lang::Code(kit_system::codes::CANNOT_APPLY), why);
-    let provider = kit_aws::AwsProvider::of(&spec.cluster, &spec.provider)
-        .map_err(|error| refused(error.to_string()))?;
-    let uid = kit_system::random::random_uid().map_err(|error| refused(error.to_string()))?;
-    let provider_error = |error: kit_model::ProviderError| refused(error.to_string());
+    let provider = kit_aws::AwsProvider::of(&spec.cluster, &spec.provider).map_err(cannot)?;
+    let uid = kit_system::random::random_uid().map_err(cannot)?;
     if provider
         .cluster_claim(&spec.cluster)
         .await
-        .map_err(provider_error)?
+        .map_err(cannot)?
         .is_none()
     {
         provider
             .claim_cluster(&spec.cluster, uid)
             .await
-            .map_err(provider_error)?;
+            .map_err(cannot)?;
     }
-    provider
-        .ensure_manager_role(spec)
-        .await
-        .map_err(provider_error)?;
+    provider.ensure_manager_role(spec).await.map_err(cannot)?;
     Ok(format!(
         "the managers of {} have an IAM role with all permissions that they need",
         spec.cluster

@@ -7,11 +7,9 @@ use clap::Args;
 use kit_model::Address;
 
 use crate::cluster::ClusterArgs;
-use crate::exit::Exit;
-use crate::failure::Failure;
 use crate::input::Input;
 use crate::input::arguments::Expected;
-use crate::output::console::Console;
+use crate::{Console, Exit, Failure};
 
 /// Adopt existing EC2 resources into a cluster
 #[derive(Debug, Args)]
@@ -55,18 +53,15 @@ impl Import {
     pub(crate) async fn run(self, console: &mut Console) -> Result<Exit, Failure> {
         use kit_provider::Revision;
 
-        use crate::cluster::committed::RefreshArgs;
         use crate::output::confirm;
         use crate::output::printable::printable;
 
         let graph = self
             .input
-            .for_cluster(&self.cluster_args, &RefreshArgs::default(), console)
-            .await?
-            .graph;
+            .cluster_graph(&self.cluster_args, console)
+            .await?;
         let cluster = &graph.cluster;
-        let failure =
-            |why: String| Failure::new(kit_lang::Code(kit_system::codes::CANNOT_ADOPT), why);
+        let failure = |why: String| Failure::new(kit_system::codes::CANNOT_ADOPT, why);
         let provider = kit_aws::AwsProvider::of(&cluster.name, &cluster.provider);
         let provider = provider.map_err(|why| failure(format!("{}: {why}", cluster.name)))?;
         let spec = Revision::of(&graph)?.spec;
@@ -138,10 +133,6 @@ impl Import {
             cluster_args: _,
             yes: _,
         } = self;
-        let why = crate::providers::BUILT_WITHOUT_EC2;
-        Err(Failure::new(
-            kit_lang::Code(kit_system::codes::CANNOT_APPLY),
-            why,
-        ))
+        Err(super::cannot(crate::providers::BUILT_WITHOUT_EC2))
     }
 }

@@ -4,14 +4,13 @@ use std::collections::BTreeSet;
 use std::io::Write as _;
 use std::path::Path;
 
-use kit_lang::{Diagnostic, Edit, SourceId};
+use itertools::Itertools as _;
+use kit_lang::{Diagnostic, Edit, SourceId, Span};
 
-use crate::failure::Failure;
-use crate::files;
-use crate::output::console::Console;
 use crate::output::findings::Findings;
 use crate::output::formats::counted;
 use crate::output::printable::printable;
+use crate::{Console, Failure, files};
 
 /// Maximum number of rounds. A fix can reveal further errors.
 const MAX_ROUNDS: usize = 32;
@@ -97,10 +96,7 @@ fn apply_edits(text: &str, chosen: &[(&Diagnostic, &[Edit])]) -> String {
     let mut edits: Vec<&Edit> = chosen.iter().flat_map(|(_, edits)| *edits).collect();
     edits.sort_by_key(|edit| edit.span.start);
     for edit in edits.into_iter().rev() {
-        text.replace_range(
-            edit.span.start as usize..edit.span.end as usize,
-            &edit.replacement,
-        );
+        text.replace_range(edit.span.bytes(), &edit.replacement);
     }
     text
 }
@@ -116,7 +112,7 @@ fn unread(findings: &Findings, root: SourceId) -> usize {
 
 /// Returns true for syntax errors and for modules that cannot be loaded.
 fn is_unread(found: &Diagnostic, root: SourceId) -> bool {
-    found.span.source == root && found.code.to_string().starts_with("KIT1")
+    found.span.source == root && found.code.as_str().starts_with("KIT1")
 }
 
 /// Selects safe fixes that do not overlap. Syntax errors come first. Names are fixed only if all
@@ -127,7 +123,7 @@ fn chosen<'f>(
     no_help: &BTreeSet<String>,
 ) -> Vec<(&'f Diagnostic, &'f [Edit])> {
     let of_text = chosen_of(findings, root, no_help, |found| is_unread(found, root));
-    let lacks_module = |found: &Diagnostic| found.code.to_string().starts_with(MODULES);
+    let lacks_module = |found: &Diagnostic| found.code.as_str().starts_with(MODULES);
     if !of_text.is_empty() || findings.diagnostics.iter().any(lacks_module) {
         return of_text;
     }
@@ -140,7 +136,7 @@ fn chosen_of<'f>(
     no_help: &BTreeSet<String>,
     is_selected: impl Fn(&Diagnostic) -> bool,
 ) -> Vec<(&'f Diagnostic, &'f [Edit])> {
-    let mut taken: Vec<(u32, u32)> = Vec::new();
+    let mut taken: Vec<Span> = Vec::new();
     let mut chosen = Vec::new();
     for diagnostic in findings
         .diagnostics
@@ -159,16 +155,11 @@ fn chosen_of<'f>(
         }
         let free = fix.edits.iter().all(|edit| {
             // Adjacent edits wait for the next round: two fixes could add the same comma.
-            let apart =
-                |(start, end): &(u32, u32)| edit.span.end < *start || *end < edit.span.start;
+            let apart = |other: &Span| edit.span.end < other.start || other.end < edit.span.start;
             edit.span.source == root && edit.span.start <= edit.span.end && taken.iter().all(apart)
         });
         if free {
-            taken.extend(
-                fix.edits
-                    .iter()
-                    .map(|edit| (edit.span.start, edit.span.end)),
-            );
+            taken.extend(fix.edits.iter().map(|edit| edit.span));
             chosen.push((diagnostic, fix.edits.as_slice()));
         }
     }
@@ -182,33 +173,22 @@ fn line(findings: &Findings, found: &Diagnostic, edits: &[Edit]) -> String {
     };
     let start = source.position(found.span.start);
     // Group equal changes.
-    let mut changes: Vec<(String, usize)> = Vec::new();
-    for edit in edits {
-        let change = {
-            let before = source
-                .text
-                .get(edit.span.start as usize..edit.span.end as usize)
-                .unwrap_or_default();
-            match (before.trim_end(), edit.replacement.as_str()) {
-                ("", "") => "removed the space".to_owned(),
-                ("", " ") if !before.is_empty() => {
-                    "replaced whitespace by a plain space".to_owned()
-                }
-                ("", after) => format!("added `{}`", after.trim()),
-                (before, "") => format!("removed `{before}`"),
-                (before, after) => format!("replaced `{before}` by `{}`", after.trim()),
-            }
-        };
-        match changes.last_mut().filter(|(last, _)| *last == change) {
-            Some((_, times)) => *times += 1,
-            None => changes.push((change, 1)),
+    let changes = edits.iter().map(|edit| {
+        let before = source.text.get(edit.span.bytes()).unwrap_or_default();
+        match (before.trim_end(), edit.replacement.as_str()) {
+            ("", "") => "removed the space".to_owned(),
+            ("", " ") if !before.is_empty() => "replaced whitespace by a plain space".to_owned(),
+            ("", after) => format!("added `{}`", after.trim()),
+            (before, "") => format!("removed `{before}`"),
+            (before, after) => format!("replaced `{before}` by `{}`", after.trim()),
         }
-    }
-    let changes = changes.into_iter().map(|(change, times)| match times {
-        1 => change,
-        times => format!("{change}, {times} times"),
     });
-    let changes: Vec<String> = changes.collect();
+    let mut changes = changes
+        .dedup_with_count()
+        .map(|(times, change)| match times {
+            1 => change,
+            times => format!("{change}, {times} times"),
+        });
     format!(
         "{}:{}:{}: {}: {}",
         source.name,

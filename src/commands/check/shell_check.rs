@@ -177,7 +177,7 @@ fn parse_message<'a>(shell: &str, answer: &'a str) -> Option<(Option<u32>, &'a s
 fn place(source: &Source, raw: Range<usize>, content: &ScriptText, line: u32) -> Option<Span> {
     // A shell may report the line after the last one.
     let last = u32::try_from(content.text.trim_end().lines().count()).unwrap_or(u32::MAX);
-    let first = source.position(offset(raw.start)).line + content.lines_before;
+    let first = source.position(u32::try_from(raw.start).ok()?).line + content.lines_before;
     let text = source
         .lines()
         .line(&source.text, first + line.clamp(1, last.max(1)) - 1)?;
@@ -186,13 +186,5 @@ fn place(source: &Source, raw: Range<usize>, content: &ScriptText, line: u32) ->
     let (start, end) = (begins.max(raw.start), (begins + text.len()).min(raw.end));
     let own = source.text.get(start..end)?;
     let start = start + (own.len() - own.trim_start().len());
-    Some(Span {
-        source: source.id,
-        start: offset(start),
-        end: offset(start + own.trim().len()),
-    })
-}
-
-fn offset(at: usize) -> u32 {
-    u32::try_from(at).unwrap_or(u32::MAX)
+    Some(Span::from_bytes(source.id, start..start + own.trim().len()))
 }

@@ -3,6 +3,8 @@
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
+use itertools::Itertools as _;
+
 use super::reference::{Entry, Field, KINDS, Module};
 use crate::codes;
 
@@ -93,16 +95,10 @@ fn id_of(module: &Module, entry: &Entry) -> String {
 }
 
 fn id(path: &str, name: &str) -> String {
-    let path: String = path
-        .chars()
-        .map(|one| {
-            if one.is_ascii_alphanumeric() || "/_.-".contains(one) {
-                one
-            } else {
-                '-'
-            }
-        })
-        .collect();
+    let path = path.replace(
+        |one: char| !one.is_ascii_alphanumeric() && !"/_.-".contains(one),
+        "-",
+    );
     if name.is_empty() {
         path
     } else {
@@ -138,15 +134,11 @@ fn section(out: &mut String, module: &Module, many: bool, ids: &BTreeSet<String>
 
 fn article(out: &mut String, module: &Module, entry: &Entry, ids: &BTreeSet<String>) {
     let id = escaped(&id_of(module, entry));
-    let names: Vec<&str> = entry
-        .fields
-        .iter()
-        .map(|field| field.name.as_str())
-        .collect();
+    let names = entry.fields.iter().map(|field| &field.name).join(" ");
     let _ = writeln!(
         out,
         "<article id=\"{id}\" data-names=\"{}\">",
-        escaped(&names.join(" "))
+        escaped(&names)
     );
     let _ = writeln!(
         out,

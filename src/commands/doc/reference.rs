@@ -1,5 +1,6 @@
 //! Reference of a file, from its declarations and `##` comments.
 
+use itertools::Itertools as _;
 use kit_lang::ast::{self, AstNode, Decl, ExternItem};
 
 /// Reference of a file.
@@ -78,7 +79,7 @@ fn entry(declaration: &Decl) -> Option<Entry> {
     let (mut fields, mut requires) = (Vec::new(), Vec::new());
     let (kind, signature) = match declaration {
         Decl::Param(param) => {
-            requires.extend(param.refinement().map(|one| refinement(&one)));
+            requires.extend(param.refinement().map(refinement));
             (
                 "parameter",
                 format!(
@@ -101,7 +102,7 @@ fn entry(declaration: &Decl) -> Option<Entry> {
             format!("let {name}{}{}", typed(one.ty()), short(one.value())),
         ),
         Decl::Type(one) => {
-            requires.extend(one.refinement().map(|one| refinement(&one)));
+            requires.extend(one.refinement().map(refinement));
             ("type", type_signature(&name, one.ty(), &mut fields))
         }
         Decl::Fn(function) => {
@@ -115,13 +116,7 @@ fn entry(declaration: &Decl) -> Option<Entry> {
             "resource",
             format!("resource {name}{}", short(resource.value())),
         ),
-        Decl::Group(group) => {
-            let role = group
-                .role()
-                .map(|role| format!(": {}", text(&role)))
-                .unwrap_or_default();
-            ("group", format!("group {name}{role}"))
-        }
+        Decl::Group(group) => ("group", format!("group {name}{}", typed(group.role()))),
         Decl::Component(component) => {
             for inner in component.declarations() {
                 inside(&inner, &mut fields, &mut requires);
@@ -173,13 +168,10 @@ fn type_signature(name: &str, ty: Option<ast::Type>, fields: &mut Vec<Field>) ->
         );
         return format!("type {name}");
     }
-    format!(
-        "type {name} = {}",
-        ty.map(|ty| text(&ty)).unwrap_or_default()
-    )
+    format!("type {name} = {}", text_or_empty(ty))
 }
 
-fn typed(ty: Option<ast::Type>) -> String {
+fn typed(ty: Option<impl AstNode>) -> String {
     ty.map(|ty| format!(": {}", text(&ty))).unwrap_or_default()
 }
 
@@ -198,10 +190,10 @@ fn inside(declaration: &Decl, fields: &mut Vec<Field>, requires: &mut Vec<Requir
     };
     match declaration {
         Decl::Param(param) => {
-            requires.extend(param.refinement().map(|one| refinement(&one)));
+            requires.extend(param.refinement().map(refinement));
             fields.push(Field {
                 name,
-                ty: param.ty().map(|ty| text(&ty)).unwrap_or_default(),
+                ty: text_or_empty(param.ty()),
                 default: param.default().map(|value| text(&value)),
                 mark: None,
                 doc: doc(declaration),
@@ -209,7 +201,7 @@ fn inside(declaration: &Decl, fields: &mut Vec<Field>, requires: &mut Vec<Requir
         }
         Decl::Output(output) => fields.push(Field {
             name,
-            ty: output.ty().map(|ty| text(&ty)).unwrap_or_default(),
+            ty: text_or_empty(output.ty()),
             default: None,
             mark: Some("output"),
             doc: doc(declaration),
@@ -221,28 +213,22 @@ fn inside(declaration: &Decl, fields: &mut Vec<Field>, requires: &mut Vec<Requir
 fn extern_item(item: &ExternItem, fields: &mut Vec<Field>, requires: &mut Vec<Require>) {
     match item {
         ExternItem::Field(one) => {
-            requires.extend(one.refinement().map(|one| refinement(&one)));
+            requires.extend(one.refinement().map(refinement));
             fields.push(field(one));
         }
         ExternItem::Require(one) => requires.push(require(one)),
-        ExternItem::For(repeated) => {
-            let inner = repeated.block().into_iter().flat_map(|block| block.items());
-            requires.extend(inner.filter_map(|item| match item {
-                ast::Item::Require(one) => Some(require(&one)),
-                _ => None,
-            }));
-        }
-        ExternItem::If(conditional) => {
-            let inner = conditional
-                .block()
-                .into_iter()
-                .flat_map(|block| block.items());
-            requires.extend(inner.filter_map(|item| match item {
-                ast::Item::Require(one) => Some(require(&one)),
-                _ => None,
-            }));
-        }
+        ExternItem::For(repeated) => requires.extend(requires_in(repeated.block())),
+        ExternItem::If(conditional) => requires.extend(requires_in(conditional.block())),
     }
+}
+
+/// Returns the conditions that are directly in a block.
+fn requires_in(block: Option<ast::Block>) -> impl Iterator<Item = Require> {
+    let items = block.into_iter().flat_map(|block| block.items());
+    items.filter_map(|item| match item {
+        ast::Item::Require(one) => Some(require(&one)),
+        _ => None,
+    })
 }
 
 fn field(field: &ast::FieldDecl) -> Field {
@@ -251,7 +237,7 @@ fn field(field: &ast::FieldDecl) -> Field {
             .name()
             .map(|name| name.text().to_owned())
             .unwrap_or_default(),
-        ty: field.ty().map(|ty| text(&ty)).unwrap_or_default(),
+        ty: text_or_empty(field.ty()),
         default: field.default().map(|value| text(&value)),
         mark: field.is_live().then_some("live"),
         doc: doc(field),
@@ -273,7 +259,7 @@ fn metadata_entry(path: &str, entry: &ast::MetadataEntry, fields: &mut Vec<Field
     };
     fields.push(Field {
         name,
-        ty: entry.ty().map(|ty| text(&ty)).unwrap_or_default(),
+        ty: text_or_empty(entry.ty()),
         default: None,
         mark: entry.is_ambient().then_some("ambient"),
         doc: doc(entry),
@@ -281,23 +267,20 @@ fn metadata_entry(path: &str, entry: &ast::MetadataEntry, fields: &mut Vec<Field
 }
 
 fn arguments(params: impl Iterator<Item = ast::FnParam>) -> String {
-    let all: Vec<String> = params.map(|param| text(&param)).collect();
-    all.join(", ")
+    params.map(|param| text(&param)).join(", ")
 }
 
 fn require(require: &ast::Require) -> Require {
-    let part = |part: Option<ast::Expr>| part.map(|part| text(&part)).unwrap_or_default();
     Require {
-        condition: part(require.condition()),
-        message: unquoted(&part(require.message())),
+        condition: text_or_empty(require.condition()),
+        message: unquoted(&text_or_empty(require.message())),
     }
 }
 
-fn refinement(refinement: &ast::Refinement) -> Require {
-    let part = |part: Option<ast::Expr>| part.map(|part| text(&part)).unwrap_or_default();
+fn refinement(refinement: ast::Refinement) -> Require {
     Require {
-        condition: part(refinement.condition()),
-        message: unquoted(&part(refinement.message())),
+        condition: text_or_empty(refinement.condition()),
+        message: unquoted(&text_or_empty(refinement.message())),
     }
 }
 
@@ -327,7 +310,11 @@ fn short(value: Option<ast::Expr>) -> String {
 /// Returns the text of a node in one line.
 fn text(node: &impl AstNode) -> String {
     let text = node.syntax().text().to_string();
-    text.split_whitespace().collect::<Vec<&str>>().join(" ")
+    text.split_whitespace().join(" ")
+}
+
+fn text_or_empty(node: Option<impl AstNode>) -> String {
+    node.map(|node| text(&node)).unwrap_or_default()
 }
 
 fn doc(node: &impl AstNode) -> String {

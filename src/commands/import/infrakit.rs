@@ -13,20 +13,16 @@ mod tests;
 mod write;
 
 use std::io::Write as _;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use clap::Args;
 use json::Node;
 use kit_lang::{Diagnostic, SourceId, Span};
 use report::{Note, Outcome, RENDER, Report, by_reason};
 
-use crate::exit::Exit;
-use crate::failure::Failure;
-use crate::output::console::Console;
 use crate::output::findings::Findings;
-use crate::output::formats;
 use crate::output::printable::printable;
-use crate::{codes, files};
+use crate::{Console, Exit, Failure, codes, files};
 
 /// Convert a rendered groups document (JSON) of InfraKit to a cluster file
 #[derive(Debug, Args)]
@@ -47,7 +43,7 @@ pub(super) struct Infrakit {
     output: Option<PathBuf>,
 
     /// Name of the cluster [default: from its tags, or "imported"]
-    #[arg(long, value_name = "NAME")]
+    #[arg(long)]
     name: Option<String>,
 }
 
@@ -62,9 +58,7 @@ struct Converted {
 impl Infrakit {
     pub(super) fn run(self, console: &mut Console) -> Result<Exit, Failure> {
         let mut findings = Findings::default();
-        let (id, unreadable) = crate::input::load::load(&self.document, &mut findings.sources);
-        findings.diagnostics.extend(unreadable);
-        let document = if self.document == Path::new(files::STANDARD_INPUT) {
+        let document = if files::is_stdio(&self.document) {
             "standard input".to_owned()
         } else {
             self.document
@@ -72,10 +66,13 @@ impl Infrakit {
                 .map_or_else(String::new, |name| name.to_string_lossy().into_owned())
         };
         let mut converted = None;
-        if findings.diagnostics.is_empty()
-            && let Some(source) = findings.sources.get(id)
-        {
-            match convert(id, &source.text, &document, self.name.as_deref()) {
+        if let Some(id) = findings.load(&self.document) {
+            match convert(
+                id,
+                findings.sources.text(id),
+                &document,
+                self.name.as_deref(),
+            ) {
                 Ok(found) => converted = Some(found),
                 Err(found) => findings.diagnostics.extend(found),
             }
@@ -88,7 +85,7 @@ impl Infrakit {
             let found = kit_compiler::check(&mut findings.sources, root);
             findings.add(found);
         }
-        formats::show(&findings, console);
+        findings.show(console);
         let Some(converted) = converted.filter(|_| !findings.has_errors()) else {
             return Err(Failure::Reported);
         };
@@ -109,14 +106,10 @@ fn convert(
     name: Option<&str>,
 ) -> Result<Converted, Vec<Diagnostic>> {
     let root = Node::parse(source, text).map_err(|error| vec![invalid(source, text, &error)])?;
-    let mut report = Report::new();
+    let mut report = Report::default();
     let groups = groups::read(&mut report, root);
     if groups.is_empty() && report.errors.is_empty() {
-        let place = Span {
-            source,
-            start: 0,
-            end: 0,
-        };
+        let place = Span::from_bytes(source, 0..0);
         report.errors.push(Diagnostic::error(
             codes::NOT_GROUPS,
             place,
@@ -144,14 +137,7 @@ fn convert(
 
 /// Returns the error for a document that is not JSON.
 fn invalid(source: SourceId, text: &str, error: &serde_json::Error) -> Diagnostic {
-    let place = |start: usize, length: usize| {
-        let offset = |at: usize| u32::try_from(at.min(text.len())).unwrap_or(u32::MAX);
-        Span {
-            source,
-            start: offset(start),
-            end: offset(start + length),
-        }
-    };
+    let place = |start: usize, length: usize| Span::from_bytes(source, start..start + length);
     if let Some(start) = text.find("{{") {
         let length = text[start..].find("}}").map_or(2, |length| length + 2);
         return Diagnostic::error(

@@ -6,19 +6,16 @@ use std::io::Write as _;
 use std::path::PathBuf;
 
 use clap::Args;
-use kit_lang::Code;
 use kit_model::{DOCKER_POOL, IpNet};
 use kit_ssh::{FoundNode, FoundSwarm};
+use kit_system::codes;
 use kit_system::ssh::SshLogin;
 
 use crate::commands::apply::Apply;
-use crate::exit::Exit;
-use crate::failure::Failure;
-use crate::files;
-use crate::output::console::Console;
+use crate::commands::init::quoted;
 use crate::output::findings::Findings;
-use crate::output::formats;
 use crate::output::printable::printable_line;
+use crate::{Console, Exit, Failure, files};
 
 /// Maximum length of a member's name, without the number that makes it unique.
 const MAX_ID_CHARS: usize = 34;
@@ -35,7 +32,7 @@ Answer `no` to edit the file first; `kitc apply FILE` then takes the Swarm over.
 after Ctrl-C. `kitc release FILE` takes everything back.")]
 pub(crate) struct Swarm {
     /// File to create
-    #[arg(value_name = "FILE", default_value = "cluster.kit")]
+    #[arg(default_value = "cluster.kit")]
     file: PathBuf,
 
     /// A manager of the Swarm. Its user and port are used for all nodes
@@ -43,7 +40,7 @@ pub(crate) struct Swarm {
     via: String,
 
     /// Name of the cluster
-    #[arg(long, value_name = "NAME", default_value = "swarm")]
+    #[arg(long, default_value = "swarm")]
     name: String,
 
     /// Skip the confirmation prompt
@@ -55,10 +52,10 @@ impl Swarm {
     /// Writes the file, and continues as `kitc apply FILE`.
     pub(super) async fn run(self, console: &mut Console) -> Result<Exit, Failure> {
         let file_name = files::display_path(&self.file);
-        let file = shlex::try_quote(&file_name).unwrap_or_default();
+        let file = files::quoted_path(&self.file);
         if self.file.exists() {
             let help = format!("choose another name, or continue with `kitc apply {file}`");
-            return Err(crate::files::exists(&self.file).with_help(help));
+            return Err(files::exists(&self.file).with_help(help));
         }
         let login = SshLogin::parse(&self.via)?;
         let swarm = kit_ssh::inspect_swarm(&login).await?;
@@ -70,10 +67,7 @@ impl Swarm {
         findings
             .diagnostics
             .extend(kit_compiler::check(&mut findings.sources, root).diagnostics);
-        if findings.has_errors() {
-            formats::show(&findings, console);
-            return Err(Failure::Reported);
-        }
+        findings.fail_on_errors(console)?;
         files::write_new(&self.file, text.as_bytes())?;
         writeln!(console.out(), "created {file_name}")?;
         for node in swarm.nodes.iter().filter(|node| !is_listed(node)) {
@@ -83,19 +77,11 @@ impl Swarm {
                 printable_line(&node.hostname)
             )?;
         }
+        let help = format!("edit the file if you like; `kitc apply {file}` continues");
         Apply::of_file(self.file, self.yes)
             .run(console)
             .await
-            .map_err(|failure| match failure {
-                Failure::Coded(failure)
-                    if failure.code == Code(kit_system::codes::NOT_CONFIRMED) =>
-                {
-                    Failure::Coded(failure.with_help(format!(
-                        "edit the file if you like; `kitc apply {file}` continues"
-                    )))
-                }
-                other => other,
-            })
+            .map_err(|failure| failure.with_help_for(codes::NOT_CONFIRMED, help))
     }
 }
 
@@ -105,7 +91,7 @@ fn is_listed(node: &FoundNode) -> bool {
 
 /// Checks that the managers are ready, and that their number is odd.
 fn check_managers(swarm: &FoundSwarm) -> Result<(), Failure> {
-    let cannot = |why: String| Failure::new(Code(kit_system::codes::CANNOT_ADOPT), why);
+    let cannot = |why: String| Failure::new(codes::CANNOT_ADOPT, why);
     let managers: Vec<&FoundNode> = swarm.nodes.iter().filter(|node| node.is_manager).collect();
     if let Some(node) = managers.iter().find(|node| !is_listed(node)) {
         return Err(cannot(format!(
@@ -137,16 +123,6 @@ fn check_managers(swarm: &FoundSwarm) -> Result<(), Failure> {
         managers.len()
     ))
     .with_help(format!("run `{command}` on a manager")))
-}
-
-/// Returns a string literal.
-fn quoted(text: &str) -> String {
-    format!(
-        "\"{}\"",
-        text.replace('\\', "\\\\")
-            .replace('"', "\\\"")
-            .replace("${", "\\${")
-    )
 }
 
 /// Returns a unique name for a member, from the first label of its host name.

@@ -8,12 +8,11 @@ use kit_lang::ast::{AstNode as _, Decl, Expr};
 use kit_lang::{Diagnostic, SourceId, Span};
 
 use crate::data_sources::{AnswerOrigin, DataSourceResolver};
-use crate::failure::Failure;
 use crate::input::arguments::InputArgs;
-use crate::output::console::Console;
+use crate::input::load::{load, load_modules};
 use crate::output::findings::Findings;
-use crate::output::formats;
-use crate::{codes, files};
+use crate::state_directory::default_state_directory;
+use crate::{Console, Failure, codes, files};
 
 /// Prefix of the values that operators set for a cluster.
 const VARS: &str = "vars.";
@@ -61,12 +60,8 @@ impl Question {
 
     /// Returns the query if it has no errors. Prints them otherwise.
     fn validated(self, console: &mut Console) -> Result<Question, Failure> {
-        let question = self;
-        if question.findings.has_errors() {
-            formats::show(&question.findings, console);
-            return Err(Failure::Reported);
-        }
-        Ok(question)
+        self.findings.fail_on_errors(console)?;
+        Ok(self)
     }
 
     fn read(
@@ -80,14 +75,11 @@ impl Question {
         let (name, own) = match file {
             Some(file) => {
                 let mut alone = kit_compiler::Sources::default();
-                let (source, unreadable) = crate::input::load::load(file, &mut alone);
+                let (source, unreadable) = load(file, &mut alone);
                 if let Some(unreadable) = unreadable {
                     return Err(Failure::new(unreadable.code, unreadable.message));
                 }
-                let source = alone
-                    .get(source)
-                    .map(|source| (source.name.clone(), source.text.clone()));
-                source.unwrap_or_default()
+                (alone.name(source).to_owned(), alone.text(source).to_owned())
             }
             None => ("the standard library".to_owned(), all_modules()),
         };
@@ -103,15 +95,11 @@ impl Question {
             ),
         };
         let begins = u32::try_from(begins).unwrap_or(u32::MAX);
-        let on_disk = file.filter(|file| *file != Path::new(files::STANDARD_INPUT));
-        let found = kit_loader::load(
-            &mut findings.sources,
+        load_modules(
+            file.unwrap_or(Path::new(files::STANDARD_INPUT)),
             root,
-            on_disk,
-            &kit_loader::Disk,
-            &mut kit_loader::Locked::for_root(on_disk),
+            &mut findings,
         );
-        findings.add(found);
         let (inputs, input_errors) = input_args.read(&mut findings.sources);
         findings.diagnostics.extend(input_errors);
         let file = file.unwrap_or(Path::new("")).to_owned();
@@ -128,14 +116,13 @@ impl Question {
     /// Returns the answer and its origin. Prints all errors.
     pub(super) fn answered(
         &mut self,
-        clusters: &Path,
         console: &mut Console,
     ) -> Result<(Value, Option<AnswerOrigin>), Failure> {
-        let mut resolver = DataSourceResolver::new(&self.file, clusters);
+        let mut resolver = DataSourceResolver::new(&self.file, default_state_directory());
         match self.ask(&mut resolver) {
             Some(value) => Ok((value, resolver.into_origins().into_values().next_back())),
             None => {
-                formats::show(&self.findings, console);
+                self.findings.show(console);
                 Err(Failure::Reported)
             }
         }
@@ -144,17 +131,8 @@ impl Question {
     /// Checks that `value` is a valid answer. Returns the name of the cluster.
     fn with_answer(&mut self, value: &str, console: &mut Console) -> Result<String, Failure> {
         let mut cluster = None;
-        let length = self
-            .findings
-            .sources
-            .get(self.path)
-            .map_or(0, |source| source.text.len());
-        let offset = |at: usize| u32::try_from(at).unwrap_or(u32::MAX);
-        let span = Span {
-            source: self.path,
-            start: offset(length - value.len().min(length)),
-            end: offset(length),
-        };
+        let length = self.findings.sources.text(self.path).len();
+        let span = Span::from_bytes(self.path, length.saturating_sub(value.len())..length);
         let mut step = evaluate(&mut self.findings.sources, self.root, &self.inputs, NAME);
         if let Evaluation::Need(lookups) = &step {
             let answers: Vec<(String, Answer)> = lookups
@@ -184,7 +162,7 @@ impl Question {
                 });
             }
             self.found(found);
-            formats::show(&self.findings, console);
+            self.findings.show(console);
             return Err(Failure::Reported);
         }
         cluster.ok_or_else(|| {
@@ -279,15 +257,14 @@ pub(super) fn value_if_any(
     path: &str,
     file: Option<&Path>,
     input_args: &InputArgs,
-    clusters: &Path,
 ) -> Option<Value> {
     let mut question = Question::read(path, Written::Path, file, input_args).ok()?;
     if question.findings.has_errors() {
         return None;
     }
     question.ask(&mut DataSourceResolver::new(
-        &question.file.clone(),
-        clusters,
+        &question.file,
+        default_state_directory(),
     ))
 }
 

@@ -3,19 +3,15 @@
 use std::io::Write as _;
 use std::path::Path;
 
+use itertools::Itertools as _;
 use kit_compiler::{MetadataKind, MetadataNode};
 use serde_json::json;
 
-use super::{ListArgs, no_path, query};
-use crate::exit::Exit;
-use crate::failure::Failure;
-use crate::input::arguments::InputArgs;
-use crate::output::console::Console;
+use super::{ListArgs, SourceArgs, no_path, query};
 use crate::output::findings::Findings;
-use crate::output::formats;
-use crate::output::formats::Format;
+use crate::output::formats::{Format, column_width, json_line};
 use crate::output::printable::printable;
-use crate::state_directory::default_state_directory;
+use crate::{Console, Exit, Failure};
 
 /// Prefixes of data sources that need no network, so that `tree` can show their values.
 const CHEAP: [&str; 3] = ["env.", "vars.", "sim."];
@@ -25,7 +21,7 @@ pub(super) fn ls(below: &ListArgs, console: &mut Console) -> Result<Exit, Failur
     let roots = roots(below.of.file.as_deref(), console)?;
     let found = at(&roots, &below.path)?;
     let out = console.out();
-    if matches!(below.of.format, Format::Json) {
+    if below.of.format == Format::Json {
         let names: Vec<_> = found
             .iter()
             .map(|node| json!({ "name": node.name, "path": node.path, "branch": is_branch(node) }))
@@ -46,30 +42,16 @@ pub(super) fn tree(below: &ListArgs, console: &mut Console) -> Result<Exit, Fail
     let found = at(&roots, &below.path)?;
     let mut lines = Vec::new();
     for node in &found {
-        write_node(
-            node,
-            0,
-            below.of.file.as_deref(),
-            &below.of.input_args,
-            &mut lines,
-        );
+        write_node(node, 0, &below.of, &mut lines);
     }
     let out = console.out();
-    if matches!(below.of.format, Format::Json) {
-        let nodes: Vec<_> = found
-            .iter()
-            .map(|node| in_json(node, below.of.file.as_deref(), &below.of.input_args))
-            .collect();
+    if below.of.format == Format::Json {
+        let nodes: Vec<_> = found.iter().map(|node| in_json(node, &below.of)).collect();
         writeln!(out, "{:#}", serde_json::Value::from(nodes))?;
         return Ok(Exit::Success);
     }
-    let width = lines
-        .iter()
-        .map(|(line, _)| line.chars().count())
-        .filter(|width| *width <= MAX_ALIGNED)
-        .max();
+    let width = column_width(&lines);
     for (line, doc) in &lines {
-        let width = width.unwrap_or(0);
         match doc {
             Some(doc) => writeln!(out, "{:width$}  ## {}", printable(line), printable(doc))?,
             None => writeln!(out, "{}", printable(line))?,
@@ -77,10 +59,6 @@ pub(super) fn tree(below: &ListArgs, console: &mut Console) -> Result<Exit, Fail
     }
     Ok(Exit::Success)
 }
-
-/// Maximum width of the first column. Longer declarations do not move the documentation of the
-/// others.
-const MAX_ALIGNED: usize = 60;
 
 /// Returns the data sources of a file, or of the standard library.
 pub(super) fn roots(
@@ -101,10 +79,7 @@ pub(super) fn roots(
         findings.add(found);
         nodes
     });
-    if findings.has_errors() {
-        formats::show(&findings, console);
-        return Err(Failure::Reported);
-    }
+    findings.fail_on_errors(console)?;
     Ok(nodes.unwrap_or_default())
 }
 
@@ -126,10 +101,7 @@ fn at<'n>(roots: &'n [MetadataNode], path: &str) -> Result<Vec<&'n MetadataNode>
                 Some(_) => {
                     format!(
                         "available: {}",
-                        here.iter()
-                            .map(|node| node.path.as_str())
-                            .collect::<Vec<_>>()
-                            .join(", ")
+                        here.iter().map(|node| &node.path).join(", ")
                     )
                 }
                 None if walked.is_empty() => "the file has no data sources".to_owned(),
@@ -154,26 +126,22 @@ fn is_branch(node: &MetadataNode) -> bool {
 fn write_node(
     node: &MetadataNode,
     depth: usize,
-    file: Option<&Path>,
-    input_args: &InputArgs,
+    source_args: &SourceArgs,
     lines: &mut Vec<(String, Option<String>)>,
 ) {
     let indent = "  ".repeat(depth);
-    let doc = node
-        .doc
-        .as_ref()
-        .map(|doc| doc.lines().collect::<Vec<_>>().join(" "));
+    let doc = node.doc.as_ref().map(|doc| doc.lines().join(" "));
     match &node.kind {
         MetadataKind::Branch(inner) => {
             lines.push((format!("{indent}{}", node.name), doc));
             for node in inner {
-                write_node(node, depth + 1, file, input_args, lines);
+                write_node(node, depth + 1, source_args, lines);
             }
         }
         MetadataKind::Leaf { .. } => {
-            let value = cheap_value(node, file, input_args).map(|value| match value {
+            let value = cheap_value(node, source_args).map(|value| match value {
                 kit_graph::Value::Null => " = none".to_owned(),
-                value => format!(" = {}", super::json(&value)),
+                value => format!(" = {}", json_line(&value)),
             });
             lines.push((
                 format!("{indent}{}{}", declaration(node), value.unwrap_or_default()),
@@ -189,13 +157,10 @@ fn declaration(node: &MetadataNode) -> String {
         return node.name.clone();
     };
     let params = params.as_ref().map(|params| {
-        let params: Vec<String> = params
-            .iter()
-            .map(|param| match &param.default {
-                Some(default) => format!("{}: {} = {default}", param.name, param.ty),
-                None => format!("{}: {}", param.name, param.ty),
-            })
-            .collect();
+        let mut params = params.iter().map(|param| match &param.default {
+            Some(default) => format!("{}: {} = {default}", param.name, param.ty),
+            None => format!("{}: {}", param.name, param.ty),
+        });
         format!("({})", params.join(", "))
     });
     format!("{}{}: {ty}", node.name, params.unwrap_or_default())
@@ -203,11 +168,7 @@ fn declaration(node: &MetadataNode) -> String {
 
 /// Returns the value of a leaf, if it needs no network. None for a secret, and if there is no
 /// answer.
-fn cheap_value(
-    node: &MetadataNode,
-    file: Option<&Path>,
-    input_args: &InputArgs,
-) -> Option<kit_graph::Value> {
+fn cheap_value(node: &MetadataNode, source_args: &SourceArgs) -> Option<kit_graph::Value> {
     let MetadataKind::Leaf {
         params: None,
         secret: false,
@@ -219,16 +180,20 @@ fn cheap_value(
     if !CHEAP.iter().any(|cheap| node.path.starts_with(cheap)) {
         return None;
     }
-    query::value_if_any(&node.path, file, input_args, default_state_directory())
+    query::value_if_any(
+        &node.path,
+        source_args.file.as_deref(),
+        &source_args.input_args,
+    )
 }
 
-fn in_json(node: &MetadataNode, file: Option<&Path>, input_args: &InputArgs) -> serde_json::Value {
+fn in_json(node: &MetadataNode, source_args: &SourceArgs) -> serde_json::Value {
     let mut entry = json!({ "name": node.name, "path": node.path, "documentation": node.doc });
     match &node.kind {
         MetadataKind::Branch(inner) => {
             entry["children"] = inner
                 .iter()
-                .map(|node| in_json(node, file, input_args))
+                .map(|node| in_json(node, source_args))
                 .collect();
         }
         MetadataKind::Leaf {
@@ -246,7 +211,7 @@ fn in_json(node: &MetadataNode, file: Option<&Path>, input_args: &InputArgs) -> 
                     .map(|param| json!({ "name": param.name, "type": param.ty, "default": param.default }))
                     .collect();
             }
-            if let Some(value) = cheap_value(node, file, input_args) {
+            if let Some(value) = cheap_value(node, source_args) {
                 entry["value"] = json!(value);
             }
         }

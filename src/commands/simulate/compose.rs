@@ -11,8 +11,7 @@ use kit_simulator::StackService;
 use serde::Deserialize;
 use serde_json::Value;
 
-use crate::codes;
-use crate::failure::Failure;
+use crate::{Failure, codes};
 
 /// Docker's default interval of health checks. The first one runs after it.
 const HEALTH_INTERVAL: Duration = Duration::from_secs(30);

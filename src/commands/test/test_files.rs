@@ -6,9 +6,8 @@ use std::fs;
 use std::io::Read as _;
 use std::path::{Path, PathBuf};
 
-use crate::failure::Failure;
-use crate::files;
 use crate::input::find_files::below;
+use crate::{Failure, files};
 
 /// A file and its tests.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -25,15 +24,13 @@ pub(crate) struct Unit {
 pub(crate) fn units(paths: &[PathBuf]) -> Result<Vec<Unit>, Failure> {
     let mut units: Vec<Unit> = Vec::new();
     for path in paths {
-        let found = if path != Path::new(files::STANDARD_INPUT) && path.is_dir() {
+        let found = if !files::is_stdio(path) && path.is_dir() {
             below(path)?
                 .iter()
                 .filter_map(|path| with_tests(path))
-                .collect::<BTreeSet<Unit>>()
-                .into_iter()
                 .collect()
         } else {
-            vec![named(path)]
+            BTreeSet::from([named(path)])
         };
         for unit in found {
             if !units.contains(&unit) {
@@ -67,11 +64,7 @@ fn named(path: &Path) -> Unit {
 fn with_tests(path: &Path) -> Option<Unit> {
     if let Some(file) = kit_loader::tested(path) {
         // Tests of an existing file are found with that file.
-        return (!file.is_file()).then(|| Unit {
-            file,
-            tests: Some(path.to_owned()),
-            own: false,
-        });
+        return (!file.is_file()).then(|| named(path));
     }
     let unit = named(path);
     // An unreadable file is not skipped: running its tests reports the error.

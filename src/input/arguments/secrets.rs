@@ -1,7 +1,7 @@
 //! Secret parameters from files, environment variables and standard input, never from the command
 //! line itself.
 
-use std::io::Read as _;
+use std::io::Read;
 use std::path::{Path, PathBuf};
 
 use kit_compiler::{Inputs, Sources};
@@ -44,14 +44,9 @@ pub(super) fn read(
     let mut input_taken_by: Option<&str> = None;
     let mut refuse = |sources: &mut Sources, label: &str, why: String| {
         let source = sources.add("--secret", label);
-        let end = u32::try_from(label.len()).unwrap_or(u32::MAX);
         found.push(Diagnostic::error(
             codes::SECRET_UNREADABLE,
-            Span {
-                source,
-                start: 0,
-                end,
-            },
+            Span::from_bytes(source, 0..label.len()),
             why,
         ));
     };
@@ -107,19 +102,12 @@ enum SecretError {
 fn text_of(secret: Secret<'_>) -> Result<String, SecretError> {
     let bytes = match secret {
         Secret::Variable(name) => {
-            let Some(value) = std::env::var_os(name) else {
-                return Err(SecretError::NotSet(name.to_owned()));
-            };
-            std::os::unix::ffi::OsStringExt::into_vec(value)
+            let value =
+                std::env::var_os(name).ok_or_else(|| SecretError::NotSet(name.to_owned()))?;
+            value.into_encoded_bytes()
         }
         Secret::StandardInput => {
-            let mut bytes = Vec::new();
-            let limited = std::io::stdin()
-                .lock()
-                .take(MAX_SECRET_BYTES as u64 + 3)
-                .read_to_end(&mut bytes);
-            limited.map_err(SecretError::StandardInput)?;
-            bytes
+            read_limited(std::io::stdin()).map_err(SecretError::StandardInput)?
         }
         Secret::File(path) => {
             let unreadable = |error| SecretError::File(path.to_owned(), error);
@@ -127,21 +115,24 @@ fn text_of(secret: Secret<'_>) -> Result<String, SecretError> {
             if file.metadata().map_err(unreadable)?.is_dir() {
                 return Err(SecretError::Directory(path.to_owned()));
             }
-            let mut bytes = Vec::new();
-            file.take(MAX_SECRET_BYTES as u64 + 3)
-                .read_to_end(&mut bytes)
-                .map_err(unreadable)?;
-            bytes
+            read_limited(file).map_err(unreadable)?
         }
     };
-    let Ok(text) = String::from_utf8(bytes) else {
-        return Err(SecretError::NotUtf8);
-    };
+    let text = String::from_utf8(bytes).map_err(|_| SecretError::NotUtf8)?;
     let text = without_line_break(&text);
     if text.len() > MAX_SECRET_BYTES {
         return Err(SecretError::TooLarge);
     }
     Ok(text.to_owned())
+}
+
+/// Reads at most the largest secret, a line break and one more byte.
+fn read_limited(input: impl Read) -> std::io::Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    input
+        .take(MAX_SECRET_BYTES as u64 + 3)
+        .read_to_end(&mut bytes)?;
+    Ok(bytes)
 }
 
 #[cfg(test)]

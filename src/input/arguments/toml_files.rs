@@ -1,7 +1,6 @@
 //! Parameter files in TOML.
 
 use std::collections::BTreeSet;
-use std::ops::Range;
 use std::rc::Rc;
 
 use kit_compiler::{InputSource, Inputs, JsonSpans, ParamInput, ParamValue, Sources};
@@ -34,7 +33,7 @@ pub(super) fn parameters(
                 error.message().lines().next().unwrap_or_default()
             );
             wrong.push(
-                Diagnostic::error(codes::BAD_PARAMETERS, span_of(source, at), message)
+                Diagnostic::error(codes::BAD_PARAMETERS, Span::from_bytes(source, at), message)
                     .with_help("write a parameter as `name = value`"),
             );
         }
@@ -48,8 +47,8 @@ pub(super) fn parameters(
             value: read
                 .filter(|_| !is_broken)
                 .map_or(ParamValue::Refused, ParamValue::Data),
-            name: span_of(source, name.span()),
-            span: span_of(source, value.span()),
+            name: Span::from_bytes(source, name.span()),
+            span: Span::from_bytes(source, value.span()),
             by: InputSource::File { private },
             parts: Some(parts(value, source)),
         };
@@ -57,15 +56,6 @@ pub(super) fn parameters(
     }
     wrong.sort_by_key(|found| found.span.start);
     wrong
-}
-
-fn span_of(source: SourceId, range: Range<usize>) -> Span {
-    let offset = |at: usize| u32::try_from(at).unwrap_or(u32::MAX);
-    Span {
-        source,
-        start: offset(range.start),
-        end: offset(range.end),
-    }
 }
 
 /// Returns the offset at which the line of `at` begins.
@@ -89,7 +79,7 @@ fn parts(value: &Spanned<DeValue<'_>>, source: SourceId) -> Rc<JsonSpans> {
         _ => Vec::new(),
     };
     Rc::new(JsonSpans {
-        span: span_of(source, value.span()),
+        span: Span::from_bytes(source, value.span()),
         inside,
     })
 }
@@ -132,7 +122,7 @@ fn to_value(
     };
     let found = Diagnostic::error(
         codes::BAD_PARAMETERS,
-        span_of(source, value.span()),
+        Span::from_bytes(source, value.span()),
         format!("unsupported value: {none}"),
     );
     errors.push(found.with_help("write it as a string, in the syntax of a `.kit` file"));

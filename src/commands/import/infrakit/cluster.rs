@@ -191,10 +191,7 @@ fn add_groups(report: &mut Report, cluster: &mut Cluster, groups: &[Group], used
             "no group has managers; add a group with the role swarm.Manager and set it as `leader`";
         report.note(Outcome::Changed, &first.at, why);
     }
-    let mut taken: BTreeSet<String> = RESERVED_NAMES
-        .iter()
-        .map(|name| (*name).to_owned())
-        .collect();
+    let mut taken = BTreeSet::from(RESERVED_NAMES.map(str::to_owned));
     let names: Vec<String> = groups
         .iter()
         .map(|group| unique(&mut taken, identifier(&group.id), '_'))
@@ -215,28 +212,18 @@ fn add_groups(report: &mut Report, cluster: &mut Cluster, groups: &[Group], used
     let mut managers: Option<usize> = None;
     for ((group, name), fields) in groups.iter().zip(names).zip(&all_fields) {
         report.place = group.place;
+        let managers_part = managers
+            .filter(|_| group.is_manager())
+            .and_then(|index| cluster.groups.get_mut(index));
         let (count, mut members) = match group.allocation {
             Allocation::Size(size) if !group.is_manager() => (Some(size), Vec::new()),
             _ => {
-                let part = managers
-                    .filter(|_| group.is_manager())
-                    .and_then(|index| cluster.groups.get(index));
-                (
-                    None,
-                    members(
-                        report,
-                        group,
-                        part.map_or(0, |part| part.members.len()),
-                        &mut ips,
-                    ),
-                )
+                let before = managers_part.as_ref().map_or(0, |part| part.members.len());
+                (None, members(report, group, before, &mut ips))
             }
         };
         // Managers of further groups join the first one.
-        if let Some(part) = managers
-            .filter(|_| group.is_manager())
-            .and_then(|index| cluster.groups.get_mut(index))
-        {
+        if let Some(part) = managers_part {
             let why = format!(
                 "all managers are in one group, {}, with its node labels",
                 part.name

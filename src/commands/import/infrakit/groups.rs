@@ -4,13 +4,14 @@ use std::collections::BTreeSet;
 
 use super::json::{Node, Object, Position, Value};
 use super::machines::{self, Machine};
-use super::report::{NO_EQUIVALENT, Outcome, Report, Section};
+use super::report::{Outcome, Report, Section};
 use crate::codes;
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Role {
     Manager,
     Worker,
+    #[default]
     Plain,
 }
 
@@ -22,7 +23,7 @@ pub(super) enum Allocation {
 }
 
 /// Combined flavors of a group.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Flavor {
     pub(super) role: Role,
     /// Labels of the Swarm nodes.
@@ -99,7 +100,7 @@ fn group(report: &mut Report, node: Node) -> Option<Group> {
             &mut fields,
             report.object(properties, "the properties of a group")?,
         );
-        report.note_rest(outer, NO_EQUIVALENT);
+        report.note_rest(outer);
     }
     let Some(id_node) = id else {
         report.error(
@@ -125,18 +126,13 @@ fn group(report: &mut Report, node: Node) -> Option<Group> {
     let [allocation, instance, flavor] = parts;
     let allocation = allocation.and_then(|node| self::allocation(report, node));
     let machine = instance.and_then(|node| machines::read(report, node));
-    let mut combined = Flavor {
-        role: Role::Plain,
-        labels: Vec::new(),
-        attachments: Vec::new(),
-        script: Vec::new(),
-    };
+    let mut combined = Flavor::default();
     let mut machine = machine?;
     self::flavor(report, flavor?, &mut combined, &mut machine);
     let allocation = allocation?;
     note_attachments(report, &allocation, &combined);
     let without_drain = updating(report, fields.take("Updating"));
-    report.note_rest(fields, NO_EQUIVALENT);
+    report.note_rest(fields);
     Some(Group {
         place: report.place,
         id,
@@ -173,7 +169,7 @@ fn allocation(report: &mut Report, node: Node) -> Option<Allocation> {
             return None;
         }
     };
-    report.note_rest(fields, NO_EQUIVALENT);
+    report.note_rest(fields);
     Some(allocation)
 }
 
@@ -184,14 +180,8 @@ fn flavor(
     flavor: &mut Flavor,
     machine: &mut Machine,
 ) -> Option<()> {
-    let mut fields = report.object(node, "an object with a plugin")?;
-    let plugin = fields.take("Plugin")?;
-    let name = report
-        .string(&plugin, "the name of a plugin")?
-        .to_ascii_lowercase();
+    let (name, at, properties) = report.plugin(node)?;
     let name = name.trim_start_matches("flavor-");
-    let properties = fields.take("Properties");
-    report.note_rest(fields, NO_EQUIVALENT);
     if name.starts_with("combo") {
         let properties = properties?;
         let flavors = match &properties.value {
@@ -210,11 +200,11 @@ fn flavor(
         "vanilla" => {}
         other => {
             let why = format!("Kit does not install {other}; the image must contain it");
-            report.note(Outcome::NotConverted, &plugin.at, why);
+            report.note(Outcome::NotConverted, &at, why);
         }
     }
     common_fields(report, &mut fields, flavor, machine);
-    report.note_rest(fields, NO_EQUIVALENT);
+    report.note_rest(fields);
     Some(())
 }
 
@@ -354,6 +344,6 @@ fn updating(report: &mut Report, node: Option<Node>) -> bool {
         let why = "Kit replaces the next machine after the previous one was healthy for 30 s";
         report.note_field(&mut fields, name, Outcome::Changed, why);
     }
-    report.note_rest(fields, NO_EQUIVALENT);
+    report.note_rest(fields);
     skipped.as_deref() == Some("drain")
 }

@@ -58,12 +58,7 @@ impl Node {
         let text = raw.get();
         let start = text.as_ptr() as usize - document.as_ptr() as usize;
         let end = start + text.lines().next().unwrap_or_default().len();
-        let offset = |at: usize| u32::try_from(at).unwrap_or(u32::MAX);
-        let span = Span {
-            source,
-            start: offset(start),
-            end: offset(end),
-        };
+        let span = Span::from_bytes(source, start..end);
         let value = match text.as_bytes().first() {
             Some(b'{') => {
                 let mut fields = BTreeMap::new();

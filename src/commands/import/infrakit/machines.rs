@@ -1,12 +1,13 @@
 //! Machines, as InfraKit's instance plugins describe them.
 
 use super::json::{Node, Object, Position};
-use super::report::{NO_EQUIVALENT, Outcome, Report, Section};
+use super::report::{Outcome, Report, Section};
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Provider {
     Aws,
     Docker,
+    #[default]
     Sim,
 }
 
@@ -21,7 +22,7 @@ impl Provider {
     }
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Machine {
     pub(super) provider: Provider,
     pub(super) image: Option<String>,
@@ -38,22 +39,9 @@ pub(super) struct Machine {
 const OWN_NETWORK: &str = "Kit creates a network for the cluster";
 
 pub(super) fn read(report: &mut Report, node: Node) -> Option<Machine> {
-    let mut fields = report.object(node, "an object with a plugin")?;
-    let plugin = fields.take("Plugin")?;
-    let name = report
-        .string(&plugin, "the name of a plugin")?
-        .to_ascii_lowercase();
-    let mut properties = report.fields(fields.take("Properties"));
-    report.note_rest(fields, NO_EQUIVALENT);
-    let mut machine = Machine {
-        provider: Provider::Sim,
-        image: None,
-        kind: None,
-        key: None,
-        memory: None,
-        zone: None,
-        labels: Vec::new(),
-    };
+    let (name, at, properties) = report.plugin(node)?;
+    let mut properties = report.fields(properties);
+    let mut machine = Machine::default();
     match name
         .trim_start_matches("instance-")
         .split('/')
@@ -62,16 +50,16 @@ pub(super) fn read(report: &mut Report, node: Node) -> Option<Machine> {
     {
         "aws" | "ec2-instance" => ec2(report, &mut properties, &mut machine),
         "docker" => docker(report, &mut properties, &mut machine),
-        "terraform" => terraform(report, &mut properties, &mut machine, &plugin.at),
+        "terraform" => terraform(report, &mut properties, &mut machine, &at),
         "vagrant" => {
             machine.image = report.optional_string(properties.take("Box"));
-            use_simulated_cloud(report, &plugin.at, "Vagrant");
+            use_simulated_cloud(report, &at, "Vagrant");
         }
         "simulator" | "file" => {}
-        other => use_simulated_cloud(report, &plugin.at, other),
+        other => use_simulated_cloud(report, &at, other),
     }
     labels(report, properties.take("Tags"), &mut machine);
-    report.note_rest(properties, NO_EQUIVALENT);
+    report.note_rest(properties);
     Some(machine)
 }
 
@@ -104,7 +92,7 @@ fn ec2(report: &mut Report, fields: &mut Object, machine: &mut Machine) {
     machine.key = report.optional_string(input.take("KeyName"));
     let mut placement = report.fields(input.take("Placement"));
     machine.zone = zone(report, placement.take("AvailabilityZone"));
-    report.note_rest(placement, NO_EQUIVALENT);
+    report.note_rest(placement);
     network(
         report,
         &mut input,
@@ -135,7 +123,7 @@ fn ec2(report: &mut Report, fields: &mut Object, machine: &mut Machine) {
     ] {
         report.note_field(&mut input, name, Outcome::NotConverted, why);
     }
-    report.note_rest(input, NO_EQUIVALENT);
+    report.note_rest(input);
 }
 
 fn zone(report: &mut Report, node: Option<Node>) -> Option<(String, Position)> {
@@ -148,12 +136,12 @@ fn docker(report: &mut Report, fields: &mut Object, machine: &mut Machine) {
     let mut config = report.fields(fields.take("Config"));
     machine.image = report.optional_string(config.take("Image"));
     labels(report, config.take("Labels"), machine);
-    report.note_rest(config, NO_EQUIVALENT);
+    report.note_rest(config);
     let mut host = report.fields(fields.take("HostConfig"));
     machine.memory = host
         .take("Memory")
         .and_then(|node| report.number(&node, "a number of bytes"));
-    report.note_rest(host, NO_EQUIVALENT);
+    report.note_rest(host);
     network(report, fields, &["NetworkAttachments"]);
 }
 
@@ -193,7 +181,7 @@ fn terraform(report: &mut Report, fields: &mut Object, machine: &mut Machine, at
         "Kit needs no connection to set up a machine",
     );
     value.take("private_ip");
-    report.note_rest(value, NO_EQUIVALENT);
+    report.note_rest(value);
 }
 
 /// Returns a string that is not a Terraform expression.

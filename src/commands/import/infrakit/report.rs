@@ -8,7 +8,7 @@ use super::json::{Node, Object, Position, Value};
 use crate::codes;
 
 /// Reason for fields that have no equivalent.
-pub(super) const NO_EQUIVALENT: &str = "Kit has no equivalent";
+const NO_EQUIVALENT: &str = "Kit has no equivalent";
 
 /// Suggested fix for a template.
 pub(super) const RENDER: &str =
@@ -26,8 +26,9 @@ pub(crate) enum Outcome {
 }
 
 /// Part of the file that a note belongs to.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Section {
+    #[default]
     Cluster,
     Network,
     /// The group with this number in the document.
@@ -63,7 +64,7 @@ pub(crate) fn by_reason<'n>(
 }
 
 /// Collects errors and notes while the document is converted.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Report {
     pub(super) errors: Vec<Diagnostic>,
     pub(super) notes: Vec<Note>,
@@ -73,15 +74,6 @@ pub(super) struct Report {
 }
 
 impl Report {
-    pub(super) const fn new() -> Self {
-        Self {
-            errors: Vec::new(),
-            notes: Vec::new(),
-            place: Section::Cluster,
-            ids: BTreeMap::new(),
-        }
-    }
-
     pub(super) fn error(&mut self, code: Code, at: &Position, message: String) {
         self.push(Diagnostic::error(code, at.span, message));
     }
@@ -151,6 +143,17 @@ impl Report {
         None
     }
 
+    /// Reads an object with a plugin. Returns its name in lower case, the position of the name and
+    /// its properties.
+    pub(super) fn plugin(&mut self, node: Node) -> Option<(String, Position, Option<Node>)> {
+        let mut fields = self.object(node, "an object with a plugin")?;
+        let plugin = fields.take("Plugin")?;
+        let name = self.string(&plugin, "the name of a plugin")?;
+        let properties = fields.take("Properties");
+        self.note_rest(fields);
+        Some((name.to_ascii_lowercase(), plugin.at, properties))
+    }
+
     /// Returns the fields of an optional object.
     pub(super) fn fields(&mut self, node: Option<Node>) -> Object {
         node.and_then(|node| self.object(node, "an object"))
@@ -213,9 +216,9 @@ impl Report {
     }
 
     /// Adds a note for each remaining field.
-    pub(super) fn note_rest(&mut self, fields: Object, why: &str) {
+    pub(super) fn note_rest(&mut self, fields: Object) {
         for (_, node) in fields.into_rest() {
-            self.note(Outcome::NotConverted, &node.at, why);
+            self.note(Outcome::NotConverted, &node.at, NO_EQUIVALENT);
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Tests with the documents in `tests/infrakit`, and with changed ones.
 
 use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use serde_json::{Value, json};
 

@@ -1,5 +1,7 @@
 //! Source code of the converted cluster, with notes as comments.
 
+use itertools::Itertools as _;
+
 use super::cluster::{Cluster, Part, map, quoted};
 use super::groups::Role;
 use super::machines::Provider;
@@ -80,11 +82,11 @@ pub(super) fn file(cluster: &Cluster, notes: &[Note], document: &str) -> String 
     }
     text += "}\n";
     for (name, lines) in &cluster.scripts {
-        let lines: Vec<String> = lines
+        let lines = lines
             .iter()
             .map(|line| format!("  {line}").trim_end().to_owned())
-            .collect();
-        text += &format!("\nlet {name} = sh\"\"\"\n{}\n\"\"\"\n", lines.join("\n"));
+            .join("\n");
+        text += &format!("\nlet {name} = sh\"\"\"\n{lines}\n\"\"\"\n");
     }
     text += &format!("\nlet node = {provider}.Machine {{\n");
     for (name, value) in &cluster.node {
@@ -143,7 +145,6 @@ fn group(part: &Part) -> String {
         fields
             .iter()
             .map(|(name, value)| format!("{name} = {value}"))
-            .collect::<Vec<_>>()
             .join(", ")
     };
     let mut text = format!("group {}: {role} {{\n", part.name);
