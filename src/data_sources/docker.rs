@@ -52,7 +52,7 @@ impl Engine {
         let socket = match host {
             None => default.clone(),
             Some(host) => host.strip_prefix("unix://").map(PathBuf::from).ok_or_else(|| {
-                MetadataError::new(format!("Kit connectsto Docker only over a Unix socket of this machine, not at{host}"))
+                MetadataError::new(format!("Kit connects to Docker only over a Unix socket of this machine, not at {host}"))
             }),
         };
         let socket = socket.map_err(|error| {
